@@ -4,7 +4,7 @@ inputs:
   - directory: proto
 plugins:
   - local: protoc-gen-es
-    out: src/api/gen
+    out: src/protocols/api/gen
     opt:
       - target=ts
       - import_extension=ts

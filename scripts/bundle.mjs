@@ -1,10 +1,10 @@
 /**
  * Writes the JavaScript of the package into a folder: `node scripts/bundle.mjs dist`.
  *
- *     bundle/<folder>.js         a folder of src/ as CommonJS
+ *     bundle/<layer>.js          a layer of src/ as CommonJS, such as storage-log.js
  *     bundle/libraries/          the libraries
  *     bundle/deferred/           stand-ins that load a file at its first use
- *     bundle/<folder>/index.js   an entry point for `require`
+ *     bundle/<layer>/index.js    an entry point for `require`
  *     <entry>/index.js           an entry point for `import`, with the same classes
  *     browser/, base/            the client for web pages
  *     console/                   the console, for a server that runs from src/
@@ -56,22 +56,21 @@ const dist = path.resolve(process.argv[2]);
 const out = path.join(dist, "bundle");
 const source = path.join(root, "src");
 
-const CLIENT = path.join(source, "client");
+const CLIENT = path.join(source, "clients", "node");
 /** Files that import the application's own packages. */
 const INSTALLED = [
   path.join(CLIENT, "connection", "installed-grpc.ts"),
-  path.join(source, "archive", "stores", "s3", "installed-aws.ts"),
+  path.join(source, "storage", "archive", "stores", "s3", "installed-aws.ts"),
 ];
-const SCHEMAS = path.join(source, "api", "schemas.ts");
-const BUILT_CONSOLE = path.join(source, "http", "console-built.ts");
-const REAL_TIMERS = path.join(source, "testing", "real-timers.ts");
+const SCHEMAS = path.join(source, "protocols", "api", "schemas.ts");
+const BUILT_CONSOLE = path.join(source, "protocols", "http", "console-built.ts");
+const REAL_TIMERS = path.join(source, "clients", "test-server", "real-timers.ts");
 
-/** The names of the files in `bundle/`, by their sources. Folders import each other only through these. */
+/** The names of the files in `bundle/`, by their sources. Layers import each other only through these. */
 const MODULES = new Map([
-  ...fs
-    .readdirSync(source)
-    .map((folder) => [path.join(source, folder, "index.ts"), folder])
-    .filter(([file, folder]) => !["browser", "console"].includes(folder) && fs.existsSync(file)),
+  ...layersIn(".")
+    .filter((layer) => layer !== "clients/browser" && layer !== "console")
+    .map((layer) => [path.join(source, layer, "index.ts"), layerFile(layer)]),
   [path.join(source, "cli", "program.ts"), "cli"],
   [SCHEMAS, "schemas"],
 ]);
@@ -83,9 +82,7 @@ const MODULES = new Map([
 const DEFERRED = [
   ...["@grpc/grpc-js", "@opentelemetry/core", "@opentelemetry/resources"].map(libraryFile),
   "schemas",
-  "auth",
-  "client",
-  "archive",
+  ...["server/auth", "clients/node", "storage/archive"].map(layerFile),
 ];
 
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";
@@ -154,6 +151,18 @@ function usedConventions(importer) {
   return { path: names, namespace: "generated", pluginData };
 }
 
+/** The topmost folders with an `index.ts` in a folder of `src/`. */
+function layersIn(folder) {
+  const entries = fs.readdirSync(path.join(source, folder), { withFileTypes: true });
+  if (entries.some(({ name }) => name === "index.ts")) return [folder];
+  const folders = entries.filter((entry) => entry.isDirectory());
+  return folders.flatMap(({ name }) => layersIn(path.posix.join(folder, name)));
+}
+
+function layerFile(layer) {
+  return layer.replaceAll("/", "-");
+}
+
 function libraryFile(name) {
   return `libraries/${name.replace("@", "").replaceAll("/", "-")}/index`;
 }
@@ -207,14 +216,11 @@ function linking(up) {
     if (name === CONVENTIONS && kind === "require-call") return usedConventions(importer);
     return Object.hasOwn(GENERATED, name) ? generated(name) : undefined;
   };
-  const resolveSource = ({ path: name, resolveDir }) => {
-    const module = MODULES.get(path.resolve(resolveDir, name));
-    const isOwn = `${resolveDir}${path.sep}`.startsWith(path.join(source, module ?? "", path.sep));
-    return module === undefined || isOwn ? undefined : linked(module);
-  };
+  const resolveLayer = ({ path: name, importer }) =>
+    importer.startsWith(source) ? linked(layerFile(name.slice(1))) : undefined;
   const setup = (plugin) => {
-    plugin.onResolve({ filter: /^[^./]/ }, resolvePackage);
-    plugin.onResolve({ filter: /^\.\..*\/index\.ts$/ }, resolveSource);
+    plugin.onResolve({ filter: /^[^./#]/ }, resolvePackage);
+    plugin.onResolve({ filter: /^#/ }, resolveLayer);
     plugin.onResolve({ filter: /^\.\.\/\.\.$/ }, ({ importer }) =>
       importer.includes("protobufjs") ? linked(libraryFile("protobufjs")) : undefined,
     );
@@ -269,7 +275,8 @@ function importing(filter, outputPath) {
  * an `import` by scanning the file, which is slow for a large one.
  */
 function writeRequireEntry(folder) {
-  const exported = createRequire(import.meta.url)(path.join(out, `${folder}.js`));
+  const file = `${layerFile(folder)}.js`;
+  const exported = createRequire(import.meta.url)(path.join(out, file));
   const names = Object.keys(exported);
   // The bundler renames a class if another module has one of the same name.
   const renamed = names
@@ -278,7 +285,7 @@ function writeRequireEntry(folder) {
   const assigned = names.map((each) => `exports.${each} = entry.${each};\n`);
   write(
     path.join(out, folder, "index.js"),
-    `"use strict";\nconst entry = require("../${folder}.js");\n` +
+    `"use strict";\nconst entry = require("${path.posix.relative(folder, file)}");\n` +
       `Object.defineProperty(exports, "__esModule", { value: true });\n` +
       [...renamed, ...assigned].join(""),
   );
@@ -331,16 +338,19 @@ const results = await Promise.all([
   build({
     ...forPages,
     format: "esm",
-    entryPoints: ["src/browser/index.ts", "src/base/index.ts"],
+    entryPoints: {
+      "browser/index": "src/clients/browser/index.ts",
+      "base/index": "src/base/index.ts",
+    },
     outdir: dist,
-    plugins: [importing(/^(\.\.\/)+base\/index\.ts$/, "../base/index.js")],
+    plugins: [importing(/^#base$/, "../base/index.js")],
   }),
   // On its own, because an application's bundler for web pages must find none of Node's modules.
   build({
     ...forPages,
     format: "cjs",
-    entryPoints: ["src/browser/index.ts"],
-    outfile: path.join(out, "browser", "index.js"),
+    entryPoints: ["src/clients/browser/index.ts"],
+    outfile: path.join(out, "clients", "browser", "index.js"),
   }),
   buildConsole(dist).then((result) => {
     const files = [...result.files].map(([name, bytes]) => [name, bytes.toString("base64")]);
@@ -359,7 +369,7 @@ write(path.join(out, "shared-opentelemetry-api.js"), SHARED_OPENTELEMETRY_API);
 for (const name of DEFERRED) writeDeferred(name);
 writeRequireEntry("cli");
 for (const [folder, entry] of Object.entries(ENTRIES)) {
-  if (folder === "browser") continue;
+  if (entry === "browser") continue;
   const names = writeRequireEntry(folder).join(", ");
   const text = `export { ${names} } from "../bundle/${folder}/index.js";\n`;
   write(path.join(dist, entry, "index.js"), text);

@@ -18,6 +18,7 @@ const cacheFile = path.join(root, "node_modules", ".cache", "proglog-declaration
 const tools = require("typescript/package.json").version + fs.readFileSync(import.meta.filename);
 
 const RELATIVE_IMPORT = /(from |import\(|^import )"(\.[^"]+)\.ts"/gm;
+const LAYER_IMPORT = /(from |import\()"#([^"]+)"/g;
 const COMMENT = /\/\*[^]*?\*\//g;
 const DECLARATION =
   /^(?:export |declare |abstract )*(?:class|interface|type|const|function) ([\w$]+)/;
@@ -96,7 +97,10 @@ function neededPart(file) {
   const names = new Set(wanted.get(file));
   const wantOf = (from, name) => want(path.resolve(path.dirname(file), from), name);
   const isExported = (code) => names.has(ALL) && code.startsWith("export ");
-  const statements = cache[keyOf(file)];
+  const toSource = path.relative(path.dirname(file), source).replaceAll(path.sep, "/");
+  const statements = cache[keyOf(file)].map((text) =>
+    text.replace(LAYER_IMPORT, `$1"${toSource}/$2/index.ts"`),
+  );
   const parts = statements.map((text) => ({ text, code: text.replace(COMMENT, "").trim() }));
 
   const kept = new Set();

@@ -7,11 +7,11 @@ export const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json
 
 /** The entry points: the folder in `src/`, and the folder in `dist/`. */
 export const ENTRIES = {
-  client: "client",
-  embedded: "log",
-  agent: "agent",
-  browser: "browser",
-  testing: "testing",
+  "clients/node": "client",
+  "clients/embedded": "log",
+  "server/agent": "agent",
+  "clients/browser": "browser",
+  "clients/test-server": "testing",
 };
 
 export function write(file, text) {

@@ -1,2 +1,2 @@
 /** The limits of several folders under one name. */
-export * from "../src/replica/limits.ts";
+export * from "../src/cluster/replica/limits.ts";

@@ -2,7 +2,7 @@
  * Runs the tests: `npm test`; `npm run test:deep` for slow ones, such as the planted bugs; and `npm
  * run test:system` for those that need a real machine.
  *
- *     npm test -- src/log test/kafka      only files whose path contains one of these
+ *     npm test -- src/storage/log test/kafka      only files whose path contains one of these
  *     npm test -- --name "torn tail"      only tests whose name matches this regular expression
  *     npm test -- --list                  lists the files without running them
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end

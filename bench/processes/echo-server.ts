@@ -10,11 +10,11 @@ import type {
   handleUnaryCall,
   ServerWritableStream,
 } from "@grpc/grpc-js";
-import { LOG_METHODS } from "../../src/api/index.ts";
-import * as limits from "../../src/grpc/limits.ts";
-import { widenWindows } from "../../src/grpc/server.ts";
-import { Frames } from "../../src/kafka/frames.ts";
-import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
+import { LOG_METHODS } from "../../src/protocols/api/index.ts";
+import * as limits from "../../src/protocols/grpc/limits.ts";
+import { widenWindows } from "../../src/protocols/grpc/server.ts";
+import { Frames } from "../../src/protocols/kafka/frames.ts";
+import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
 import { answerParent } from "./answer-parent.ts";
 

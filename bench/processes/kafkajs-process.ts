@@ -1,5 +1,5 @@
 import kafkajs from "kafkajs";
-import { startTestServer } from "../../src/testing/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { answerParent } from "./answer-parent.ts";
 
 /** The first test of an application: a test server, and one record through kafkajs. */

@@ -1,6 +1,6 @@
 import { argv } from "node:process";
-import { openLog } from "../../src/embedded/open-log.ts";
-import type { EmbeddedLog } from "../../src/embedded/open-log.ts";
+import { openLog } from "../../src/clients/embedded/open-log.ts";
+import type { EmbeddedLog } from "../../src/clients/embedded/open-log.ts";
 import { residentMB } from "../support/processes.ts";
 import { valueOf } from "../support/values.ts";
 import { answerParent } from "./answer-parent.ts";

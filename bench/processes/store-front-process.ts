@@ -1,5 +1,5 @@
 import { argv } from "node:process";
-import { StoreFront } from "../../src/archive/testing/store-front.ts";
+import { StoreFront } from "../../src/storage/archive/testing/store-front.ts";
 import { answerParent } from "./answer-parent.ts";
 
 /** A proxy in front of an S3 server, which delays each request, or answers none. */

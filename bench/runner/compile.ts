@@ -1,15 +1,15 @@
 import { execFileSync } from "node:child_process";
-import { cpSync, readdirSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execPath } from "node:process";
 import { build, type Plugin } from "esbuild";
 
 /** Sources that the rows import, and the entry points of the package that take their place. */
 const SHIPPED: Readonly<Record<string, string>> = {
-  "agent/index.js": "agent",
-  "client/index.js": "client",
-  "embedded/open-log.js": "log",
-  "testing/index.js": "testing",
+  "server/agent/index.js": "agent",
+  "clients/node/index.js": "client",
+  "clients/embedded/open-log.js": "log",
+  "clients/test-server/index.js": "testing",
 };
 
 const FILE_BY_FILE: Plugin = {
@@ -46,8 +46,10 @@ export async function compile(root: string, into: string): Promise<void> {
     target: "node20.19",
     plugins: [FILE_BY_FILE],
   });
+  const scope = readFileSync(join(root, "src", "package.json"), "utf8");
+  writeFileSync(join(into, "src", "package.json"), scope.replace("index.ts", "index.js"));
   execFileSync(execPath, [join(root, "scripts", "bundle.mjs"), join(into, "dist")]);
   for (const [file, entry] of Object.entries(SHIPPED)) {
-    writeFileSync(join(into, "src", file), `export * from "../../dist/${entry}/index.js";\n`);
+    writeFileSync(join(into, "src", file), `export * from "../../../dist/${entry}/index.js";\n`);
   }
 }

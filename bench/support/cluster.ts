@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../src/client/index.ts";
-import type { Client, ServerListing } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import type { Client, ServerListing } from "../../src/clients/node/index.ts";
 import { AgentServer } from "./servers.ts";
 
 const LOOK_MS = 20;

@@ -1,5 +1,5 @@
-import { decodeConsumeBatchResponse, encodeConsumeRequest } from "../../src/api/index.ts";
-import type { Client } from "../../src/client/index.ts";
+import { decodeConsumeBatchResponse, encodeConsumeRequest } from "../../src/protocols/api/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
 import type { Driver } from "./driver.ts";
 import { readStream } from "./driver.ts";
 

@@ -1,8 +1,8 @@
 import { Client, credentials, Metadata } from "@grpc/grpc-js";
 import type { ClientDuplexStream, ClientReadableStream } from "@grpc/grpc-js";
-import { LOG_METHODS } from "../../src/api/index.ts";
-import type { LogMethodName } from "../../src/api/index.ts";
-import * as limits from "../../src/client/limits.ts";
+import { LOG_METHODS } from "../../src/protocols/api/index.ts";
+import type { LogMethodName } from "../../src/protocols/api/index.ts";
+import * as limits from "../../src/clients/node/limits.ts";
 
 /** The channel options of the Node client that affect its speed. */
 const CHANNEL_OPTIONS = {

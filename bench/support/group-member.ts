@@ -1,5 +1,5 @@
 import { encodeBatch } from "../../src/base/index.ts";
-import { GROUP_ERROR } from "../../src/groups/index.ts";
+import { GROUP_ERROR } from "../../src/groups/kafka/core/index.ts";
 import {
   CREATE_TOPICS,
   HEARTBEAT,
@@ -7,7 +7,7 @@ import {
   OFFSET_COMMIT,
   PRODUCE,
   SYNC_GROUP,
-} from "../../src/kafka/messages/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
 import type { KafkaSocket } from "./kafka-socket.ts";
 
 const TOPIC = "shared";

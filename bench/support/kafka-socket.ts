@@ -2,12 +2,15 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { Deque } from "../../src/base/index.ts";
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
-import type { Decoded, Encodable } from "../../src/kafka/fields.ts";
-import { Frames } from "../../src/kafka/frames.ts";
-import { decodeResponseHeader, encodeRequestHeader } from "../../src/kafka/messages/index.ts";
-import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
-import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
+import type { Decoded, Encodable } from "../../src/protocols/kafka/fields.ts";
+import { Frames } from "../../src/protocols/kafka/frames.ts";
+import {
+  decodeResponseHeader,
+  encodeRequestHeader,
+} from "../../src/protocols/kafka/messages/index.ts";
+import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
+import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
 
 interface Waiting {
   readonly resolve: (frame: Buffer) => void;

@@ -1,5 +1,5 @@
-import { connect } from "../../src/client/index.ts";
-import type { Client } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
 import { Checker, valueOf } from "./values.ts";
 
 /** Appends the records from `from` to `to`, and waits until they are durable. */

@@ -3,8 +3,8 @@ import {
   decodeConsumeResponse,
   encodeConsumeRequest,
   encodeConsumeResponse,
-} from "../../src/api/index.ts";
-import { connect } from "../../src/client/index.ts";
+} from "../../src/protocols/api/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { Http2Tails } from "./http2-tails.ts";
 import { paced } from "./pace.ts";
 import { rated } from "./result.ts";

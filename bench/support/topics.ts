@@ -1,5 +1,5 @@
 import type { RecordInput } from "../../src/base/index.ts";
-import { connect } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { Checker, valueOf } from "./values.ts";
 
 export function topicName(n: number): string {

@@ -8,7 +8,7 @@
  */
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescEnum, DescField, DescMessage, DescOneof, DescService } from "@bufbuild/protobuf";
-import type { Field } from "../../src/methods/shape.ts";
+import type { Field } from "../../src/protocols/methods/shape.ts";
 import { ENUM_FALLBACKS, FIELDS, TYPE_NAMES, UNWRAPPED } from "./exceptions.ts";
 
 const HEADER =
@@ -100,16 +100,16 @@ export function plainFiles(service: DescService, source: string): Map<string, st
       [HEADER, 'import type { GroupPosition } from "../topic.ts";\n', ...types].join("\n"),
     ],
     [
-      "src/methods/gen/shapes.ts",
+      "src/protocols/methods/gen/shapes.ts",
       [
         HEADER,
-        'import type { ControlMethods } from "../../base/index.ts";\nimport type { Field, Signature } from "../shape.ts";\n',
+        'import type { ControlMethods } from "#base";\nimport type { Field, Signature } from "../shape.ts";\n',
         `export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {\n${signatures.join("")}};\n`,
         `export const SHAPES: Readonly<Record<string, readonly Field[]>> = {\n${shapes.join("")}};\n`,
       ].join("\n"),
     ],
     [
-      "src/http/openapi/gen/comments.ts",
+      "src/protocols/http/openapi/gen/comments.ts",
       `${HEADER}\nexport const COMMENTS: Readonly<Record<string, string>> = {\n${texts.join("")}};\n`,
     ],
   ]);

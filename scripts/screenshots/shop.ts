@@ -1,8 +1,8 @@
 /** The traffic of an invented shop: topics, producers, and groups in good and bad health. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
-import type { HttpLog } from "../../src/browser/index.ts";
-import type { Client, Delivery } from "../../src/client/index.ts";
+import type { HttpLog } from "../../src/clients/browser/index.ts";
+import type { Client, Delivery } from "../../src/clients/node/index.ts";
 
 const DAY_MS = 86_400_000;
 const TICK_MS = 100;

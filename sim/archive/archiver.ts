@@ -1,7 +1,12 @@
-import { ArchiveWriter, logSource, type PackSource, runBackup } from "../../src/archive/index.ts";
+import {
+  ArchiveWriter,
+  logSource,
+  type PackSource,
+  runBackup,
+} from "../../src/storage/archive/index.ts";
 import { type Fields, ProglogError, type Random, silentObserver } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import { ProducerTable, type Replica } from "../../src/replica/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import { isAbout } from "./harm.ts";
 import { ancestorAt } from "./history.ts";

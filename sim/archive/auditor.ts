@@ -16,12 +16,12 @@
  *     A10  A server with `archive-restore` ends when another one has its archive. It starts again only if it
  *          has not seen that loss and cannot read the archive.
  */
-import { type ArchiveView, readArchive } from "../../src/archive/index.ts";
-import { keyOf } from "../../src/archive/packs/row.ts";
-import type { MemoryStore } from "../../src/archive/testing/memory-store.ts";
+import { type ArchiveView, readArchive } from "../../src/storage/archive/index.ts";
+import { keyOf } from "../../src/storage/archive/packs/row.ts";
+import type { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { decodeBatch, equalBytes, ProglogError } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import { ProducerTable } from "../../src/replica/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import { ProducerTable } from "../../src/cluster/replica/index.ts";
 import type { Report } from "../checkers/index.ts";
 import type { Bucket } from "./bucket.ts";
 import type { Harm } from "./harm.ts";

@@ -1,6 +1,6 @@
-import type { StoredObject } from "../../src/archive/index.ts";
-import { MemoryStore, storeDown } from "../../src/archive/testing/memory-store.ts";
-import type { StoreRequest } from "../../src/archive/testing/memory-store.ts";
+import type { StoredObject } from "../../src/storage/archive/index.ts";
+import { MemoryStore, storeDown } from "../../src/storage/archive/testing/memory-store.ts";
+import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { exponential, hashText, type Process, type World } from "../world/index.ts";
 

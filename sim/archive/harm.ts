@@ -1,5 +1,5 @@
-import { keyOf, type Row } from "../../src/archive/packs/row.ts";
-import type { MemoryStore } from "../../src/archive/testing/memory-store.ts";
+import { keyOf, type Row } from "../../src/storage/archive/packs/row.ts";
+import type { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { assert, below, type Random } from "../../src/base/index.ts";
 
 /** A listing shows the first two kinds. Only a download shows a flipped bit. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Entry, ENTRY_TYPE } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
 import { History, lineageOf } from "./history.ts";
 
 /** Appends entries with these terms to a log that has only what `History` uses. The time is the index. */

@@ -6,7 +6,7 @@
  * append at the same index in the same millisecond. Such twins have different parents, so `find` chooses by the branch.
  */
 import { decodeBatch, type Entry, ENTRY_TYPE } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
 import type { TopicFacts } from "../checkers/index.ts";
 import { topicFactsOf } from "../replica/topic-facts.ts";
 

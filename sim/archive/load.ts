@@ -1,7 +1,7 @@
 import { below, chance, DEFAULT_TARGET, ProglogError } from "../../src/base/index.ts";
 import type { ProducerIdentity, Random, TopicPartition } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import type { Replica } from "../../src/replica/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import type { World } from "../world/index.ts";
 

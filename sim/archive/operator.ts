@@ -4,11 +4,11 @@ import {
   readArchive,
   restoreLog,
   type RestoreTarget,
-} from "../../src/archive/index.ts";
-import { type Row, TAIL_PREFIX } from "../../src/archive/packs/row.ts";
+} from "../../src/storage/archive/index.ts";
+import { type Row, TAIL_PREFIX } from "../../src/storage/archive/packs/row.ts";
 import { below, chance, ProglogError, type Random } from "../../src/base/index.ts";
-import { Log } from "../../src/log/index.ts";
-import { ProducerTable } from "../../src/replica/index.ts";
+import { Log } from "../../src/storage/log/index.ts";
+import { ProducerTable } from "../../src/cluster/replica/index.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Process } from "../world/index.ts";
 import type { Auditor } from "./auditor.ts";

@@ -1,6 +1,6 @@
 /** Harms objects of the running archive, and judges what its leader does about them (A9). */
-import { pageKey } from "../../src/archive/index.ts";
-import { keyOf } from "../../src/archive/packs/row.ts";
+import { pageKey } from "../../src/storage/archive/index.ts";
+import { keyOf } from "../../src/storage/archive/packs/row.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
 import type { Archiver } from "./archiver.ts";
 import { type Harm, harm, HARM_KINDS, type HarmKind, isAbout } from "./harm.ts";

@@ -1,8 +1,13 @@
-import { LossGuard } from "../../src/agent/archive/loss.ts";
-import { planRestore, readArchive, restoreLog, takeOverForStart } from "../../src/archive/index.ts";
+import { LossGuard } from "../../src/server/agent/archive/loss.ts";
+import {
+  planRestore,
+  readArchive,
+  restoreLog,
+  takeOverForStart,
+} from "../../src/storage/archive/index.ts";
 import { below, chance, NO_MEMBERS, ProglogError, silentObserver } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import { recoverAlone, type Replica } from "../../src/replica/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import { recoverAlone, type Replica } from "../../src/cluster/replica/index.ts";
 import { ReplicaMachine } from "../replica/machine.ts";
 import { violationOf } from "../outcome.ts";
 import { Archiver } from "./archiver.ts";

@@ -3,7 +3,7 @@
  * delays and loses requests and harms objects, backups, restores, and servers that compete for the archive.
  * `auditor.ts` lists the rules.
  */
-import { isIncomplete } from "../../src/archive/index.ts";
+import { isIncomplete } from "../../src/storage/archive/index.ts";
 import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";

@@ -1,9 +1,9 @@
 /** Scripts for `sim/scenarios`: one server with its archive, and a successor that takes it over. */
-import type { Row } from "../../src/archive/packs/row.ts";
-import type { StoreRequest } from "../../src/archive/testing/memory-store.ts";
+import type { Row } from "../../src/storage/archive/packs/row.ts";
+import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { DEFAULT_TARGET, type TopicPartition } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import type { Replica } from "../../src/replica/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { collectRejections } from "../harness/index.ts";
 import { violationOf } from "../outcome.ts";

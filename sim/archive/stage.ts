@@ -1,4 +1,4 @@
-import type { WriterLimits } from "../../src/archive/index.ts";
+import type { WriterLimits } from "../../src/storage/archive/index.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
 import type { Report, Violation } from "../checkers/index.ts";
 import { drawSwarm, type Swarm, type World } from "../world/index.ts";

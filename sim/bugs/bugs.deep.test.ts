@@ -46,7 +46,7 @@ describe("planted bugs", () => {
   });
 
   test("a bug whose text does not occur exactly once is an error", async () => {
-    const bug = { name: "x", file: "src/raft/members/quorum.ts", replace: "", why: "" };
+    const bug = { name: "x", file: "src/cluster/raft/members/quorum.ts", replace: "", why: "" };
     await assert.rejects(plant({ ...bug, find: "nowhere to be found" }), /0 times/);
     await assert.rejects(plant({ ...bug, find: "voters" }), /times in src.raft.members.quorum/);
   });

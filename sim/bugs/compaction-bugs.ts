@@ -4,7 +4,7 @@ import type { Mistake } from "./bug.ts";
 export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "switch-before-commit",
-    file: "src/log/topics/committed-topics.ts",
+    file: "src/storage/log/topics/committed-topics.ts",
     find: "if (changesTopicTable(entry)) this.#pending.push(entry);",
     replace: `if (changesTopicTable(entry)) this.#pending.push(entry);
     if (entry.type === ENTRY_TYPE.compaction && entry.payload[0] === 1) this.table.apply(entry);`,
@@ -12,14 +12,14 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "switch-of-a-partial-copy",
-    file: "src/replica/compaction/copying.ts",
+    file: "src/cluster/replica/compaction/copying.ts",
     find: "if (this.#builder.count > 0) this.#close();",
     replace: "",
     why: "a copy has a gap in place of its last records",
   },
   {
     name: "round-passes-stable-offset",
-    file: "src/replica/compaction/round.ts",
+    file: "src/cluster/replica/compaction/round.ts",
     find: "this.#records = deps.log.partition(partition);",
     replace: `const records = deps.log.partition(partition);
     this.#plan = { ...plan, endOffset: partition.nextOffset };
@@ -29,14 +29,14 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "aborted-record-replaces",
-    file: "src/replica/compaction/sources.ts",
+    file: "src/cluster/replica/compaction/sources.ts",
     find: "{ maxBytes, limitOffset: to }",
     replace: '{ maxBytes, limitOffset: to, isolation: "uncommitted" }',
     why: "an aborted record replaces the committed value of its key",
   },
   {
     name: "tombstone-aged-from-append",
-    file: "src/replica/compaction/compactor.ts",
+    file: "src/cluster/replica/compaction/compactor.ts",
     find: 'state === "expired" ? (tombstones?.offset ?? 0) : 0',
     replace:
       "(await log.partition(partition).offsetAtTime(nowMs - rule.deleteRetentionMs)) ?? endOffset",
@@ -44,42 +44,42 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "pass-skips-a-share",
-    file: "src/replica/compaction/key-table.ts",
+    file: "src/cluster/replica/compaction/key-table.ts",
     find: "this.#shareFrom = this.#shareTo;",
     replace: "this.#shareFrom = this.#shareTo + ((HASHES - this.#shareTo) >>> 2);",
     why: "some keys are in no pass, and keep their old values",
   },
   {
     name: "copy-survives-erasure",
-    file: "src/log/topics/topic-table.ts",
+    file: "src/storage/log/topics/topic-table.ts",
     find: "this.#cancelRoundOf(erasure);",
     replace: "",
     why: "a round switches to a copy with a record that was erased meanwhile",
   },
   {
     name: "former-copy-keeps-erased",
-    file: "src/log/cleanup/erased-segments.ts",
+    file: "src/storage/log/cleanup/erased-segments.ts",
     find: "table.withId(id) === undefined",
     replace: "table.copyWithId(id) !== undefined",
     why: "the content of an erased record stays on the disk in a former copy",
   },
   {
     name: "follower-raises-lowest",
-    file: "src/log/cleanup/reclaimable.ts",
+    file: "src/storage/log/cleanup/reclaimable.ts",
     find: ' && "compacted";',
     replace: ";",
     why: "a read from the start of a server that is behind a switch misses keys",
   },
   {
     name: "cache-misses-emptied-abort",
-    file: "src/log/read/tail-cache.ts",
+    file: "src/storage/log/read/tail-cache.ts",
     find: "if (isMarkerBatch(cached.batch)) this.clear();",
     replace: "",
     why: "a server that is behind a switch returns aborted records from memory",
   },
   {
     name: "compacted-topic-is-empty",
-    file: "src/replica/retention.ts",
+    file: "src/cluster/replica/retention.ts",
     find: "for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {",
     replace: `const isEmpty = ({ settings, partitions }) => settings["delete.when.empty"] === "true" &&
       partitions.every((each) => each.nextOffset > 0 && each.ownLowestOffset === each.nextOffset);
@@ -88,7 +88,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "first-batch-not-cut",
-    file: "src/service/tails/cut.ts",
+    file: "src/server/service/tails/cut.ts",
     find: "await cut(first, offset, subject)",
     replace: "[first]",
     why: "the client of 0.2.0 repeats records after a switch",

@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { transformSync } from "esbuild";
 
-const RELATIVE_IMPORTS = /\brequire\("(\.[^"]+\.ts)"\)/g;
+const SOURCE_IMPORTS = /\brequire\("(\.[^"]+\.ts|#[^"]+)"\)/g;
 
 interface Script {
   /** CommonJS, because an imported module would never be freed. */
@@ -60,18 +60,24 @@ function translate(path: string, source: string): Script {
       "import.meta.dirname": JSON.stringify(dirname(path)),
     },
   });
-  const names = Array.from(code.matchAll(RELATIVE_IMPORTS), ([, name]) => name as string);
-  return { code, imports: names.map((name) => join(dirname(path), name)) };
+  const names = Array.from(code.matchAll(SOURCE_IMPORTS), ([, name]) => name as string);
+  return { code, imports: names.map((name) => sourcePath(path, name)) };
 }
 
 function evaluate(path: string, { code }: Script, load: Load): unknown {
   const require = (name: string): unknown =>
-    name.endsWith(".ts") ? load(join(dirname(path), name)) : createRequire(path)(name);
+    /^#|\.ts$/.test(name) ? load(sourcePath(path, name)) : createRequire(path)(name);
   const module = { exports: {} };
   const run = compileFunction(code, ["module", "require"], { filename: path });
   Reflect.apply(run, undefined, [module, require]);
   // Values in place of getters, of which each `index.ts` would add one to every use of an import.
   return Object.fromEntries(Object.entries(module.exports));
+}
+
+function sourcePath(importer: string, name: string): string {
+  return name.startsWith("#")
+    ? join(import.meta.dirname, "../../src", name.slice(1), "index.ts")
+    : join(dirname(importer), name);
 }
 
 function remembered<T>(known: Map<string, T>, key: string, make: () => T): T {

@@ -34,8 +34,8 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };
-  if (bug.file.startsWith("src/groups")) return { subject: "groups", minutes: 1 };
-  return { subject: bug.file.startsWith("src/raft") ? "core" : "replica", minutes: 1 };
+  if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };
+  return { subject: bug.file.startsWith("src/cluster/raft") ? "core" : "replica", minutes: 1 };
 }
 
 /** Searches for a bug without its recorded finder: some seeds, then all scripts, then further seeds. */

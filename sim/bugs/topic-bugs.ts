@@ -1,17 +1,17 @@
 import type { Mistake } from "./bug.ts";
 
-/** Mistakes about topics, in `src/replica` and `src/log`. */
+/** Mistakes about topics, in `src/cluster/replica` and `src/storage/log`. */
 export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "uncommitted-topic-is-served",
-    file: "src/replica/replica.ts",
+    file: "src/cluster/replica/replica.ts",
     find: "    return this.#options.log.committedTopics.table;",
     replace: "    return this.#options.log.topics;",
     why: "readers see topics and deletions that are not committed",
   },
   {
     name: "parts-survive-a-cut",
-    file: "src/log/segment/parts-index.ts",
+    file: "src/storage/log/segment/parts-index.ts",
     find: "    while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) {",
     replace:
       "    while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position + Infinity) {",
@@ -19,21 +19,21 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "one-sequence-for-all-partitions",
-    file: "src/replica/producers/partitions.ts",
+    file: "src/cluster/replica/producers/partitions.ts",
     find: "  return `${producerId}/${topicId}/${partition}`;",
     replace: "  return `${producerId}/${topicId}/${partition && 0}`;",
     why: "the partitions of a topic share the sequences of a producer",
   },
   {
     name: "front-goes-with-default",
-    file: "src/log/cleanup/topic-retention.ts",
+    file: "src/storage/log/cleanup/topic-retention.ts",
     find: "    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#front);",
     replace: "    return index + 1 + table.size * 0;",
     why: "segments are deleted with the records of `default`, although topics need them",
   },
   {
     name: "half-of-an-atomic-append",
-    file: "src/replica/appends/decider.ts",
+    file: "src/cluster/replica/appends/decider.ts",
     find: "    this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts(parts));",
     replace:
       "    for (const part of parts)\n      this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts([part]));",
@@ -41,14 +41,14 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "offsets-of-an-atomic-append-reused",
-    file: "src/replica/appends/decider.ts",
+    file: "src/cluster/replica/appends/decider.ts",
     find: "    for (const [partition, nextOffset] of offsets) this.#parts.appended(partition, nextOffset);\n",
     replace: "",
     why: "an append gets the offsets of one to several topics that arrived with it",
   },
   {
     name: "records-removed-before-the-commit",
-    file: "src/log/cleanup/reclaim.ts",
+    file: "src/storage/log/cleanup/reclaim.ts",
     find: "    return this.#deps.committed.table;",
     replace: "    return (this.#deps.log as unknown as { topics: TopicTable }).topics;",
     why: "a segment is rewritten without records whose removal is not committed",
@@ -62,35 +62,35 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "rewritten-segment-not-synced",
-    file: "src/log/segment/replacement.ts",
+    file: "src/storage/log/segment/replacement.ts",
     find: "    await this.#file.sync();\n    const { head, start }",
     replace: "    const { head, start }",
     why: "a rewritten segment replaces the old one before it is on the disk",
   },
   {
     name: "repair-brings-removed-records-back",
-    file: "src/log/cleanup/reclaim.ts",
+    file: "src/storage/log/cleanup/reclaim.ts",
     find: "settled?.life === segment.life ? settled.bytes : 0",
     replace: "settled === undefined ? 0 : settled.bytes",
     why: "removed records that came back with a repair stay on the disk",
   },
   {
     name: "repair-brings-erased-records-back",
-    file: "src/log/cleanup/reclaim.ts",
+    file: "src/storage/log/cleanup/reclaim.ts",
     find: "    this.#deps.erased.lookAgain();\n",
     replace: "",
     why: "erased records that came back with a repair stay on the disk",
   },
   {
     name: "erased-records-in-memory",
-    file: "src/log/topics/committed-topics.ts",
+    file: "src/storage/log/topics/committed-topics.ts",
     find: "    if (erasures.length > 0) this.#cache?.clear();\n",
     replace: "",
     why: "readers at the end of a topic still get erased records from memory",
   },
   {
     name: "erasure-forgotten-by-a-marker",
-    file: "src/log/topics/topic-table.ts",
+    file: "src/storage/log/topics/topic-table.ts",
     find: "    hasErasures: (flags & FLAGS.erasures) !== 0,",
     replace: "    hasErasures: (flags & FLAGS.erasures) > 2,",
     why: "after a start, readers get erased records again",

@@ -1,6 +1,6 @@
 import type { Mistake } from "./bug.ts";
 
-const DECIDER = "src/replica/appends/decider.ts";
+const DECIDER = "src/cluster/replica/appends/decider.ts";
 const APPEND_STEP = "this.#append(ENTRY_TYPE.transaction, round, 0, step.payload);";
 
 /** Appends the parts of a commit from the one at `from` on as an entry of records. */
@@ -31,7 +31,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "stable-offset-of-the-tail",
-    file: "src/log/log.ts",
+    file: "src/storage/log/log.ts",
     find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);",
     replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);
     const get = () => Math.min(this.topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
@@ -40,21 +40,21 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "abort-row-survives-a-cut",
-    file: "src/log/segment/parts-index.ts",
+    file: "src/storage/log/segment/parts-index.ts",
     find: "this.#aborted.cut(position);",
     replace: "",
     why: "a truncated abort hides records that the next leader commits",
   },
   {
     name: "abort-in-next-segment-missed",
-    file: "src/log/read/transaction-filter.ts",
+    file: "src/storage/log/read/transaction-filter.ts",
     find: "if ((await next.oldestOpenIndex()) > index) break;",
     replace: "break;",
     why: "readers get records whose abort is in a later segment",
   },
   {
     name: "cache-serves-aborted",
-    file: "src/log/topics/committed-topics.ts",
+    file: "src/storage/log/topics/committed-topics.ts",
     find: "this.#cache?.abort(range);",
     replace: "void range;",
     why: "readers get aborted records from memory",
@@ -68,28 +68,28 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "timeout-keeps-epoch",
-    file: "src/replica/transactions/rules.ts",
+    file: "src/cluster/replica/transactions/rules.ts",
     find: "const next = successorOf(row.producer);",
     replace: "const next = previous === row.producer ? previous : successorOf(row.producer);",
     why: "after a timeout, a producer commits the rest of its transaction",
   },
   {
     name: "timeouts-lost-at-election",
-    file: "src/replica/transactions/timeouts.ts",
+    file: "src/cluster/replica/transactions/timeouts.ts",
     find: "isInherited ? log.topics.transactions.open : opening",
     replace: "opening",
     why: "a new leader does not abort the transactions of vanished producers",
   },
   {
     name: "old-connection-ends-transaction",
-    file: "src/replica/transactions/connection-order.ts",
+    file: "src/cluster/replica/transactions/connection-order.ts",
     find: "if (connection < newest[path]) return false;",
     replace: "",
     why: "a delayed EndTxn ends the next transaction (KAFKA-17754)",
   },
   {
     name: "connections-survive-an-election",
-    file: "src/kafka/kafka-server.ts",
+    file: "src/protocols/kafka/kafka-server.ts",
     find: "coordinator.onElected(() => this.#closeOlderConnections());",
     replace: "",
     why: "the same at a server that leads again",
@@ -103,7 +103,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "duplicate-of-an-aborted-batch",
-    file: "src/replica/producers/producers.ts",
+    file: "src/cluster/replica/producers/producers.ts",
     find: "batches.filter(({ index }) => index >= (open?.firstIndex ?? Infinity));",
     replace: "batches;",
     why: "a batch is acknowledged as the repetition of an aborted one, and lost",
@@ -117,14 +117,14 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "stable-before-applied",
-    file: "src/coordinator/transaction-coordinator.ts",
+    file: "src/groups/kafka/driver/transaction-coordinator.ts",
     find: "if (!this.#transactions.hasIds) return pending;",
     replace: "if ([...this.#transactions.allPendingOffsets()].length === 0) return pending;",
     why: "after a commit, the former offset of the group counts as stable",
   },
   {
     name: "retention-passes-open",
-    file: "src/log/cleanup/topic-retention.ts",
+    file: "src/storage/log/cleanup/topic-retention.ts",
     find: "if (isOld && partition.stableOffset === partition.nextOffset) {",
     replace: "if (isOld) {",
     why: "retention deletes records that readers could not get yet",

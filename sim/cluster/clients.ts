@@ -1,6 +1,6 @@
-import { decodeConsumeResponse, encodeConsumeRequest } from "../../src/api/index.ts";
+import { decodeConsumeResponse, encodeConsumeRequest } from "../../src/protocols/api/index.ts";
 import { below, chance, ProglogError, type AppendStream } from "../../src/base/index.ts";
-import { consume } from "../../src/service/consume.ts";
+import { consume } from "../../src/server/service/consume.ts";
 import { appendOutcome, type Cluster } from "../harness/index.ts";
 import { ReplicaClients } from "../replica/clients.ts";
 import type { Host } from "./host.ts";

@@ -1,6 +1,6 @@
-import type { MembersSeen } from "../../src/agent/dependencies.ts";
+import type { MembersSeen } from "../../src/server/agent/dependencies.ts";
 import { below, chance, ProglogError, type Random } from "../../src/base/index.ts";
-import type { ReplicaStatus } from "../../src/replica/index.ts";
+import type { ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import { OneCluster, Participants } from "../checkers/index.ts";
 import { Cluster } from "../harness/index.ts";
 import { violationOf } from "../outcome.ts";

@@ -1,5 +1,5 @@
 import type { Entry, TopicPartition } from "../../src/base/index.ts";
-import type { PeerMessage } from "../../src/replica/index.ts";
+import type { PeerMessage } from "../../src/cluster/replica/index.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import type { Operator } from "./operator.ts";
 import type { Readers } from "./readers.ts";

@@ -1,6 +1,6 @@
 import { below, chance, type ConsumerOrder, type Random } from "../../src/base/index.ts";
-import { LANE_LIMITS, type LaneLimits } from "../../src/dispatch/index.ts";
-import type { CompactionOptions } from "../../src/replica/index.ts";
+import { LANE_LIMITS, type LaneLimits } from "../../src/groups/consumers/core/index.ts";
+import type { CompactionOptions } from "../../src/cluster/replica/index.ts";
 import { drawSwarm, type Swarm } from "../world/index.ts";
 import { TOPICS, type Ages } from "./ledger.ts";
 

@@ -1,11 +1,11 @@
 /** L1, L2, L3 and L5: what the servers show of partitions, compared with the ledger. */
 import { crc32 } from "node:zlib";
-import { decodeConsumeBatchResponse } from "../../src/api/index.ts";
+import { decodeConsumeBatchResponse } from "../../src/protocols/api/index.ts";
 import { splitBatches, type TopicPartition } from "../../src/base/index.ts";
-import { BATCHES, type RecordFormat } from "../../src/service/tails/page.ts";
-import type { TailSink, TailStream } from "../../src/service/tails/stream.ts";
-import type { PartitionTails } from "../../src/service/tails/tails.ts";
-import { tailsOf } from "../../src/service/targets.ts";
+import { BATCHES, type RecordFormat } from "../../src/server/service/tails/page.ts";
+import type { TailSink, TailStream } from "../../src/server/service/tails/stream.ts";
+import type { PartitionTails } from "../../src/server/service/tails/tails.ts";
+import { tailsOf } from "../../src/server/service/targets.ts";
 import { recordFactsOf, spanOf, type RecordFacts, type Span } from "./entries.ts";
 import { isBlank, nameOf, type Partition, type Stored } from "./ledger.ts";
 import type { Served, Server } from "./server.ts";

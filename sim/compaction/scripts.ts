@@ -1,5 +1,5 @@
 /** Failures of compaction that need a fixed order of events, or more time than a seed has. */
-import { LANE_LIMITS } from "../../src/dispatch/index.ts";
+import { LANE_LIMITS } from "../../src/groups/consumers/core/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { QUIET, World } from "../world/index.ts";
 import { shortened } from "./ambush.ts";

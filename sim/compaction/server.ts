@@ -1,9 +1,13 @@
 import { CONSUMERS_TOPIC, ProglogError, silentObserver } from "../../src/base/index.ts";
-import { Consumers } from "../../src/consumers/index.ts";
-import type { Log } from "../../src/log/index.ts";
-import { ClusterLog, type CompactionOptions, type Replica } from "../../src/replica/index.ts";
-import { Meter } from "../../src/service/memory/meter.ts";
-import { Tails } from "../../src/service/tails/tails.ts";
+import { Consumers } from "../../src/groups/consumers/driver/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import {
+  ClusterLog,
+  type CompactionOptions,
+  type Replica,
+} from "../../src/cluster/replica/index.ts";
+import { Meter } from "../../src/server/service/memory/meter.ts";
+import { Tails } from "../../src/server/service/tails/tails.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import type { Mixture } from "./mixture.ts";
 

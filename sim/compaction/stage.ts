@@ -1,5 +1,5 @@
 import { below, chance, ProglogError, type Fields, type Random } from "../../src/base/index.ts";
-import type { PeerMessage } from "../../src/replica/index.ts";
+import type { PeerMessage } from "../../src/cluster/replica/index.ts";
 import type { Report } from "../checkers/index.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";

@@ -1,8 +1,8 @@
 /** A group of our consumers on a compacted topic. Some lanes wait, so that switches pass them. */
 import { ProglogError, seededRandom } from "../../src/base/index.ts";
-import { GroupConsumer } from "../../src/client-core/index.ts";
+import { GroupConsumer } from "../../src/clients/core/index.ts";
 import type { RecordInput } from "../../src/base/index.ts";
-import type { Delivery, WorkerPorts } from "../../src/client-core/index.ts";
+import type { Delivery, WorkerPorts } from "../../src/clients/core/index.ts";
 import type { WorkRequest, WorkResponse } from "../../src/base/index.ts";
 import { LeaseChecker, type Place } from "../consumers/checker.ts";
 import { recordFactsOf } from "./entries.ts";

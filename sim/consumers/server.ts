@@ -1,4 +1,4 @@
-import { WorkRouter, type WorkRouterDeps } from "../../src/agent/work/work-router.ts";
+import { WorkRouter, type WorkRouterDeps } from "../../src/server/agent/work/work-router.ts";
 import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
@@ -6,8 +6,8 @@ import {
   silentObserver,
 } from "../../src/base/index.ts";
 import type { ConfigurationMember, TargetedBatch } from "../../src/base/index.ts";
-import { Consumers, type ConsumersOptions } from "../../src/consumers/index.ts";
-import { Meter } from "../../src/service/memory/meter.ts";
+import { Consumers, type ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
+import { Meter } from "../../src/server/service/memory/meter.ts";
 import { Process } from "../world/index.ts";
 import type { Topic } from "./log.ts";
 import type { Stage } from "./stage.ts";

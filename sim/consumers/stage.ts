@@ -1,5 +1,5 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
-import { LANE_LIMITS, type LaneLimits } from "../../src/dispatch/index.ts";
+import { LANE_LIMITS, type LaneLimits } from "../../src/groups/consumers/core/index.ts";
 import type { World } from "../world/index.ts";
 import type { CommittedLog } from "./log.ts";
 

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { decodeBatch } from "../../src/base/index.ts";
-import { replay, type StoredGroups } from "../../src/dispatch/index.ts";
+import { replay, type StoredGroups } from "../../src/groups/consumers/core/index.ts";
 
 /**
  * W6: no group stores more lanes than its limit, the records that remain after a deletion give the same

@@ -1,6 +1,6 @@
 import { isEmptiedBatch, ProglogError } from "../../src/base/index.ts";
 import type { Clock } from "../../src/base/index.ts";
-import type { ConsumersOptions } from "../../src/consumers/index.ts";
+import type { ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
 import { batchAt, type Partition } from "./log.ts";
 import type { Stage } from "./stage.ts";
 

@@ -1,7 +1,7 @@
 import { ProglogError, seededRandom } from "../../src/base/index.ts";
-import { GroupConsumer } from "../../src/client-core/index.ts";
+import { GroupConsumer } from "../../src/clients/core/index.ts";
 import type { RecordInput, WorkRequest, WorkResponse } from "../../src/base/index.ts";
-import type { Delivery, WorkerPorts } from "../../src/client-core/index.ts";
+import type { Delivery, WorkerPorts } from "../../src/clients/core/index.ts";
 import { Process } from "../world/index.ts";
 import type { Item, LeaseChecker } from "./checker.ts";
 import type { Servers } from "./servers.ts";

@@ -6,7 +6,7 @@ import {
   type Configuration,
   type Random,
 } from "../../src/base/index.ts";
-import type { ConfigurationChange, Entry, Message, Raft } from "../../src/raft/index.ts";
+import type { ConfigurationChange, Entry, Message, Raft } from "../../src/cluster/raft/index.ts";
 import type { LogFacts, StateFacts } from "../checkers/index.ts";
 import { Cluster, Machine, stateOf, type Site } from "../harness/index.ts";
 import { Network, type Swarm, type World } from "../world/index.ts";

@@ -18,7 +18,7 @@ import {
   type Ready,
   type Snapshot,
   type StorageResponse,
-} from "../../src/raft/index.ts";
+} from "../../src/cluster/raft/index.ts";
 import type { LogFacts, Watch } from "../checkers/index.ts";
 import type { ServedLog } from "../harness/index.ts";
 import { hashText } from "../world/index.ts";

@@ -1,5 +1,11 @@
 import { below, type Configuration, type Random } from "../../src/base/index.ts";
-import type { Entry, HardState, InitialState, Snapshot, Storage } from "../../src/raft/index.ts";
+import type {
+  Entry,
+  HardState,
+  InitialState,
+  Snapshot,
+  Storage,
+} from "../../src/cluster/raft/index.ts";
 import type { LogFacts } from "../checkers/index.ts";
 
 /** What must become durable together, as the core requests it. */

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { AssertionError, seededRandom } from "../../src/base/index.ts";
-import { overlayDisk, realDisk, type Disk, type DiskFile } from "../../src/log/index.ts";
+import { overlayDisk, realDisk, type Disk, type DiskFile } from "../../src/storage/log/index.ts";
 import { FaultDisk } from "./index.ts";
 
 type Subject = (work: (disk: Disk, directory: string) => Promise<void>) => Promise<void>;

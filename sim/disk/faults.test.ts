@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seededRandom } from "../../src/base/index.ts";
-import type { Disk } from "../../src/log/index.ts";
+import type { Disk } from "../../src/storage/log/index.ts";
 import type { DiskCallKind, DiskErrorCode, FaultDisk } from "./index.ts";
 import { bytes, get, ManualClock, newDisk, put, text } from "./testing.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { below, chance, seededRandom, type Random } from "../../src/base/index.ts";
-import type { DiskFile } from "../../src/log/index.ts";
+import type { DiskFile } from "../../src/storage/log/index.ts";
 import type { FaultDisk } from "./index.ts";
 import { ManualClock, newDisk } from "./testing.ts";
 

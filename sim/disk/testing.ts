@@ -1,5 +1,5 @@
 import { seededRandom, type Clock } from "../../src/base/index.ts";
-import type { Disk } from "../../src/log/index.ts";
+import type { Disk } from "../../src/storage/log/index.ts";
 import { FaultDisk, type FaultDiskOptions } from "./index.ts";
 
 export function newDisk(options: Partial<FaultDiskOptions> = {}): FaultDisk {

@@ -9,7 +9,7 @@ import {
   type Profile,
   PROFILES,
   type StreamMessage,
-} from "../../src/gossip/index.ts";
+} from "../../src/cluster/gossip/index.ts";
 import { type SimulatedCodec, simulatedCodec, streamBytes } from "./codec.ts";
 import { Network, type NetworkOptions } from "./network.ts";
 

@@ -5,7 +5,7 @@ import type {
   QueryFilter,
   SerfMessage,
   StreamMessage,
-} from "../../src/gossip/index.ts";
+} from "../../src/cluster/gossip/index.ts";
 
 /** Fields with their names on the wire, which add to the size of a message. */
 type Fields = readonly (readonly [key: string, value: unknown])[];

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { type GossipEvent, PROFILES } from "../../src/gossip/index.ts";
+import { type GossipEvent, PROFILES } from "../../src/cluster/gossip/index.ts";
 import type { Cluster } from "./index.ts";
 import { type SimulatedMember, startCluster } from "./index.ts";
 import { measureSpeed } from "./measure.ts";

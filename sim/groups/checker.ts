@@ -1,4 +1,4 @@
-import type { Groups, SyncReply } from "../../src/groups/index.ts";
+import type { Groups, SyncReply } from "../../src/groups/kafka/core/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { OffsetHistory } from "./offset-history.ts";
 

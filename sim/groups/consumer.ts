@@ -1,5 +1,5 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
-import { GROUP_ERROR, type GroupReply, type JoinReply } from "../../src/groups/index.ts";
+import { GROUP_ERROR, type GroupReply, type JoinReply } from "../../src/groups/kafka/core/index.ts";
 import type { World } from "../world/index.ts";
 import { decodeAssignment, encodeAssignment, type GroupChecker, type Identity } from "./checker.ts";
 import type { Connection } from "./connection.ts";

@@ -1,7 +1,7 @@
 /** The checks of consumer groups. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Groups } from "../../src/groups/index.ts";
+import type { Groups } from "../../src/groups/kafka/core/index.ts";
 import { GroupChecker } from "./checker.ts";
 import { OffsetHistory } from "./offset-history.ts";
 

@@ -5,7 +5,7 @@ import {
   Groups,
   type GroupsAction,
   GroupTable,
-} from "../../src/groups/index.ts";
+} from "../../src/groups/kafka/core/index.ts";
 import type { World } from "../world/index.ts";
 import type { GroupChecker } from "./checker.ts";
 

@@ -6,7 +6,7 @@ import {
   ProglogError,
   type Random,
 } from "../../src/base/index.ts";
-import type { ReplicaStatus } from "../../src/replica/index.ts";
+import type { ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import { LogStart, Watch, type StateFacts, type Violation } from "../checkers/index.ts";
 import { violationOf } from "../outcome.ts";
 import { drawSwarm, type Links, type Swarm, type World } from "../world/index.ts";

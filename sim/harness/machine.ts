@@ -1,5 +1,5 @@
 import { below, type ProglogError, type Random } from "../../src/base/index.ts";
-import type { ReplicaStatus } from "../../src/replica/index.ts";
+import type { ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import type { LogFacts, Report, StateFacts } from "../checkers/index.ts";
 import { Process, type Swarm, type World } from "../world/index.ts";
 

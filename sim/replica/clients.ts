@@ -1,5 +1,5 @@
 import { below, chance, type ProducerIdentity } from "../../src/base/index.ts";
-import type { RetentionRule } from "../../src/replica/index.ts";
+import type { RetentionRule } from "../../src/cluster/replica/index.ts";
 import { appendOutcome, Clients, type Cluster } from "../harness/index.ts";
 import type { DiskMachine } from "./machine.ts";
 

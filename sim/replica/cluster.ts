@@ -1,5 +1,5 @@
 import { below, chance, NO_MEMBERS, ProglogError, type Random } from "../../src/base/index.ts";
-import type { PeerMessage, Replica, ReplicaStatus } from "../../src/replica/index.ts";
+import type { PeerMessage, Replica, ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import { describeTopics, TopicLog } from "../checkers/index.ts";
 import { Cluster } from "../harness/index.ts";
 import { Network, type Swarm, type World } from "../world/index.ts";

@@ -9,7 +9,7 @@ import {
   type ProglogError,
   type Random,
 } from "../../src/base/index.ts";
-import { Log } from "../../src/log/index.ts";
+import { Log } from "../../src/storage/log/index.ts";
 import {
   type CompactionOptions,
   type PeerMessage,
@@ -17,7 +17,7 @@ import {
   Replica,
   type ReplicaStatus,
   type ReplicaTiming,
-} from "../../src/replica/index.ts";
+} from "../../src/cluster/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";

@@ -7,7 +7,7 @@ import type {
   RecordInput,
   TopicPartition,
 } from "../../src/base/index.ts";
-import type { Replica } from "../../src/replica/index.ts";
+import type { Replica } from "../../src/cluster/replica/index.ts";
 import { checkDrain, checkTopicHistory } from "../checkers/index.ts";
 import type { TopicAttempt, TopicRead, TopicRecord, Violation } from "../checkers/index.ts";
 import { appendOutcome, drain, recordsIn } from "../harness/index.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { PeerMessage } from "../../src/replica/index.ts";
+import type { PeerMessage } from "../../src/cluster/replica/index.ts";
 import { Watch } from "../checkers/index.ts";
 import { ContentDigests } from "./content.ts";
 import { watchMessage } from "./wire.ts";

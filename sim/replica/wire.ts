@@ -1,4 +1,4 @@
-import type { PeerMessage } from "../../src/replica/index.ts";
+import type { PeerMessage } from "../../src/cluster/replica/index.ts";
 import type { TopicLog, VoteFacts, Watch } from "../checkers/index.ts";
 import { logUpTo } from "../harness/index.ts";
 import type { ContentDigests } from "./content.ts";

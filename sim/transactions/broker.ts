@@ -4,11 +4,11 @@ import {
   silentCallObserver,
   silentObserver,
 } from "../../src/base/index.ts";
-import { Coordinator } from "../../src/coordinator/index.ts";
-import { KafkaServer } from "../../src/kafka/index.ts";
-import { Room } from "../../src/kafka/request-memory.ts";
-import { ClusterLog, type Replica } from "../../src/replica/index.ts";
-import { Meter } from "../../src/service/memory/meter.ts";
+import { Coordinator } from "../../src/groups/kafka/driver/index.ts";
+import { KafkaServer } from "../../src/protocols/kafka/index.ts";
+import { Room } from "../../src/protocols/kafka/request-memory.ts";
+import { ClusterLog, type Replica } from "../../src/cluster/replica/index.ts";
+import { Meter } from "../../src/server/service/memory/meter.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 
 /** More than all requests of a run need. The default depends on the machine. */

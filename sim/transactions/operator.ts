@@ -1,5 +1,5 @@
 import { below, chance, type Random, type TopicPartition } from "../../src/base/index.ts";
-import { OFFSET_COMMIT } from "../../src/kafka/messages/index.ts";
+import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
 import { ask, reclaim } from "../archive/load.ts";
 import type { Broker, Served } from "./broker.ts";
 import { TOPICS } from "./ledger.ts";

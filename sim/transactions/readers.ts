@@ -1,6 +1,6 @@
 /** K2: what the servers show of partitions, compared with the ledger. */
 import { below, chance, type Random, type TopicPartition } from "../../src/base/index.ts";
-import { FETCH } from "../../src/kafka/messages/index.ts";
+import { FETCH } from "../../src/protocols/kafka/messages/index.ts";
 import type { Broker, Served } from "./broker.ts";
 import { batchFactsOf } from "./entries.ts";
 import { inputOf, TOPICS, type Batch, type Partition } from "./ledger.ts";

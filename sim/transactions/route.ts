@@ -1,7 +1,10 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
-import { decodeResponseHeader, encodeRequestHeader } from "../../src/kafka/messages/index.ts";
-import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
+import {
+  decodeResponseHeader,
+  encodeRequestHeader,
+} from "../../src/protocols/kafka/messages/index.ts";
+import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
 import { exponential } from "../world/index.ts";
 import type { Broker } from "./broker.ts";
 import { ServerSocket } from "./socket.ts";

@@ -1,5 +1,5 @@
 import { asTransactional, encodeBatch, type TopicPartition } from "../../src/base/index.ts";
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
 import {
   ADD_OFFSETS_TO_TXN,
   ADD_PARTITIONS_TO_TXN,
@@ -8,7 +8,7 @@ import {
   OFFSET_FETCH,
   PRODUCE,
   TXN_OFFSET_COMMIT,
-} from "../../src/kafka/messages/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
 import { labelOf } from "./entries.ts";
 import { TOPICS, type SentBatch } from "./ledger.ts";
 import { Route } from "./route.ts";

@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { keyOf, loadConfig, SETTINGS } from "../agent/index.ts";
-import type { AgentConfig, Setting } from "../agent/index.ts";
+import { keyOf, loadConfig, SETTINGS } from "#server/agent";
+import type { AgentConfig, Setting } from "#server/agent";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { describe, test } from "node:test";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
-import { FakeLogServer } from "../client/testing/fake-log-server.ts";
+import { FakeLogServer } from "../clients/node/testing/fake-log-server.ts";
 
 describe("the command line", () => {
   test("prints the version and the help on standard output", async () => {

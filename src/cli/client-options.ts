@@ -9,9 +9,9 @@ import {
   parseMoment,
   ProglogError,
   UINT32_MAX,
-} from "../base/index.ts";
-import { connect } from "../client/index.ts";
-import type { Client, ClientTls, Position, Topic } from "../client/index.ts";
+} from "#base";
+import { connect } from "#clients/node";
+import type { Client, ClientTls, Position, Topic } from "#clients/node";
 import { CONNECTION_OPTIONS } from "./help.ts";
 import * as limits from "./limits.ts";
 import type { CommonOptions, Context } from "./run.ts";

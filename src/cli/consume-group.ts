@@ -1,5 +1,5 @@
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
-import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "../client/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
+import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "#clients/node";
 import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import { printerOf, type RecordFormat } from "./output/record-printer.ts";

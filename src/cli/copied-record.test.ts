@@ -7,7 +7,7 @@ import {
   encodeBatch,
   RecordCursor,
   validateBatch,
-} from "../base/index.ts";
+} from "#base";
 import { splitAtGaps } from "./copied-record.ts";
 
 test("a batch with gaps becomes batches that an append accepts, with the same records", async () => {

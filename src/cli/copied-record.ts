@@ -6,9 +6,9 @@ import {
   recordBytes,
   replaceRecords,
   stampBatch,
-} from "../base/index.ts";
-import type { RecordInput } from "../base/index.ts";
-import { encodeLz4, openBatch } from "../compression/index.ts";
+} from "#base";
+import type { RecordInput } from "#base";
+import { encodeLz4, openBatch } from "#storage/compression";
 import * as limits from "./limits.ts";
 import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";

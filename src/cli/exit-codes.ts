@@ -1,4 +1,4 @@
-import type { ErrorCode } from "../base/index.ts";
+import type { ErrorCode } from "#base";
 
 /** Exit codes of the process. They never change, because scripts depend on them. */
 export const EXIT = {

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { commitOffsets, ODD_NAME } from "../../test/support/consumer-groups.ts";
 import { runCli } from "../../test/support/server.ts";
 import type { CliResult } from "../../test/support/server.ts";
-import { startTestServer } from "../testing/index.ts";
-import type { TestServer } from "../testing/index.ts";
+import { startTestServer } from "#clients/test-server";
+import type { TestServer } from "#clients/test-server";
 
 /** A server with a topic of three records, and a group that has processed one of them. */
 async function serverWithGroup(name: string): Promise<TestServer> {

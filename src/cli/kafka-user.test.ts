@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { beginCli, runCli } from "../../test/support/server.ts";
-import { Users } from "../auth/index.ts";
+import { Users } from "#server/auth";
 
 describe("kafka-user", () => {
   test("prints a line for the file of users", async () => {

@@ -4,9 +4,9 @@ import {
   DEFAULT_TOPIC,
   MAY_BE_INCOMPLETE,
   readBatchHeader,
-} from "../base/index.ts";
-import type { Offsets, Topic } from "../client/index.ts";
-import { openBatch } from "../compression/index.ts";
+} from "#base";
+import type { Offsets, Topic } from "#clients/node";
+import { openBatch } from "#storage/compression";
 
 /**
  * The offset at which the last `count` records of a partition begin. Offsets can be gaps, so it reads backward, in

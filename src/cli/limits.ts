@@ -1,7 +1,7 @@
-import { partitionsMax, topicSettingsBytesMax } from "../api/limits.ts";
+import { partitionsMax, topicSettingsBytesMax } from "../protocols/api/limits.ts";
 
-export * from "../api/limits.ts";
-export * from "../auth/limits.ts";
+export * from "../protocols/api/limits.ts";
+export * from "../server/auth/limits.ts";
 
 /** The time to write the last log lines when the process stops. */
 export const lastLinesTimeoutMs = 2_000;

@@ -1,4 +1,4 @@
-import { ProglogError, textChunks } from "../base/index.ts";
+import { ProglogError, textChunks } from "#base";
 import * as limits from "./limits.ts";
 
 const NEWLINE = 0x0a;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { startMember, until } from "../../test/support/memberships.ts";
 import { makeFolder } from "../../test/support/program.ts";
-import { PROFILES } from "../gossip/index.ts";
+import { PROFILES } from "#cluster/gossip";
 import { FREE_PORTS, runCli, startCli, startServer } from "../../test/support/server.ts";
 
 async function freePort(): Promise<number> {

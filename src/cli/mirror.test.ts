@@ -7,9 +7,9 @@ import {
   encodeBatch,
   ProglogError,
   replaceRecords,
-} from "../base/index.ts";
-import { connect } from "../client/index.ts";
-import { FakeLogServer } from "../client/testing/fake-log-server.ts";
+} from "#base";
+import { connect } from "#clients/node";
+import { FakeLogServer } from "../clients/node/testing/fake-log-server.ts";
 import { oversizedBatch } from "./copied-record.ts";
 import * as limits from "./limits.ts";
 import { PartitionMirror } from "./mirror/partition-mirror.ts";

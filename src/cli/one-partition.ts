@@ -1,7 +1,7 @@
 /** The partition of a command that destroys records by their offsets. */
 import type { Command } from "commander";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
-import type { TopicPartition } from "../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
+import type { TopicPartition } from "#base";
 import {
   addressOf,
   connectTo,

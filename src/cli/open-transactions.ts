@@ -1,6 +1,6 @@
 /** The open transactions that `topic describe` and `group describe` show. */
-import { DEFAULT_TOPIC, printable, ProglogError } from "../base/index.ts";
-import type { GroupDetails, ListedTransaction, TopicInfo } from "../base/index.ts";
+import { DEFAULT_TOPIC, printable, ProglogError } from "#base";
+import type { GroupDetails, ListedTransaction, TopicInfo } from "#base";
 import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
 import * as limits from "./limits.ts";
 import { clientOf } from "./operator.ts";

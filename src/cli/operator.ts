@@ -1,10 +1,10 @@
 /** What the commands of operators share. */
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { keyOf, SETTINGS } from "../agent/index.ts";
-import { isUnlimited, withNumericRetention, zeroKeepsAll } from "../base/index.ts";
-import { ClusterClient } from "../client/index.ts";
-import type { TopicSettings } from "../client/index.ts";
+import { keyOf, SETTINGS } from "#server/agent";
+import { isUnlimited, withNumericRetention, zeroKeepsAll } from "#base";
+import { ClusterClient } from "#clients/node";
+import type { TopicSettings } from "#clients/node";
 import { addClientOptions, addressOf, tlsOf } from "./client-options.ts";
 import type { ClientOptions, TopicChoice } from "./client-options.ts";
 import { notice } from "./output/notice.ts";

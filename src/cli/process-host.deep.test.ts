@@ -11,8 +11,8 @@ import { cleanEnvironment, freePorts, makeFolder } from "../../test/support/prog
 import { commandExists, skipUnless } from "../../test/support/require.ts";
 import { CLI } from "../../test/support/server.ts";
 import { freePort } from "../../test/system/support/ports.ts";
-import { connect } from "../client/index.ts";
-import { startTestServer } from "../testing/index.ts";
+import { connect } from "#clients/node";
+import { startTestServer } from "#clients/test-server";
 
 const READY = / ready: http (\S+), grpc (\S+), .* pid (\d+)/;
 const hasTerminals = skipUnless(commandExists("script"), "the program script");

@@ -1,5 +1,5 @@
 import { Command, CommanderError } from "commander";
-import { printable } from "../base/index.ts";
+import { printable } from "#base";
 import { EXIT } from "./exit-codes.ts";
 import { HELP } from "./help.ts";
 import type { Host } from "./host.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { runCli, startServer } from "../../test/support/server.ts";
 import type { CliResult } from "../../test/support/server.ts";
-import { partitionOfKey } from "../base/index.ts";
+import { partitionOfKey } from "#base";
 
 type Cli = (line: string, input?: string) => Promise<CliResult>;
 

@@ -1,5 +1,5 @@
 import type { Readable } from "node:stream";
-import { foregroundClock, outOfRangeMessage, ProglogError, within } from "../base/index.ts";
+import { foregroundClock, outOfRangeMessage, ProglogError, within } from "#base";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import type { EndSignal, Host } from "./host.ts";
 import * as limits from "./limits.ts";

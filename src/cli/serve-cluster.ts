@@ -1,8 +1,8 @@
 import * as path from "node:path";
-import { letHeapGrow, parseAddress, startAgent } from "../agent/index.ts";
-import type { Agent, AgentConfig, AgentOptions } from "../agent/index.ts";
-import { formatAddress, unlessAborted, untilAborted } from "../base/index.ts";
-import type { ProglogError } from "../base/index.ts";
+import { letHeapGrow, parseAddress, startAgent } from "#server/agent";
+import type { Agent, AgentConfig, AgentOptions } from "#server/agent";
+import { formatAddress, unlessAborted, untilAborted } from "#base";
+import type { ProglogError } from "#base";
 import type { Context } from "./run.ts";
 import { addressesOf, sayKafkaAddresses, sayVariables, suggest, untilSignal } from "./serve.ts";
 import type { ClientAccess } from "./serve.ts";

@@ -1,6 +1,6 @@
-import { letHeapGrow, startAgent } from "../agent/index.ts";
-import type { Agent, AgentConfig } from "../agent/index.ts";
-import { ProglogError, untilAborted } from "../base/index.ts";
+import { letHeapGrow, startAgent } from "#server/agent";
+import type { Agent, AgentConfig } from "#server/agent";
+import { ProglogError, untilAborted } from "#base";
 import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
 import { version } from "./version.ts";

@@ -1,7 +1,7 @@
 /** `proglog smoke` passes only if every server has all records. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { FakeCluster } from "../client/testing/fake-cluster.ts";
+import { FakeCluster } from "../clients/node/testing/fake-cluster.ts";
 import { startCluster } from "../../test/support/cluster.ts";
 import { runCli, startServer } from "../../test/support/server.ts";
 

@@ -7,9 +7,9 @@ import {
   ProglogError,
   settingsOfCopy,
   storedSettings,
-} from "../base/index.ts";
-import type { TopicInfo, TopicSettings } from "../base/index.ts";
-import type { Client, Topic } from "../client/index.ts";
+} from "#base";
+import type { TopicInfo, TopicSettings } from "#base";
+import type { Client, Topic } from "#clients/node";
 import { notice } from "./output/notice.ts";
 import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";

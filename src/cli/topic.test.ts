@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startTestServer } from "../testing/index.ts";
+import { startTestServer } from "#clients/test-server";
 import { beginCli, FREE_PORTS, runCli } from "../../test/support/server.ts";
 
 async function cli(address: string, args: readonly string[], input = ""): Promise<string> {

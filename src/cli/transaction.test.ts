@@ -4,8 +4,8 @@ import { RawProducer, TOPIC } from "../../test/kafka/raw-producer.ts";
 import { ODD_NAME } from "../../test/support/consumer-groups.ts";
 import { KafkaClient } from "../../test/support/kafka-client.ts";
 import { runCli } from "../../test/support/server.ts";
-import { connect } from "../browser/index.ts";
-import { startTestServer } from "../testing/index.ts";
+import { connect } from "#clients/browser";
+import { startTestServer } from "#clients/test-server";
 
 test("an operator finds the transaction that holds readers back, and aborts it", async () => {
   await using server = await startTestServer({ topics: [TOPIC, "other"] });

@@ -1,7 +1,7 @@
 /** Parses typed values of flags, arguments and variables: removes quotes and spaces, and expands `~`. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, misconfigured, pathAsMeant, ProglogError } from "../base/index.ts";
+import { asMeant, misconfigured, pathAsMeant, ProglogError } from "#base";
 import type { Host } from "./host.ts";
 
 /** Parses a path. Throws `CONFIGURATION` with the flag or variable `name` if the text cannot be a path. */

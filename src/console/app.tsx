@@ -2,7 +2,7 @@
 import "./app.css";
 import type { ComponentChildren, VNode } from "preact";
 import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
-import { printable } from "../base/index.ts";
+import { printable } from "#base";
 import { GroupPage } from "./groups/group-page.tsx";
 import { GroupsPage } from "./groups/groups-page.tsx";
 import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";

@@ -1,7 +1,7 @@
 /** Two clients use one name of consumers for different topics. Their commands pass through a follower. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as kafka from "../../src/kafka/messages/index.ts";
+import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
 

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
-import * as api from "../../src/api/index.ts";
+import * as api from "../../src/protocols/api/index.ts";
 import { deadTopicOf } from "../../src/base/index.ts";
-import * as kafka from "../../src/kafka/messages/index.ts";
+import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { until } from "../support/cluster.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";

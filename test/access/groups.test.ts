@@ -1,10 +1,10 @@
 /** Clients of different topics on one server: their groups, and what they learn of each other. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as api from "../../src/api/index.ts";
+import * as api from "../../src/protocols/api/index.ts";
 import { GROUPS_TOPIC } from "../../src/base/index.ts";
-import { subscription } from "../../src/groups/testing/lab.ts";
-import * as kafka from "../../src/kafka/messages/index.ts";
+import { subscription } from "../../src/groups/kafka/core/testing/lab.ts";
+import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { offsetOf, RawProducer } from "../kafka/raw-producer.ts";
 import { until } from "../support/cluster.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";

@@ -7,19 +7,19 @@ import { text as textOf } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { credentials as grpc } from "@grpc/grpc-js";
-import type { Agent } from "../../src/agent/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
 import {
   decodeCreateProducerResponse,
   decodeProduceResponse,
   encodeCreateProducerRequest,
   encodeProduceBatchRequest,
-} from "../../src/api/index.ts";
-import { issueCertificate } from "../../src/auth/index.ts";
-import type { KeyPairPem } from "../../src/auth/index.ts";
+} from "../../src/protocols/api/index.ts";
+import { issueCertificate } from "../../src/server/auth/index.ts";
+import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import type { AppendAnswer, ProducerIdentity, ProducerStamp } from "../../src/base/index.ts";
-import { connect } from "../../src/client/index.ts";
-import * as limits from "../../src/replica/limits.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import * as limits from "../../src/cluster/replica/limits.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import type { ClusterCredentials } from "../support/cluster-credentials.ts";
 import { startCluster } from "../support/cluster.ts";

@@ -7,14 +7,14 @@ import { PassThrough } from "node:stream";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
-import { CommandSender } from "../../src/agent/cluster/command-sender.ts";
-import { ConnectionShares } from "../../src/agent/connection-shares.ts";
-import * as agentLimits from "../../src/agent/limits.ts";
-import { HeldPolls } from "../../src/agent/work/held-polls.ts";
-import { WorkSender } from "../../src/agent/work/work-link.ts";
-import { encodeWorkResponse } from "../../src/api/index.ts";
-import { Passwords } from "../../src/auth/sasl.ts";
-import { userLine, Users } from "../../src/auth/users.ts";
+import { CommandSender } from "../../src/server/agent/cluster/command-sender.ts";
+import { ConnectionShares } from "../../src/server/agent/connection-shares.ts";
+import * as agentLimits from "../../src/server/agent/limits.ts";
+import { HeldPolls } from "../../src/server/agent/work/held-polls.ts";
+import { WorkSender } from "../../src/server/agent/work/work-link.ts";
+import { encodeWorkResponse } from "../../src/protocols/api/index.ts";
+import { Passwords } from "../../src/server/auth/sasl.ts";
+import { userLine, Users } from "../../src/server/auth/users.ts";
 import {
   BatchBuilder,
   encodeBatch,
@@ -30,31 +30,36 @@ import type {
   SharedLimit,
   WorkRequest,
 } from "../../src/base/index.ts";
-import { compressBatch, inflateInPieces } from "../../src/compression/index.ts";
-import { RecordCache } from "../../src/consumers/record-cache.ts";
-import * as consumerLimits from "../../src/consumers/limits.ts";
-import type { Dependencies } from "../../src/consumers/options.ts";
-import { bytes, requestOf, resultOf, withRig } from "../../src/consumers/testing/rig.ts";
-import type { Rig } from "../../src/consumers/testing/rig.ts";
-import { Groups } from "../../src/groups/groups.ts";
-import { Lab } from "../../src/groups/testing/lab.ts";
-import { CONSUME_RESPONSES } from "../../src/grpc/consume-stream.ts";
-import { InFlightBytes } from "../../src/grpc/produce-call.ts";
-import { Allocation, Pool } from "../../src/kafka/memory-pool.ts";
-import { InflationBacklog } from "../../src/replica/appends/ordered-appends.ts";
-import { decodeForwardRequest } from "../../src/replica/forward/codec.ts";
-import { Forwarder } from "../../src/replica/forward/sender.ts";
-import type { LocalAppends } from "../../src/replica/forward/sender.ts";
-import { ProducerTable } from "../../src/replica/producers/producers.ts";
-import { withReplica } from "../../src/replica/testing/sole-voter.ts";
-import { readRecord } from "../../src/service/consume.ts";
-import { Meter, Tails } from "../../src/service/index.ts";
-import type { PartitionReader } from "../../src/service/index.ts";
-import { processMeter } from "../../src/service/memory/meter.ts";
-import { firstAtTime } from "../../src/service/offsets-by-time.ts";
-import { cutRun } from "../../src/service/tails/cut.ts";
-import { inflateRun } from "../../src/service/tails/inflate.ts";
-import { LargeBatches } from "../../src/service/tails/large-batches.ts";
+import { compressBatch, inflateInPieces } from "../../src/storage/compression/index.ts";
+import { RecordCache } from "../../src/groups/consumers/driver/record-cache.ts";
+import * as consumerLimits from "../../src/groups/consumers/driver/limits.ts";
+import type { Dependencies } from "../../src/groups/consumers/driver/options.ts";
+import {
+  bytes,
+  requestOf,
+  resultOf,
+  withRig,
+} from "../../src/groups/consumers/driver/testing/rig.ts";
+import type { Rig } from "../../src/groups/consumers/driver/testing/rig.ts";
+import { Groups } from "../../src/groups/kafka/core/groups.ts";
+import { Lab } from "../../src/groups/kafka/core/testing/lab.ts";
+import { CONSUME_RESPONSES } from "../../src/protocols/grpc/consume-stream.ts";
+import { InFlightBytes } from "../../src/protocols/grpc/produce-call.ts";
+import { Allocation, Pool } from "../../src/protocols/kafka/memory-pool.ts";
+import { InflationBacklog } from "../../src/cluster/replica/appends/ordered-appends.ts";
+import { decodeForwardRequest } from "../../src/cluster/replica/forward/codec.ts";
+import { Forwarder } from "../../src/cluster/replica/forward/sender.ts";
+import type { LocalAppends } from "../../src/cluster/replica/forward/sender.ts";
+import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
+import { withReplica } from "../../src/cluster/replica/testing/sole-voter.ts";
+import { readRecord } from "../../src/server/service/consume.ts";
+import { Meter, Tails } from "../../src/server/service/index.ts";
+import type { PartitionReader } from "../../src/server/service/index.ts";
+import { processMeter } from "../../src/server/service/memory/meter.ts";
+import { firstAtTime } from "../../src/server/service/offsets-by-time.ts";
+import { cutRun } from "../../src/server/service/tails/cut.ts";
+import { inflateRun } from "../../src/server/service/tails/inflate.ts";
+import { LargeBatches } from "../../src/server/service/tails/large-batches.ts";
 import { ManualClock } from "../log/manual-clock.ts";
 import { MemoryCommitLog } from "../support/memory-commit-log.ts";
 

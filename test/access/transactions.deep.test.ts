@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { issueCertificate } from "../../src/auth/index.ts";
+import { issueCertificate } from "../../src/server/auth/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import { makeFolder } from "../support/program.ts";

@@ -1,8 +1,8 @@
 /** Makes archives of a `Server` with the real writers, and restores them. */
-import { planRestore, restoreLog } from "../../src/archive/index.ts";
-import type { ObjectStore, RestoreTarget } from "../../src/archive/index.ts";
-import { ArchiveWriter } from "../../src/archive/writer/archive-writer.ts";
-import { runBackup } from "../../src/archive/writer/backup.ts";
+import { planRestore, restoreLog } from "../../src/storage/archive/index.ts";
+import type { ObjectStore, RestoreTarget } from "../../src/storage/archive/index.ts";
+import { ArchiveWriter } from "../../src/storage/archive/writer/archive-writer.ts";
+import { runBackup } from "../../src/storage/archive/writer/backup.ts";
 import { seededRandom } from "../../src/base/index.ts";
 import type { Clock } from "../../src/base/index.ts";
 import { Server, START_MS } from "./log-program.ts";

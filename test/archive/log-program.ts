@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { FaultDisk } from "../../sim/disk/index.ts";
-import { logSource } from "../../src/archive/packs/source.ts";
-import type { LogSourceOptions, PackSource } from "../../src/archive/packs/source.ts";
+import { logSource } from "../../src/storage/archive/packs/source.ts";
+import type { LogSourceOptions, PackSource } from "../../src/storage/archive/packs/source.ts";
 import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
@@ -13,7 +13,7 @@ import {
   seededRandom,
 } from "../../src/base/index.ts";
 import type { Entry, EntryType, Random } from "../../src/base/index.ts";
-import { encodeLz4, openBatch } from "../../src/compression/index.ts";
+import { encodeLz4, openBatch } from "../../src/storage/compression/index.ts";
 import {
   DEFAULT_PARTITION,
   encodeLogStart,
@@ -22,10 +22,10 @@ import {
   encodeTopicChange,
   ENTRY_TYPE,
   partsOf,
-} from "../../src/log/index.ts";
-import type { KnownErasure, Log, LogOptions, PartitionId } from "../../src/log/index.ts";
-import { encodeProducerCreated } from "../../src/replica/producers/codec.ts";
-import { ProducerTable } from "../../src/replica/producers/producers.ts";
+} from "../../src/storage/log/index.ts";
+import type { KnownErasure, Log, LogOptions, PartitionId } from "../../src/storage/log/index.ts";
+import { encodeProducerCreated } from "../../src/cluster/replica/producers/codec.ts";
+import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { openOn, prepare } from "../log/workload.ts";
 import { asSnappy, asZstd, compressed } from "../support/compressed.ts";
 

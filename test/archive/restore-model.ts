@@ -1,9 +1,9 @@
 /** Archives a random program from two logs with different segments, and restores it at many targets. */
 import assert from "node:assert/strict";
-import { describeArchive, planRestore, verifyArchive } from "../../src/archive/index.ts";
-import { readArchive } from "../../src/archive/catalog/view.ts";
-import { readObject } from "../../src/archive/packs/stored.ts";
-import { MemoryStore } from "../../src/archive/testing/memory-store.ts";
+import { describeArchive, planRestore, verifyArchive } from "../../src/storage/archive/index.ts";
+import { readArchive } from "../../src/storage/archive/catalog/view.ts";
+import { readObject } from "../../src/storage/archive/packs/stored.ts";
+import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { below, chance, seededRandom } from "../../src/base/index.ts";
 import type { Entry } from "../../src/base/index.ts";
 import { archiveTail, backUp, restored } from "./archives.ts";

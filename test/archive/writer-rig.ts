@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { World } from "../../sim/world/index.ts";
-import { planRestore, readArchive, restoreLog } from "../../src/archive/index.ts";
-import type { ArchiveView, RestoreTarget } from "../../src/archive/index.ts";
-import { keyOf } from "../../src/archive/packs/row.ts";
-import { MemoryStore } from "../../src/archive/testing/memory-store.ts";
+import { planRestore, readArchive, restoreLog } from "../../src/storage/archive/index.ts";
+import type { ArchiveView, RestoreTarget } from "../../src/storage/archive/index.ts";
+import { keyOf } from "../../src/storage/archive/packs/row.ts";
+import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import type { Clock } from "../../src/base/index.ts";
 import { Program, Server, START_MS } from "./log-program.ts";
 

@@ -1,7 +1,7 @@
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ClusterClient, connect } from "../../src/client/index.ts";
-import type { Client } from "../../src/client/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
 import { clockEnvironment, setClock } from "./clocks.ts";
 import { Disks } from "./disks.ts";
 import { Program } from "./program.ts";

@@ -18,9 +18,15 @@ test("the text of each planted bug occurs once in the source", () => {
 });
 
 test("a planted bug whose text does not occur is an error", () => {
-  const lost = { name: "x", file: "src/log/log.ts", find: "not there", replace: "", why: "" };
+  const lost = {
+    name: "x",
+    file: "src/storage/log/log.ts",
+    find: "not there",
+    replace: "",
+    why: "",
+  };
   assert.throws(
     () => sourceWith(lost),
-    /the text of the planted bug "x" must occur exactly once in src\/log\/log\.ts/,
+    /the text of the planted bug "x" must occur exactly once in src\/storage\/log\/log\.ts/,
   );
 });

@@ -15,7 +15,7 @@ function known(name: string, mistake: string): Mistake[] {
 const OWN: readonly Mistake[] = [
   {
     name: "answer-before-commit",
-    file: "src/replica/appends/answers.ts",
+    file: "src/cluster/replica/appends/answers.ts",
     find: "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);",
     replace:
       "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);\n    setImmediate(() => {\n      if (this.#heldCount === 0) this.commit(Number.MAX_SAFE_INTEGER);\n    });",
@@ -24,35 +24,35 @@ const OWN: readonly Mistake[] = [
   ...known("stale-linearizable-read", "barrier-without-round"),
   {
     name: "producers-lost-on-install",
-    file: "src/log/log.ts",
+    file: "src/storage/log/log.ts",
     find: "const side = { ...marker, salt:",
     replace: "const side = { ...marker, state: new Uint8Array(0), salt:",
     why: "a server that installs a marker forgets the producers",
   },
   {
     name: "empty-server-answers",
-    file: "src/agent/cluster/readiness.ts",
+    file: "src/server/agent/cluster/readiness.ts",
     find: "const refuses = !isMember || (this.#isBehind && !isLastResort);",
     replace: "const refuses = isMember && this.#isBehind && !isLastResort;",
     why: "a server without a cluster answers reads from its empty log",
   },
   {
     name: "empty-server-answers-kafka",
-    file: "src/kafka/connection.ts",
+    file: "src/protocols/kafka/connection.ts",
     find: "const refusal = this.#options.services.topics.readRefusal?.();",
     replace: "const refusal = undefined;",
     why: "a server without a cluster tells Kafka's clients that there are no topics",
   },
   {
     name: "lagging-server-keeps-readers",
-    file: "src/agent/cluster/readiness.ts",
+    file: "src/server/agent/cluster/readiness.ts",
     find: "else if (!this.#isCaughtUp) reason = CATCHING_UP;",
     replace: "else this.#isBehind = false;",
     why: "a server that is far behind passes health checks and answers reads",
   },
   {
     name: "pause-restarts-absence",
-    file: "src/replica/consensus/absences.ts",
+    file: "src/cluster/replica/consensus/absences.ts",
     find: "this.#listenedMs += wasPaused ? this.#tickMs : gapMs;",
     replace:
       "this.#listenedMs += gapMs;\n    if (wasPaused) this.#countsFromMs = this.#listenedMs;",

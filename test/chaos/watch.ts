@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { ClusterClient } from "../../src/client/index.ts";
-import type { ClusterMember, ClusterStatus } from "../../src/client/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import type { ClusterMember, ClusterStatus } from "../../src/clients/node/index.ts";
 import type { Lab, Place } from "./lab.ts";
 
 /** A leader with the time at which it was first observed. */

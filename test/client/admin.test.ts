@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { limits } from "../../src/base/index.ts";
-import { connect as connectPage } from "../../src/browser/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 
 const INVALID = { code: "INVALID_ARGUMENT" };
 let server: TestServer;

@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect as connectPage } from "../../src/browser/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
 import { ClusterSource } from "../../src/cli/offline/export-source.ts";
 import type { Context } from "../../src/cli/run.ts";
-import type { Client } from "../../src/client/index.ts";
-import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import { runCli } from "../support/server.ts";
 
 const AT_ONCE = "--set max.compaction.lag.ms=1";

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { connect } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { startServer } from "../support/server.ts";
 
 /** Handles three records, each of which blocks the event loop for longer than its lease. */
 const BLOCKING = `
-import { connect } from "./src/client/index.ts";
+import { connect } from "./src/clients/node/index.ts";
 const consumer = connect(process.argv[1]).topic("orders").consumer("g", { leaseMs: 1000, onError() {} });
 let count = 0;
 consumer.run((record) => {

@@ -6,10 +6,10 @@ import { propagation, trace } from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { type ReadableSpan, TracerProvider } from "@opentelemetry/sdk-trace";
 import { z } from "zod";
-import { connect as connectPage } from "../../src/browser/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
 import { main } from "../../src/cli/program.ts";
-import { type Client, type Consumer, json } from "../../src/client/index.ts";
-import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import { type Client, type Consumer, json } from "../../src/clients/node/index.ts";
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import { beginCli, type CliResult, endRuns, runCli } from "../support/server.ts";
 
 let server: TestServer;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC, encodeBatch } from "../../src/base/index.ts";
-import { ClusterLog } from "../../src/replica/index.ts";
+import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { runCli } from "../support/server.ts";

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { connect as connectTcp, createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { test } from "node:test";
-import { connect } from "../../src/client/index.ts";
-import type { Sent } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import type { Sent } from "../../src/clients/node/index.ts";
 import { startServer } from "../support/server.ts";
 import { freePort } from "../system/support/ports.ts";
 

@@ -1,10 +1,10 @@
 /** Each way to append keys meets each change of the partitions, in a cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect as connectOverHttp } from "../../src/browser/index.ts";
-import { connect, text } from "../../src/client/index.ts";
-import type { Client, ProducerOptions } from "../../src/client/index.ts";
-import { ClusterLog } from "../../src/replica/index.ts";
+import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
+import { connect, text } from "../../src/clients/node/index.ts";
+import type { Client, ProducerOptions } from "../../src/clients/node/index.ts";
+import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { startCluster } from "../support/cluster.ts";
 import { assertPlaced, keyed } from "./placed-keys.ts";
 import type { Keyed } from "./placed-keys.ts";

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { TestContext } from "node:test";
-import { connect as connectOverHttp } from "../../src/browser/index.ts";
-import { Connection } from "../../src/client/connection/connection.ts";
-import type { Client } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
+import { Connection } from "../../src/clients/node/connection/connection.ts";
+import type { Client } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { assertPlaced, keyed, placeOf } from "./placed-keys.ts";
 
 /** The next stream of a producer loses its answers. It calls `then` for each, and ends after `count` of them. */

@@ -1,7 +1,7 @@
 /** Records with keys, and the partitions in which they belong. */
 import assert from "node:assert/strict";
 import { partitionOfKey } from "../../src/base/index.ts";
-import type { Client } from "../../src/client/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
 
 export interface Keyed {
   readonly key: string;

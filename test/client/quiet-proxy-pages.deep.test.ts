@@ -6,8 +6,8 @@ import type { AddressInfo } from "node:net";
 import { describe, test, type TestContext } from "node:test";
 
 import { limits } from "../../src/base/index.ts";
-import { connect, type HttpLog } from "../../src/browser/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { connect, type HttpLog } from "../../src/clients/browser/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { until } from "../support/cluster.ts";
 
 const QUIET_MS = 10;

@@ -5,8 +5,8 @@ import { connect as dial, constants, createServer, type ServerHttp2Stream } from
 import type { AddressInfo } from "node:net";
 import { describe, test, type TestContext } from "node:test";
 
-import { connect } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { until } from "../support/cluster.ts";
 
 const QUIET_MS = 150;

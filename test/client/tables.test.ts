@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { gapBatch } from "../../src/base/index.ts";
-import { connect as connectPage } from "../../src/browser/index.ts";
-import { json, type Table } from "../../src/client/index.ts";
-import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
+import { json, type Table } from "../../src/clients/node/index.ts";
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 
 const COMPACT = { "cleanup.policy": "compact" };
 let server: TestServer;

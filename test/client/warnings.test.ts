@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Connection } from "../../src/client/connection/connection.ts";
-import type { Client } from "../../src/client/index.ts";
-import * as limits from "../../src/client/limits.ts";
-import { openLog } from "../../src/embedded/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+import { Connection } from "../../src/clients/node/connection/connection.ts";
+import type { Client } from "../../src/clients/node/index.ts";
+import * as limits from "../../src/clients/node/limits.ts";
+import { openLog } from "../../src/clients/embedded/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { makeFolder } from "../support/program.ts";
 
 const WAYS: Readonly<Record<string, (client: Client, topic: string) => Promise<unknown>>> = {

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_CODEC, batchCodec, partitionOfKey } from "../../src/base/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import type { Client, ReadRecord, WholeTopic } from "../../src/client/index.ts";
-import * as limits from "../../src/client/limits.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import type { Client, ReadRecord, WholeTopic } from "../../src/clients/node/index.ts";
+import * as limits from "../../src/clients/node/limits.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 
 describe("the client with a server", () => {
   let server: TestServer;

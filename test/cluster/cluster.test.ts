@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import type { Agent } from "../../src/agent/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
 import { decodeBatch } from "../../src/base/index.ts";
-import { connect } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ProglogError } from "../../src/base/index.ts";
-import { connect } from "../../src/client/index.ts";
-import { coordinatorErrorOf, KAFKA_ERROR } from "../../src/kafka/errors.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { coordinatorErrorOf, KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { startCluster, until } from "../support/cluster.ts";
 
 test("the first use of a feature waits for an absent server, and does not call it older", async (t) => {

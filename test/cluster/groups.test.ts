@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { Agent } from "../../src/agent/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
 import { startCluster } from "../support/cluster.ts";
 import { commitOffsets, ODD_NAME } from "../support/consumer-groups.ts";
 import { bytes } from "../support/log-server.ts";

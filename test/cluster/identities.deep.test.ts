@@ -5,11 +5,11 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 
-import type { Agent, AgentConfig } from "../../src/agent/index.ts";
-import { createAuthority, issueCertificate } from "../../src/auth/index.ts";
-import type { KeyPairPem } from "../../src/auth/index.ts";
-import { makeAuthority, withChain } from "../../src/auth/testing/authorities.ts";
-import { connect } from "../../src/client/index.ts";
+import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import { createAuthority, issueCertificate } from "../../src/server/auth/index.ts";
+import type { KeyPairPem } from "../../src/server/auth/index.ts";
+import { makeAuthority, withChain } from "../../src/server/auth/testing/authorities.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import type { ClusterCredentials } from "../support/cluster-credentials.ts";

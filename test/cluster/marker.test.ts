@@ -1,7 +1,7 @@
 /** A server that joins a log whose first records were deleted. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ClusterClient, connect } from "../../src/client/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { TestCluster } from "../support/cluster.ts";
 
 test("a server joins a log whose first records were deleted, and becomes a voter", async (t) => {

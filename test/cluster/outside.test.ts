@@ -1,7 +1,7 @@
 /** Clients outside the network get the servers' external addresses from every API. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../src/client/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import { startCluster, TestCluster } from "../support/cluster.ts";
 

@@ -7,9 +7,9 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { connect as connectTls } from "node:tls";
 
-import { createAuthority, issueCertificate } from "../../src/auth/index.ts";
+import { createAuthority, issueCertificate } from "../../src/server/auth/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
-import { PEER_SERVER_NAME, RAFT_ALPN } from "../../src/transport/index.ts";
+import { PEER_SERVER_NAME, RAFT_ALPN } from "../../src/cluster/transport/index.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import { hearing } from "../support/heard.ts";

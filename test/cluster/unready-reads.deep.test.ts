@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Kafka, logLevel } from "kafkajs";
 
-import type { Agent } from "../../src/agent/index.ts";
-import { connect } from "../../src/client/index.ts";
-import { API_VERSIONS } from "../../src/kafka/messages/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { API_VERSIONS } from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";

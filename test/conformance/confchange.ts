@@ -6,9 +6,9 @@ import {
   enterJoint,
   leaveJoint,
   simpleChange,
-} from "../../src/raft/members/configuration.ts";
-import { Membership } from "../../src/raft/members/membership.ts";
-import { NO_MEMBERS } from "../../src/raft/testing/memory-storage.ts";
+} from "../../src/cluster/raft/members/configuration.ts";
+import { Membership } from "../../src/cluster/raft/members/membership.ts";
+import { NO_MEMBERS } from "../../src/cluster/raft/testing/memory-storage.ts";
 import type { Directive } from "./datadriven.ts";
 import { formatConfiguration } from "./format.ts";
 import { parseOperations } from "./interaction.ts";

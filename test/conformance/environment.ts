@@ -14,9 +14,9 @@ import {
   type StorageAppend,
   type StorageApply,
   type StorageResponse,
-} from "../../src/raft/index.ts";
-import { textOf } from "../../src/raft/testing/entries.ts";
-import { MemoryStorage, NO_MEMBERS } from "../../src/raft/testing/memory-storage.ts";
+} from "../../src/cluster/raft/index.ts";
+import { textOf } from "../../src/cluster/raft/testing/entries.ts";
+import { MemoryStorage, NO_MEMBERS } from "../../src/cluster/raft/testing/memory-storage.ts";
 import {
   formatConfiguration,
   formatMessage,

@@ -1,7 +1,7 @@
 /** Converts this implementation's output to the format of the data files. */
 import type { Configuration, ConfigurationMember } from "../../src/base/index.ts";
 import { ENTRY_TYPE } from "../../src/base/index.ts";
-import { decodeConfigurationEntry } from "../../src/raft/index.ts";
+import { decodeConfigurationEntry } from "../../src/cluster/raft/index.ts";
 import type {
   Entry,
   Progress,
@@ -12,8 +12,8 @@ import type {
   StorageAppend,
   StorageApply,
   StorageResponse,
-} from "../../src/raft/index.ts";
-import { textOf } from "../../src/raft/testing/entries.ts";
+} from "../../src/cluster/raft/index.ts";
+import { textOf } from "../../src/cluster/raft/testing/entries.ts";
 
 const ROLES: Readonly<Record<RoleName, string>> = {
   follower: "StateFollower",

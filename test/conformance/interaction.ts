@@ -4,8 +4,8 @@ import type {
   ConfigurationOperation,
   ProposeResult,
   Snapshot,
-} from "../../src/raft/index.ts";
-import { newEntry } from "../../src/raft/testing/entries.ts";
+} from "../../src/cluster/raft/index.ts";
+import { newEntry } from "../../src/cluster/raft/testing/entries.ts";
 import type { Argument, Directive } from "./datadriven.ts";
 import type { Environment } from "./environment.ts";
 import { type Recipient, type TestOptions } from "./environment.ts";

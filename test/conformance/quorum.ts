@@ -8,7 +8,7 @@ import {
   majorityCommitted,
   majorityVote,
   type VoteResult,
-} from "../../src/raft/members/quorum.ts";
+} from "../../src/cluster/raft/members/quorum.ts";
 import type { Directive } from "./datadriven.ts";
 
 interface Case {

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
 import fc from "fast-check";
-import { connect } from "../../src/browser/index.ts";
+import { connect } from "../../src/clients/browser/index.ts";
 import * as limits from "../../src/console/limits.ts";
 import type { Range } from "../../src/console/records/content.ts";
 import { curlOf } from "../../src/console/records/curl.ts";

@@ -1,6 +1,6 @@
 import { type Figures, type Proof, total } from "../prove/proof.ts";
 import { seededRandom } from "../../src/base/index.ts";
-import { fuzzFrames, serfFrames } from "../../src/transport/testing/serf-frames.ts";
+import { fuzzFrames, serfFrames } from "../../src/cluster/transport/testing/serf-frames.ts";
 
 const PARTS = 10;
 const FRAMES_PER_PART = 100_000;

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import * as platformatic from "@platformatic/kafka";
 import fc from "fast-check";
-import { inflateBounded } from "../../src/compression/index.ts";
+import { inflateBounded } from "../../src/storage/compression/index.ts";
 import {
   BATCH_OVERHEAD_BYTES,
   crc32c,

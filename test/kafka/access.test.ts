@@ -6,8 +6,8 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { KafkaConfig, SASLOptions } from "kafkajs";
-import type { AgentConfig } from "../../src/agent/index.ts";
-import { userLine } from "../../src/auth/index.ts";
+import type { AgentConfig } from "../../src/server/agent/index.ts";
+import { userLine } from "../../src/server/auth/index.ts";
 import { encodeBatch, silentObserver } from "../../src/base/index.ts";
 import type { Observer } from "../../src/base/index.ts";
 import {
@@ -23,8 +23,8 @@ import {
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
   SYNC_GROUP,
-} from "../../src/kafka/messages/index.ts";
-import { processRoom } from "../../src/kafka/request-memory.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";

@@ -9,9 +9,9 @@ import {
   DELETE_TOPICS,
   DESCRIBE_CONFIGS,
   INCREMENTAL_ALTER_CONFIGS,
-} from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 const TOPIC = 2;

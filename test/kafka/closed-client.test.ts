@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
-import { DELETE_TOPICS, FETCH, METADATA } from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { DELETE_TOPICS, FETCH, METADATA } from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { requestFrame } from "../support/kafka-frames.ts";
 

@@ -1,7 +1,7 @@
 /** Kafka's clients in a cluster, where the leader coordinates all groups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LIST_GROUPS } from "../../src/kafka/messages/index.ts";
+import { LIST_GROUPS } from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { KafkaClient } from "../support/kafka-client.ts";

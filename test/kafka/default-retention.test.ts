@@ -1,9 +1,9 @@
 /** The server's default retention, as Kafka's tools see and reset it. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import * as kafka from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+import * as kafka from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 type Settings = Readonly<Record<string, string>>;

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { type IncompleteRead, MAY_BE_INCOMPLETE } from "../../src/base/index.ts";
-import { connect as connectPage } from "../../src/browser/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli } from "../support/server.ts";
 import { RawProducer, TOPIC } from "./raw-producer.ts";

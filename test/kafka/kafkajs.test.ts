@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
 import type { Consumer, ConsumerEvents } from "kafkajs";
-import { ClusterClient } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs;
 

@@ -1,8 +1,12 @@
 /** The partitions and the retention of topics that Kafka's clients create. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CREATE_TOPICS, DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import {
+  CREATE_TOPICS,
+  DESCRIBE_CONFIGS,
+  METADATA,
+} from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 const RESOURCE = { topic: 2, broker: 4 };

@@ -14,9 +14,9 @@ import {
   seededRandom,
 } from "../../src/base/index.ts";
 import type { Isolation, Random, RecordInput } from "../../src/base/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import { openBatch } from "../../src/compression/index.ts";
-import { KAFKA_ERROR } from "../../src/kafka/errors.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { openBatch } from "../../src/storage/compression/index.ts";
+import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import {
   ADD_PARTITIONS_TO_TXN,
   END_TXN,
@@ -24,14 +24,14 @@ import {
   LIST_OFFSETS,
   OFFSET_COMMIT,
   PRODUCE,
-} from "../../src/kafka/messages/index.ts";
-import { ClusterLog, ReplicaPartition } from "../../src/replica/cluster-log.ts";
-import { COMPACT_AT_ONCE, compactWhole } from "../../src/replica/testing/compacted.ts";
-import { firstAtTime, processMeter } from "../../src/service/index.ts";
-import type { PartitionReader } from "../../src/service/index.ts";
-import * as limits from "../../src/service/limits.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { ClusterLog, ReplicaPartition } from "../../src/cluster/replica/cluster-log.ts";
+import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
+import { firstAtTime, processMeter } from "../../src/server/service/index.ts";
+import type { PartitionReader } from "../../src/server/service/index.ts";
+import * as limits from "../../src/server/service/limits.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { compressed, packed } from "../support/compressed.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";

@@ -8,7 +8,7 @@ import {
   stringDeserializers,
   stringSerializers,
 } from "@platformatic/kafka";
-import { startTestServer } from "../../src/testing/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 
 test("@platformatic/kafka produces, and a group goes on where it has stopped", async () => {
   await using server = await startTestServer();

@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import { encodeBatch } from "../../src/base/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
 import {
   API_VERSIONS,
   APIS,
@@ -14,14 +14,14 @@ import {
   FETCH,
   METADATA,
   PRODUCE,
-} from "../../src/kafka/messages/index.ts";
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
-import type { Decoded } from "../../src/kafka/fields.ts";
-import { Frames } from "../../src/kafka/frames.ts";
-import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
-import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
+import type { Decoded } from "../../src/protocols/kafka/fields.ts";
+import { Frames } from "../../src/protocols/kafka/frames.ts";
+import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
+import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 
 interface Answer {
   readonly id: number;

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeBatch } from "../../src/base/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import { INIT_PRODUCER_ID, PRODUCE } from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { INIT_PRODUCER_ID, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 test("a batch is stored after one that was refused here and stored over another connection", async () => {

@@ -8,7 +8,7 @@ import {
   OFFSET_FETCH,
   PRODUCE,
   TXN_OFFSET_COMMIT,
-} from "../../src/kafka/messages/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
 import type { KafkaClient } from "../support/kafka-client.ts";
 
 /** The topic, unless a test names another one. */

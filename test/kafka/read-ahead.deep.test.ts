@@ -3,16 +3,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { batchEndOffset, encodeBatch } from "../../src/base/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import { KAFKA_ERROR } from "../../src/kafka/errors.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import {
   CREATE_TOPICS,
   DELETE_RECORDS,
   DELETE_TOPICS,
   FETCH,
   PRODUCE,
-} from "../../src/kafka/messages/index.ts";
-import { processRoom } from "../../src/kafka/request-memory.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
 

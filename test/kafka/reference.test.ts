@@ -1,7 +1,7 @@
 /** The answers of the port for Kafka's clients, compared with those of Apache Kafka. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startTestServer } from "../../src/testing/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { ANY, unexplained } from "./reference/compare.ts";
 import type { Reason } from "./reference/compare.ts";
 import { REASONS } from "./reference/differences.ts";

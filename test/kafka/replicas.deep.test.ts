@@ -1,10 +1,10 @@
 /** The replication factor that Kafka's tools read back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Agent } from "../../src/agent/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
-import { brokerId } from "../../src/kafka/brokers.ts";
-import * as kafka from "../../src/kafka/messages/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { brokerId } from "../../src/protocols/kafka/brokers.ts";
+import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { encodeBatch } from "../../src/base/index.ts";
-import * as limits from "../../src/kafka/limits.ts";
+import * as limits from "../../src/protocols/kafka/limits.ts";
 import {
   CREATE_TOPICS,
   FETCH,
@@ -15,12 +15,12 @@ import {
   METADATA,
   OFFSET_FETCH,
   PRODUCE,
-} from "../../src/kafka/messages/index.ts";
-import { Allocation } from "../../src/kafka/memory-pool.ts";
-import type { Pool } from "../../src/kafka/memory-pool.ts";
-import { processRoom } from "../../src/kafka/request-memory.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { Allocation } from "../../src/protocols/kafka/memory-pool.ts";
+import type { Pool } from "../../src/protocols/kafka/memory-pool.ts";
+import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { requestFrame } from "../support/kafka-frames.ts";
 

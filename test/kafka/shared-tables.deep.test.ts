@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { userLine } from "../../src/auth/index.ts";
+import { userLine } from "../../src/server/auth/index.ts";
 import { encodeBatch, silentObserver } from "../../src/base/index.ts";
 import type { Observer } from "../../src/base/index.ts";
 import {
@@ -14,7 +14,7 @@ import {
   PRODUCE,
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
-} from "../../src/kafka/messages/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";

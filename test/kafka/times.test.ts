@@ -13,8 +13,8 @@ import {
   replaceRecords,
 } from "../../src/base/index.ts";
 import type { BatchHeader, ProducerStamp } from "../../src/base/index.ts";
-import { ClusterClient, connect } from "../../src/client/index.ts";
-import { encodeLz4 } from "../../src/compression/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import { encodeLz4 } from "../../src/storage/compression/index.ts";
 import {
   CREATE_TOPICS,
   FETCH,
@@ -22,9 +22,9 @@ import {
   LIST_OFFSETS,
   OFFSET_COMMIT,
   PRODUCE,
-} from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { compressed, packed } from "../support/compressed.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 

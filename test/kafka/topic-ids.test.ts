@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ClusterClient } from "../../src/client/index.ts";
-import { METADATA } from "../../src/kafka/messages/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import { METADATA } from "../../src/protocols/kafka/messages/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 test("a topic has the same id for all clients, and another one when it is created again", async () => {

@@ -1,14 +1,14 @@
 /** Transactions across a change of the leader, and between subjects. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Agent } from "../../src/agent/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
+import type { Agent } from "../../src/server/agent/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
 import {
   API_VERSIONS,
   DESCRIBE_GROUPS,
   DESCRIBE_TRANSACTIONS,
   LIST_TRANSACTIONS,
-} from "../../src/kafka/messages/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";

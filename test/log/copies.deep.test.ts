@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
-import { awaitsCopy } from "../../src/log/index.ts";
+import { awaitsCopy } from "../../src/storage/log/index.ts";
 import { CopyRig } from "./copy-rig.ts";
 import { CRASHES, labelled } from "./crash-points.ts";
 import { openOn, prepare } from "./workload.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { ENTRY_TYPE, hasErasedRecords, seededRandom } from "../../src/base/index.ts";
 import type { EntryType, TopicSettings } from "../../src/base/index.ts";
-import { noSideState } from "../../src/log/format/control-entries.ts";
+import { noSideState } from "../../src/storage/log/format/control-entries.ts";
 import {
   awaitsCopy,
   checkCompaction,
@@ -18,9 +18,9 @@ import {
   TopicRows,
   TopicTable,
   withoutRemoved,
-} from "../../src/log/index.ts";
-import type { CompactionStep, Log, LogOptions } from "../../src/log/index.ts";
-import { topicStateBytesMax } from "../../src/log/limits.ts";
+} from "../../src/storage/log/index.ts";
+import type { CompactionStep, Log, LogOptions } from "../../src/storage/log/index.ts";
+import { topicStateBytesMax } from "../../src/storage/log/limits.ts";
 import { COMPACT, CopyRig, keyedBatch, PLACE, readAllRecords, readsOf } from "./copy-rig.ts";
 import { compactByHand } from "./rounds.ts";
 import { TransactionRig } from "./transaction-rig.ts";

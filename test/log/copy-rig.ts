@@ -14,8 +14,13 @@ import {
   encodeRemovals,
   encodeTopicChange,
   offsetsOf,
-} from "../../src/log/index.ts";
-import type { CommittedPartition, Log, Partition, PartitionId } from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
+import type {
+  CommittedPartition,
+  Log,
+  Partition,
+  PartitionId,
+} from "../../src/storage/log/index.ts";
 import { beginCopy, fillCopy, switchToCopy } from "./rounds.ts";
 import type { Put, RoundOptions, Switch } from "./rounds.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FENCE_BYTES } from "../../src/log/index.ts";
-import type { Log } from "../../src/log/index.ts";
+import { FENCE_BYTES } from "../../src/storage/log/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
 import type { FaultDisk } from "../../sim/disk/index.ts";
 import { checkDamage, image, ONE_SEGMENT, readEach, SEGMENT } from "./damage.ts";
 import { appendBatch, DIRECTORY, openOn, readAll } from "./workload.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { decodeBatch, ProglogError, seededRandom } from "../../src/base/index.ts";
-import type { Log, LogOptions } from "../../src/log/index.ts";
+import type { Log, LogOptions } from "../../src/storage/log/index.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { below, chance, encodeBatch, ProglogError, stampBatch } from "../../src/base/index.ts";
-import { encodeLogStart, ENTRY_TYPE } from "../../src/log/index.ts";
-import type { LogStart } from "../../src/log/index.ts";
-import { LogState } from "../../src/log/topics/log-state.ts";
+import { encodeLogStart, ENTRY_TYPE } from "../../src/storage/log/index.ts";
+import type { LogStart } from "../../src/storage/log/index.ts";
+import { LogState } from "../../src/storage/log/topics/log-state.ts";
 import { Machine, turn } from "./model-machine.ts";
 import type { Happened } from "./model-machine.ts";
 import {

@@ -13,8 +13,8 @@ import {
   offsetsOf,
   partsOf,
   TopicTable,
-} from "../../src/log/index.ts";
-import type { Entry, Erasure, Log, Partition, TopicChange } from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
+import type { Entry, Erasure, Log, Partition, TopicChange } from "../../src/storage/log/index.ts";
 import type { Machine } from "./model-machine.ts";
 import { assertBatch, erasuresAt } from "./model.ts";
 import type { State } from "./model.ts";

@@ -18,8 +18,15 @@ import {
   ENTRY_TYPE,
   partsOf,
   TopicTable,
-} from "../../src/log/index.ts";
-import type { Entry, Erasure, Log, LogStart, PartitionId, SideState } from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
+import type {
+  Entry,
+  Erasure,
+  Log,
+  LogStart,
+  PartitionId,
+  SideState,
+} from "../../src/storage/log/index.ts";
 
 /** The state before the first entry of a log. */
 export interface Beginning {

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import type { FaultDisk } from "../../sim/disk/index.ts";
 import { encodeBatch, ENTRY_TYPE } from "../../src/base/index.ts";
 import type { EntryType, TopicSettings } from "../../src/base/index.ts";
-import { openBatch } from "../../src/compression/index.ts";
+import { openBatch } from "../../src/storage/compression/index.ts";
 import {
   encodeLogStart,
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
-} from "../../src/log/index.ts";
-import type { Log, Partition, PartitionId, Removal } from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
+import type { Log, Partition, PartitionId, Removal } from "../../src/storage/log/index.ts";
 import { compactByHand } from "./rounds.ts";
 import type { RoundOptions } from "./rounds.ts";
 import { DIRECTORY } from "./workload.ts";

@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
-import { openLog } from "../../src/embedded/index.ts";
-import type { EmbeddedLog } from "../../src/embedded/index.ts";
-import { offsetsOf } from "../../src/log/index.ts";
-import * as limits from "../../src/log/limits.ts";
+import { openLog } from "../../src/clients/embedded/index.ts";
+import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
+import { offsetsOf } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/storage/log/limits.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const RECORDS = 30;

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { ProglogError, seededRandom } from "../../src/base/index.ts";
-import { encodeLogStart, ENTRY_TYPE } from "../../src/log/index.ts";
-import type { Log, LogStart } from "../../src/log/index.ts";
-import * as limits from "../../src/log/limits.ts";
+import { encodeLogStart, ENTRY_TYPE } from "../../src/storage/log/index.ts";
+import type { Log, LogStart } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/storage/log/limits.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { appendBatch, DIRECTORY, openOn, prepare, readAll } from "./workload.ts";
 

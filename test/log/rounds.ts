@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { CopyBatchBuilder, ENTRY_TYPE, gapBatches } from "../../src/base/index.ts";
 import type { EntryType, RecordCursor } from "../../src/base/index.ts";
-import { openBatch } from "../../src/compression/index.ts";
-import { checkCompaction, encodeCompaction, encodeParts } from "../../src/log/index.ts";
-import type { CompactionStep, Log, Partition, PartitionId } from "../../src/log/index.ts";
+import { openBatch } from "../../src/storage/compression/index.ts";
+import { checkCompaction, encodeCompaction, encodeParts } from "../../src/storage/log/index.ts";
+import type { CompactionStep, Log, Partition, PartitionId } from "../../src/storage/log/index.ts";
 
 /** Appends an entry without records of `default`. It may also commit it. */
 export type Put = (type: EntryType, payload: Uint8Array) => unknown;

@@ -12,20 +12,20 @@ import {
   systemClock,
 } from "../../src/base/index.ts";
 import type { EntryType } from "../../src/base/index.ts";
-import { openLog } from "../../src/embedded/index.ts";
-import type { EmbeddedLog } from "../../src/embedded/index.ts";
-import { EmbeddedRetention } from "../../src/embedded/retention.ts";
-import { EmbeddedWriter } from "../../src/embedded/writer.ts";
+import { openLog } from "../../src/clients/embedded/index.ts";
+import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
+import { EmbeddedRetention } from "../../src/clients/embedded/retention.ts";
+import { EmbeddedWriter } from "../../src/clients/embedded/writer.ts";
 import {
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
   ENTRY_TYPE,
   offsetsOf,
-} from "../../src/log/index.ts";
-import type { Log, Partition, SideState } from "../../src/log/index.ts";
-import { Segment } from "../../src/log/segment/segment.ts";
-import { LogState } from "../../src/log/topics/log-state.ts";
+} from "../../src/storage/log/index.ts";
+import type { Log, Partition, SideState } from "../../src/storage/log/index.ts";
+import { Segment } from "../../src/storage/log/segment/segment.ts";
+import { LogState } from "../../src/storage/log/topics/log-state.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";
 
 function put(log: Log, type: EntryType, payload: Uint8Array): void {

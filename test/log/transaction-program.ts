@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { below, ENTRY_TYPE, seededRandom } from "../../src/base/index.ts";
-import { encodeLogStart, ReplayedState } from "../../src/log/index.ts";
-import type { Log } from "../../src/log/index.ts";
+import { encodeLogStart, ReplayedState } from "../../src/storage/log/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
 import { TransactionRig } from "./transaction-rig.ts";
 import type { Place } from "./transaction-rig.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";

@@ -24,8 +24,13 @@ import {
   NEW_PRODUCER_ID,
   offsetsOf,
   successorOf,
-} from "../../src/log/index.ts";
-import type { CommittedPartition, Log, Partition, TransactionRow } from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
+import type {
+  CommittedPartition,
+  Log,
+  Partition,
+  TransactionRow,
+} from "../../src/storage/log/index.ts";
 
 /** A partition as "topic/number". */
 export type Place = `${string}/${number}`;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
 import type { TopicSettings } from "../../src/base/index.ts";
-import type { LogOptions, Removal } from "../../src/log/index.ts";
+import type { LogOptions, Removal } from "../../src/storage/log/index.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { runTransactions } from "./transaction-program.ts";
 import { ERASED, GAP, TransactionRig } from "./transaction-rig.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { seededRandom } from "../../src/base/index.ts";
-import type { Log } from "../../src/log/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { PAGE_BYTES } from "../../sim/disk/pages.ts";
 import { ONE_SEGMENT, readEach, SEGMENT } from "./damage.ts";

@@ -6,14 +6,14 @@ import {
   seededRandom,
   stampBatch,
 } from "../../src/base/index.ts";
-import type { Disk, EntryType, LogOptions } from "../../src/log/index.ts";
+import type { Disk, EntryType, LogOptions } from "../../src/storage/log/index.ts";
 import {
   encodeLogStart,
   encodeParts,
   encodeTopicChange,
   ENTRY_TYPE,
   Log,
-} from "../../src/log/index.ts";
+} from "../../src/storage/log/index.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 export const DIRECTORY = "/data/logs/default";

@@ -4,8 +4,8 @@ import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
-import type { Log, LogOptions } from "../../src/log/index.ts";
-import * as limits from "../../src/log/limits.ts";
+import type { Log, LogOptions } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/storage/log/limits.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { appendBatch, DIRECTORY, openOn, prepare, readAll } from "./workload.ts";
 

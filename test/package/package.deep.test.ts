@@ -89,7 +89,7 @@ stub.waitForReady(Date.now() + 60_000, (error) => {
 /** Decompresses a file twice. The first time, the library cannot be opened. */
 const AFTER_FAILED_LOAD = `
 const bundle = path.resolve("node_modules/proglog/dist/bundle");
-const { inflateInPieces } = require(bundle + "/compression.js");
+const { inflateInPieces } = require(bundle + "/storage-compression.js");
 const library = bundle + "/libraries/zstddec/index.js";
 const options = { bytesMax: 100, codec: 4, take: ({ length }) => console.log(length) };
 const inflate = () => inflateInPieces(fs.readFileSync("small.zst"), options);

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
 import { decodeBatch, encodeBatch, isMarkerBatch, splitBatches } from "../../src/base/index.ts";
-import { connect as connectHttp } from "../../src/browser/index.ts";
-import { ClusterClient } from "../../src/client/index.ts";
+import { connect as connectHttp } from "../../src/clients/browser/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
 import {
   DELETE_TOPICS,
   DESCRIBE_LOG_DIRS,
@@ -13,13 +13,13 @@ import {
   METADATA,
   OFFSET_COMMIT,
   OFFSET_FOR_LEADER_EPOCH,
-} from "../../src/kafka/messages/index.ts";
-import { KAFKA_ERROR } from "../../src/kafka/errors.ts";
-import { TopicIds } from "../../src/service/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
-import type { TestServer } from "../../src/testing/index.ts";
+} from "../../src/protocols/kafka/messages/index.ts";
+import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
+import { TopicIds } from "../../src/server/service/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
-import { COMPACT_AT_ONCE, compactWhole } from "../../src/replica/testing/compacted.ts";
+import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 

@@ -1,9 +1,9 @@
 /** Erased records, as the clients of a server see them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ClusterClient, connect } from "../../src/client/index.ts";
-import type { Topic } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import type { Topic } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { runCli } from "../support/server.ts";
 
 const NOTHING = { key: null, value: null, headers: [] };

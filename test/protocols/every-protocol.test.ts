@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
-import { connect } from "../../src/browser/index.ts";
-import { bytes, type LogRecord, type RecordInput } from "../../src/client/index.ts";
-import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import { connect } from "../../src/clients/browser/index.ts";
+import { bytes, type LogRecord, type RecordInput } from "../../src/clients/node/index.ts";
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 
 const FIELDS = [null, new Uint8Array(), Buffer.from("text"), Buffer.of(0xff, 0)];
 /** Also records without key and headers, because each field is encoded independently. */

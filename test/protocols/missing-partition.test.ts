@@ -1,8 +1,8 @@
 /** A request for a partition that does not exist never falls back to partition 0. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { runCli } from "../support/server.ts";
 
 const COMMANDS = [

@@ -8,10 +8,10 @@ import type { GuardedClient } from "../support/guarded-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
 import { limits } from "../../src/base/index.ts";
-import { connect } from "../../src/browser/index.ts";
-import type { PageOptions } from "../../src/browser/index.ts";
-import { topicReadersListedMax } from "../../src/group-admin/limits.ts";
-import { OFFSET_COMMIT } from "../../src/kafka/messages/index.ts";
+import { connect } from "../../src/clients/browser/index.ts";
+import type { PageOptions } from "../../src/clients/browser/index.ts";
+import { topicReadersListedMax } from "../../src/groups/admin/limits.ts";
+import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
 
 function commit(
   kafka: KafkaClient,

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { connect as connectPage } from "../../src/browser/index.ts";
-import { ClusterClient, connect } from "../../src/client/index.ts";
-import type { Client } from "../../src/client/index.ts";
-import { startTestServer } from "../../src/testing/index.ts";
+import { connect as connectPage } from "../../src/clients/browser/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 
 describe("topics", () => {
   let server: Awaited<ReturnType<typeof startTestServer>>;

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Client, type ClientDuplexStream, credentials } from "@grpc/grpc-js";
-import * as api from "../../src/api/index.ts";
+import * as api from "../../src/protocols/api/index.ts";
 import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../src/base/index.ts";
-import { connect } from "../../src/client/index.ts";
-import { processMeter } from "../../src/service/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { processMeter } from "../../src/server/service/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { BILLING, postWork, resultOf } from "../support/work-calls.ts";
 

@@ -20,30 +20,31 @@ test("a proof in one process is of what it imports, over any number of steps", (
   const imported = importsOf(STORMS, sources);
   for (const path of [
     STORMS,
-    "src/raft/core.ts",
-    "src/replica/consensus/consensus.ts",
-    "src/log/segment/segment.ts",
+    "src/cluster/raft/core.ts",
+    "src/cluster/replica/consensus/consensus.ts",
+    "src/storage/log/segment/segment.ts",
   ]) {
     assert(imported.includes(path), path);
   }
   const elsewhere = imported.filter((path) =>
-    /^src\/(service|http|grpc|client|cli|agent)\//.test(path),
+    /^src\/(server\/(service|agent)|protocols\/(http|grpc)|clients\/node|cli)\//.test(path),
   );
   assert.deepEqual(elsewhere, []);
 });
 
 test("a change of what it runs makes its figures old, and no other change does", () => {
   const before = nameCode(STORMS, true, sources);
-  assert.equal(nameCode(STORMS, true, withChange("src/service/index.ts")), before);
-  assert.notEqual(nameCode(STORMS, true, withChange("src/log/segment/segment.ts")), before);
+  assert.equal(nameCode(STORMS, true, withChange("src/server/service/index.ts")), before);
+  assert.notEqual(nameCode(STORMS, true, withChange("src/storage/log/segment/segment.ts")), before);
   assert.notEqual(nameCode(STORMS, true, withChange(STORMS)), before);
 });
 
 test("a proof that starts servers is of all that is shipped, and of no test", () => {
   const before = nameCode(STORMS, false, sources);
-  assert.notEqual(nameCode(STORMS, false, withChange("src/service/index.ts")), before);
+  assert.notEqual(nameCode(STORMS, false, withChange("src/server/service/index.ts")), before);
   const shipped = new Set(shippedSources(sources));
-  const unit = [...sources.keys()].find((path) => /^src\/log\/.*\.test\.ts$/.test(path)) ?? "";
+  const unit =
+    [...sources.keys()].find((path) => /^src\/storage\/log\/.*\.test\.ts$/.test(path)) ?? "";
   assert(!shipped.has(unit));
   assert.equal(nameCode(STORMS, false, withChange(unit)), before);
 });

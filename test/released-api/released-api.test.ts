@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { ServerStatus } from "../../src/base/index.ts";
-import { OPENAPI } from "../../src/http/openapi/document.ts";
+import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
 import { observeMessage, observeOpenApi, observeRoutes } from "./observe.ts";
 
 interface Recording {

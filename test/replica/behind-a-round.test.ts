@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
-import type { LogStart } from "../../src/log/index.ts";
-import { recoverAlone } from "../../src/replica/index.ts";
-import { readIndexTimeoutMs } from "../../src/replica/limits.ts";
-import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
+import type { LogStart } from "../../src/storage/log/index.ts";
+import { recoverAlone } from "../../src/cluster/replica/index.ts";
+import { readIndexTimeoutMs } from "../../src/cluster/replica/limits.ts";
+import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 

@@ -9,10 +9,10 @@ import type {
   Random,
 } from "../../src/base/index.ts";
 import { decodeBatch } from "../../src/base/index.ts";
-import { Log } from "../../src/log/index.ts";
-import type { LogOptions } from "../../src/log/index.ts";
-import { ProducerTable, Replica } from "../../src/replica/index.ts";
-import type { PeerMessage, ReplicaOptions } from "../../src/replica/index.ts";
+import { Log } from "../../src/storage/log/index.ts";
+import type { LogOptions } from "../../src/storage/log/index.ts";
+import { ProducerTable, Replica } from "../../src/cluster/replica/index.ts";
+import type { PeerMessage, ReplicaOptions } from "../../src/cluster/replica/index.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import type { CrashOptions } from "../../sim/disk/index.ts";
 

@@ -8,10 +8,10 @@ import {
   encodeBatch,
 } from "../../src/base/index.ts";
 import type { Fields, RecordInput, TopicSettings } from "../../src/base/index.ts";
-import { encodeTopicChange, ENTRY_TYPE } from "../../src/log/index.ts";
-import type { CompactionOptions, ReplicaOptions } from "../../src/replica/index.ts";
-import { Meter } from "../../src/service/index.ts";
-import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
+import { encodeTopicChange, ENTRY_TYPE } from "../../src/storage/log/index.ts";
+import type { CompactionOptions, ReplicaOptions } from "../../src/cluster/replica/index.ts";
+import { Meter } from "../../src/server/service/index.ts";
+import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { hearing } from "../support/heard.ts";
 import { bytesOf, Cluster, DIRECTORY, textOf } from "./cluster.ts";
 import type { Server } from "./cluster.ts";

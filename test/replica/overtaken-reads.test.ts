@@ -1,13 +1,18 @@
 /** A read from the disk that an erasure or a round of compaction overtakes. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { decodeConsumeResponse } from "../../src/api/index.ts";
-import { offsetsOf, type Rig, textOf, withRig } from "../../src/consumers/testing/rig.ts";
-import { CONSUME_RESPONSES } from "../../src/grpc/consume-stream.ts";
-import { recentChangesMax } from "../../src/log/limits.ts";
-import { RecentChanges } from "../../src/log/topics/recent-changes.ts";
-import { findPartition } from "../../src/service/index.ts";
-import { Tails } from "../../src/service/tails/tails.ts";
+import { decodeConsumeResponse } from "../../src/protocols/api/index.ts";
+import {
+  offsetsOf,
+  type Rig,
+  textOf,
+  withRig,
+} from "../../src/groups/consumers/driver/testing/rig.ts";
+import { CONSUME_RESPONSES } from "../../src/protocols/grpc/consume-stream.ts";
+import { recentChangesMax } from "../../src/storage/log/limits.ts";
+import { RecentChanges } from "../../src/storage/log/topics/recent-changes.ts";
+import { findPartition } from "../../src/server/service/index.ts";
+import { Tails } from "../../src/server/service/tails/tails.ts";
 
 const ORDERS = { topic: "orders", partition: 0 };
 

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { NO_MEMBERS } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
-import { FENCE_BYTES } from "../../src/log/index.ts";
-import * as limits from "../../src/replica/limits.ts";
+import { FENCE_BYTES } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/cluster/replica/limits.ts";
 import { Cluster, DIRECTORY } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 

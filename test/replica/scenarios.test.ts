@@ -1,11 +1,11 @@
 /**
  * Known failures of other systems, with complete replicas. The ids are those of the list that
- * `src/raft/scenarios` uses: A11, A17, B17, B19, C14, C15, D15, E10, F4, F6, G1, G2, G11.
+ * `src/cluster/raft/scenarios` uses: A11, A17, B17, B19, C14, C15, D15, E10, F4, F6, G1, G2, G11.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { AppendAnswer } from "../../src/base/index.ts";
-import { ENTRY_TYPE } from "../../src/log/index.ts";
+import { ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 

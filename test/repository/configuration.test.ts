@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import { loadConfig } from "../../src/agent/index.ts";
+import { loadConfig } from "../../src/server/agent/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { PAGE, settingsWithoutTopic, withTables } from "./configuration-page.ts";

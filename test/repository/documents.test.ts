@@ -88,9 +88,9 @@ describe("documents", () => {
   test("the page on architecture lists the imports that each layer may have", () => {
     const page = readFileSync(join(root, "docs", "architecture.md"), "utf8");
     const listed = new Map<string, readonly string[]>();
-    for (const [, layer = "", cell = ""] of page.matchAll(/^\| `([\w-]+)` .*\|([^|\n]*)\|$/gm)) {
+    for (const [, layer = "", cell = ""] of page.matchAll(/^\| `([\w/-]+)` .*\|([^|\n]*)\|$/gm)) {
       if (!Object.hasOwn(LAYERS, layer)) continue;
-      const named = [...cell.matchAll(/`([\w-]+)`/g)].map((match) => match[1] ?? "");
+      const named = [...cell.matchAll(/`([\w/-]+)`/g)].map((match) => match[1] ?? "");
       const isAllBut = cell.includes("all above but");
       listed.set(
         layer,

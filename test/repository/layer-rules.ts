@@ -1,79 +1,113 @@
 import { isTest, resolveImport, type Source } from "../support/sources.ts";
 
-/** The allowed imports: each folder of src/, with the folders that it may import. */
+/** The allowed imports: each layer of src/, with the layers that it may import. */
 export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   base: [],
-  compression: ["base"],
-  methods: ["base"],
-  api: ["base", "methods"],
-  log: ["base", "compression"],
-  embedded: ["base", "compression", "log"],
-  archive: ["base", "compression", "log"],
-  raft: ["base"],
-  gossip: ["base"],
-  auth: ["base"],
-  telemetry: ["base"],
-  replica: ["base", "log", "raft"],
-  membership: ["base", "gossip"],
-  transport: ["base", "raft", "gossip"],
-  service: ["base", "compression", "methods", "api"],
-  http: ["base", "compression", "methods", "api", "service"],
-  grpc: ["base", "methods", "api", "service", "http"],
-  groups: ["base"],
-  coordinator: ["base", "service", "groups"],
-  "group-admin": ["base", "service", "groups", "coordinator"],
-  dispatch: ["base"],
-  consumers: ["base", "compression", "service", "dispatch"],
-  kafka: ["base", "service", "groups", "coordinator"],
-  "client-core": ["base", "methods"],
-  client: ["base", "compression", "methods", "api", "auth", "client-core"],
-  agent: [
+  "storage/compression": ["base"],
+  "protocols/methods": ["base"],
+  "protocols/api": ["base", "protocols/methods"],
+  "storage/log": ["base", "storage/compression"],
+  "clients/embedded": ["base", "storage/compression", "storage/log"],
+  "storage/archive": ["base", "storage/compression", "storage/log"],
+  "cluster/raft": ["base"],
+  "cluster/gossip": ["base"],
+  "server/auth": ["base"],
+  "server/telemetry": ["base"],
+  "cluster/replica": ["base", "storage/log", "cluster/raft"],
+  "cluster/membership": ["base", "cluster/gossip"],
+  "cluster/transport": ["base", "cluster/raft", "cluster/gossip"],
+  "server/service": ["base", "storage/compression", "protocols/methods", "protocols/api"],
+  "protocols/http": [
     "base",
-    "compression",
-    "methods",
-    "api",
-    "log",
-    "archive",
-    "raft",
-    "gossip",
-    "auth",
-    "telemetry",
-    "replica",
-    "membership",
-    "transport",
-    "service",
-    "http",
-    "grpc",
-    "groups",
-    "coordinator",
-    "group-admin",
-    "dispatch",
-    "consumers",
-    "kafka",
+    "storage/compression",
+    "protocols/methods",
+    "protocols/api",
+    "server/service",
   ],
-  browser: ["base", "methods", "client-core"],
-  console: ["base", "browser"],
-  testing: ["base", "agent", "client"],
-  cli: ["base", "compression", "api", "auth", "agent", "client", "log", "embedded", "archive"],
+  "protocols/grpc": [
+    "base",
+    "protocols/methods",
+    "protocols/api",
+    "server/service",
+    "protocols/http",
+  ],
+  "groups/kafka/core": ["base"],
+  "groups/kafka/driver": ["base", "server/service", "groups/kafka/core"],
+  "groups/admin": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
+  "groups/consumers/core": ["base"],
+  "groups/consumers/driver": [
+    "base",
+    "storage/compression",
+    "server/service",
+    "groups/consumers/core",
+  ],
+  "protocols/kafka": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
+  "clients/core": ["base", "protocols/methods"],
+  "clients/node": [
+    "base",
+    "storage/compression",
+    "protocols/methods",
+    "protocols/api",
+    "server/auth",
+    "clients/core",
+  ],
+  "server/agent": [
+    "base",
+    "storage/compression",
+    "protocols/methods",
+    "protocols/api",
+    "storage/log",
+    "storage/archive",
+    "cluster/raft",
+    "cluster/gossip",
+    "server/auth",
+    "server/telemetry",
+    "cluster/replica",
+    "cluster/membership",
+    "cluster/transport",
+    "server/service",
+    "protocols/http",
+    "protocols/grpc",
+    "groups/kafka/core",
+    "groups/kafka/driver",
+    "groups/admin",
+    "groups/consumers/core",
+    "groups/consumers/driver",
+    "protocols/kafka",
+  ],
+  "clients/browser": ["base", "protocols/methods", "clients/core"],
+  console: ["base", "clients/browser"],
+  "clients/test-server": ["base", "server/agent", "clients/node"],
+  cli: [
+    "base",
+    "storage/compression",
+    "protocols/api",
+    "server/auth",
+    "server/agent",
+    "clients/node",
+    "storage/log",
+    "clients/embedded",
+    "storage/archive",
+  ],
 };
 
 /** The same for the simulator in sim/. */
 export const SIM_MAY_IMPORT: readonly string[] = [
   "base",
-  "log",
-  "archive",
-  "raft",
-  "gossip",
-  "groups",
-  "dispatch",
-  "consumers",
-  "coordinator",
-  "kafka",
-  "replica",
-  "membership",
-  "transport",
-  "api",
-  "client-core",
+  "storage/log",
+  "storage/archive",
+  "cluster/raft",
+  "cluster/gossip",
+  "groups/kafka/core",
+  "groups/consumers/core",
+  "groups/consumers/driver",
+  "groups/kafka/driver",
+  "protocols/kafka",
+  "cluster/replica",
+  "cluster/membership",
+  "cluster/transport",
+  "protocols/api",
+  "clients/core",
 ];
 
 /**
@@ -81,40 +115,40 @@ export const SIM_MAY_IMPORT: readonly string[] = [
  * these folders below sockets and files.
  */
 export const SIM_ENTERS: ReadonlySet<string> = new Set([
-  "src/agent/archive/loss.ts",
-  "src/agent/cluster/cluster.ts",
-  "src/agent/commit-log.ts",
-  "src/agent/data-log.ts",
-  "src/agent/cluster/forwarding.ts",
-  "src/agent/dependencies.ts",
-  "src/agent/work/work-router.ts",
-  "src/archive/packs/row.ts",
-  "src/archive/testing/memory-store.ts",
-  "src/kafka/api.ts",
-  "src/kafka/messages/index.ts",
-  "src/kafka/request-memory.ts",
-  "src/kafka/wire.ts",
-  "src/service/consume.ts",
-  "src/service/memory/meter.ts",
-  "src/service/tails/page.ts",
-  "src/service/tails/stream.ts",
-  "src/service/tails/tails.ts",
-  "src/service/targets.ts",
+  "src/server/agent/archive/loss.ts",
+  "src/server/agent/cluster/cluster.ts",
+  "src/server/agent/commit-log.ts",
+  "src/server/agent/data-log.ts",
+  "src/server/agent/cluster/forwarding.ts",
+  "src/server/agent/dependencies.ts",
+  "src/server/agent/work/work-router.ts",
+  "src/storage/archive/packs/row.ts",
+  "src/storage/archive/testing/memory-store.ts",
+  "src/protocols/kafka/api.ts",
+  "src/protocols/kafka/messages/index.ts",
+  "src/protocols/kafka/request-memory.ts",
+  "src/protocols/kafka/wire.ts",
+  "src/server/service/consume.ts",
+  "src/server/service/memory/meter.ts",
+  "src/server/service/tails/page.ts",
+  "src/server/service/tails/stream.ts",
+  "src/server/service/tails/tails.ts",
+  "src/server/service/targets.ts",
 ]);
 
 /** Folders that web pages load. */
 const FOR_BROWSERS: ReadonlySet<string> = new Set([
   "base",
-  "methods",
-  "client-core",
-  "browser",
+  "protocols/methods",
+  "clients/core",
+  "clients/browser",
   "console",
 ]);
 
-/** The layer of a file: `log` for `src/log/log.ts`, `sim` for `sim/run.ts`. */
+/** The layer of a file: `storage/log` for `src/storage/log/log.ts`, `sim` for `sim/run.ts`. */
 export function layerOf(path: string): string {
-  const parts = path.split("/");
-  return (parts[0] === "src" ? parts[1] : parts[0]) ?? "";
+  const layer = Object.keys(LAYERS).find((name) => path.startsWith(`src/${name}/`));
+  return layer ?? path.replace(/^src\//, "").split("/")[0] ?? "";
 }
 
 /**
@@ -143,9 +177,12 @@ function violationsOf(source: Source): string[] {
       return [`${source.path}: "${layer}" may not import "${other}"`];
     }
     const passesLimits = [source.path, target].every((path) => path.endsWith("/limits.ts"));
-    return passesLimits || target === `src/${other}/index.ts`
+    return passesLimits ||
+      (layer === "sim" ? target === `src/${other}/index.ts` : specifier === `#${other}`)
       ? []
-      : [`${source.path}: "${other}" is imported through its index.ts, not "${specifier}"`];
+      : [
+          `${source.path}: "${other}" is imported through its index.ts (in src/ as "#${other}"), not "${specifier}"`,
+        ];
   });
 }
 

@@ -41,14 +41,26 @@ describe("the rules detect violations", () => {
 
   const layers: readonly [path: string, text: string, found: RegExp][] = [
     ["src/base/a.ts", 'import { join } from "node:path"', /no node: import/],
-    ["src/base/a.ts", 'import { x } from "../log/index.ts"', /may not import "log"/],
-    ["src/browser/a.ts", 'import { join } from "node:path"', /no node: import/],
-    ["src/raft/a.ts", 'import { x } from "../log/index.ts"', /may not import "log"/],
-    ["src/service/a.ts", 'export { x } from "../api/status.ts"', /through its index.ts/],
-    ["src/agent/a.ts", 'import type { X } from "../client/index.ts"', /may not import "client"/],
-    ["src/log/a.ts", 'import { x } from "../../test/x.ts"', /may not import "test"/],
+    ["src/base/a.ts", 'import { x } from "#storage/log"', /may not import "storage\/log"/],
+    ["src/clients/browser/a.ts", 'import { join } from "node:path"', /no node: import/],
+    ["src/cluster/raft/a.ts", 'import { x } from "#storage/log"', /may not import "storage\/log"/],
+    [
+      "src/server/service/a.ts",
+      'export { x } from "../../protocols/api/status.ts"',
+      /through its index.ts/,
+    ],
+    [
+      "src/server/agent/a.ts",
+      'import type { X } from "#clients/node"',
+      /may not import "clients\/node"/,
+    ],
+    ["src/storage/log/a.ts", 'import { x } from "../../../test/x.ts"', /may not import "test"/],
     ["src/extra/a.ts", "", /not a layer/],
-    ["sim/a.ts", 'import { x } from "../src/service/index.ts"', /may not import "service"/],
+    [
+      "sim/a.ts",
+      'import { x } from "../src/server/service/index.ts"',
+      /may not import "server\/service"/,
+    ],
   ];
   for (const [path, text, found] of layers) {
     test(`${path}: ${text}`, () => {
@@ -57,23 +69,23 @@ describe("the rules detect violations", () => {
   }
 
   test("a cycle of three files", () => {
-    const a = source("src/log/a.ts", 'import { b } from "./b.ts"');
-    const b = source("src/log/b.ts", 'import type { C } from "./deep/c.ts"');
-    const c = source("src/log/deep/c.ts", 'export { a } from "../a.ts"');
+    const a = source("src/storage/log/a.ts", 'import { b } from "./b.ts"');
+    const b = source("src/storage/log/b.ts", 'import type { C } from "./deep/c.ts"');
+    const c = source("src/storage/log/deep/c.ts", 'export { a } from "../a.ts"');
     assert.deepEqual(findCycles([a, b, c]), [
-      "src/log/a.ts → src/log/b.ts → src/log/deep/c.ts → src/log/a.ts",
+      "src/storage/log/a.ts → src/storage/log/b.ts → src/storage/log/deep/c.ts → src/storage/log/a.ts",
     ]);
   });
 
   const styles: readonly [path: string, text: string, found: RegExp][] = [
-    ["src/log/a.ts", "\n".repeat(801), /801 lines/],
-    ["src/log/a.ts", ["// TO", "DO: later"].join(""), /reminder is left in line 1/],
-    ["src/log/a.ts", 'import { x } from "./b"', /without its suffix/],
-    ["src/log/a.ts", "export default 1;", /default export/],
-    ["src/log/a.ts", "export { x as default };", /default export/],
-    ["src/log/a.test.ts", "beforeEach(() => {});", /hook outside a describe/],
-    ["src/log/a.ts", 'observer.log("warn", "disk_full", {})', /name of an event/],
-    ["src/log/index.ts", 'export { x } from "./x.ts"', /opens with a chapter/],
+    ["src/storage/log/a.ts", "\n".repeat(801), /801 lines/],
+    ["src/storage/log/a.ts", ["// TO", "DO: later"].join(""), /reminder is left in line 1/],
+    ["src/storage/log/a.ts", 'import { x } from "./b"', /without its suffix/],
+    ["src/storage/log/a.ts", "export default 1;", /default export/],
+    ["src/storage/log/a.ts", "export { x as default };", /default export/],
+    ["src/storage/log/a.test.ts", "beforeEach(() => {});", /hook outside a describe/],
+    ["src/storage/log/a.ts", 'observer.log("warn", "disk_full", {})', /name of an event/],
+    ["src/storage/log/index.ts", 'export { x } from "./x.ts"', /opens with a chapter/],
   ];
   for (const [path, text, found] of styles) {
     test(`${path}: ${text.trim() || "a long file"}`, () => {
@@ -82,11 +94,11 @@ describe("the rules detect violations", () => {
   }
 
   test("a folder with 33 files", () => {
-    const files = Array.from({ length: 33 }, (_, at) => source(`src/log/${at}.ts`, ""));
-    assert.match(findCrowdedFolders(files).join(), /^src\/log: 33 files/);
+    const files = Array.from({ length: 33 }, (_, at) => source(`src/storage/log/${at}.ts`, ""));
+    assert.match(findCrowdedFolders(files).join(), /^src\/storage\/log: 33 files/);
   });
 
   test("a folder without an index.ts", () => {
-    assert.deepEqual(findClosedFolders([source("src/log/a.ts", "")]), ["src/log"]);
+    assert.deepEqual(findClosedFolders([source("src/storage/log/a.ts", "")]), ["src/storage/log"]);
   });
 });

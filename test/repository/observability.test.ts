@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import { connect } from "../../src/client/index.ts";
-import { DEFINITIONS } from "../../src/telemetry/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { root } from "../support/root.ts";

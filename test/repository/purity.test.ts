@@ -8,7 +8,12 @@ import { test } from "node:test";
 import { makeFolder } from "../support/program.ts";
 import { root } from "../support/root.ts";
 
-const CORES = ["src/raft", "src/gossip", "src/groups", "src/dispatch"];
+const CORES = [
+  "src/cluster/raft",
+  "src/cluster/gossip",
+  "src/groups/kafka/core",
+  "src/groups/consumers/core",
+];
 
 const PLANTED: Readonly<Record<string, string>> = {
   "a file system": 'import { readFileSync } from "node:fs"; readFileSync("x");',
@@ -51,9 +56,9 @@ test("the linter rejects each impure access in each core, and only there", (t) =
     ),
   );
   const allowed = {
-    "src/replica/planted.ts": "export const now = Date.now();",
-    "src/raft/planted.test.ts": "export const now = Date.now();",
-    "src/raft/planted.ts": "export const quorum = (voters) => Math.floor(voters / 2) + 1;",
+    "src/cluster/replica/planted.ts": "export const now = Date.now();",
+    "src/cluster/raft/planted.test.ts": "export const now = Date.now();",
+    "src/cluster/raft/planted.ts": "export const quorum = (voters) => Math.floor(voters / 2) + 1;",
   };
   const rejected = rejectedIn(makeFolder(t), { ...impure, ...allowed });
   assert.deepEqual(rejected.sort(), Object.keys(impure).sort());

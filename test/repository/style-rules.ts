@@ -1,5 +1,6 @@
 import { dirname } from "node:path";
 import { isTest, type Source } from "../support/sources.ts";
+import { layerOf } from "./layer-rules.ts";
 
 const LINES_MAX = 800;
 const FOLDER_FILES_MAX = 32;
@@ -55,11 +56,11 @@ const RULES: readonly Rule[] = [
 ];
 
 /**
- * Whether the file is the public interface of its folder: `src/<folder>/index.ts`, or `main.ts` of
+ * Whether the file is the public interface of its folder: `src/<layer>/index.ts`, or `main.ts` of
  * the command line.
  */
 function isIndex(path: string): boolean {
-  return /^src\/[^/]+\/index\.ts$/.test(path) || path === "src/cli/main.ts";
+  return path === `src/${layerOf(path)}/index.ts` || path === "src/cli/main.ts";
 }
 
 export function findStyleViolations(sources: readonly Source[]): string[] {
@@ -71,9 +72,9 @@ export function findStyleViolations(sources: readonly Source[]): string[] {
   );
 }
 
-/** The folders of src/ without an index.ts. */
+/** The layers without an index.ts. */
 export function findClosedFolders(sources: readonly Source[]): string[] {
-  const folders = new Set(sources.map(({ path }) => path.split("/").slice(0, 2).join("/")));
+  const folders = new Set(sources.map(({ path }) => `src/${layerOf(path)}`));
   const indexes = sources.filter(({ path }) => isIndex(path)).map(({ path }) => path);
   return [...folders].filter((folder) => !indexes.some((index) => index.startsWith(`${folder}/`)));
 }

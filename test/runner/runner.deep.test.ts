@@ -156,9 +156,9 @@ describe("options of the test runner", () => {
     const listed = runAll(t, files, ["--list"], { INIT_CWD: folder });
     assert.equal(listed.out, "src/one/a.test.ts\nsrc/two/b.test.ts\n");
     const own = ["--root", root, "--list"];
-    const inside = runAll(t, {}, own, { INIT_CWD: join(root, "src", "telemetry") });
-    assert.match(inside.out, /^src\/telemetry\/logger\.test\.ts$/m);
-    assert.doesNotMatch(inside.out, /^(?!src\/telemetry\/)./m);
+    const inside = runAll(t, {}, own, { INIT_CWD: join(root, "src/server/telemetry") });
+    assert.match(inside.out, /^src\/server\/telemetry\/logger\.test\.ts$/m);
+    assert.doesNotMatch(inside.out, /^(?!src\/server\/telemetry\/)./m);
   });
 
   test("fails tests that use ports of others, and keeps their bytes from those ports", async (t) => {

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { startAgent } from "../../src/agent/index.ts";
-import type { Agent, AgentConfig, AgentOptions } from "../../src/agent/index.ts";
-import { openStore } from "../../src/archive/index.ts";
-import type { ObjectStore } from "../../src/archive/index.ts";
-import { connect } from "../../src/client/index.ts";
+import { startAgent } from "../../src/server/agent/index.ts";
+import type { Agent, AgentConfig, AgentOptions } from "../../src/server/agent/index.ts";
+import { openStore } from "../../src/storage/archive/index.ts";
+import type { ObjectStore } from "../../src/storage/archive/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { until } from "./cluster.ts";
 import { PROMPT_GOSSIP } from "./gossip-profile.ts";
 

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import type { AgentConfig } from "../../src/agent/index.ts";
-import { ANY_PEER, issueCertificate } from "../../src/auth/index.ts";
-import type { KeyPairPem } from "../../src/auth/index.ts";
+import type { AgentConfig } from "../../src/server/agent/index.ts";
+import { ANY_PEER, issueCertificate } from "../../src/server/auth/index.ts";
+import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { TestCluster } from "./cluster.ts";
 import { CLUSTER, credentials, writeServerFiles } from "./credentials.ts";
 import type { Credentials } from "./credentials.ts";

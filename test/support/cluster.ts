@@ -10,7 +10,7 @@ import {
   type AgentConfig,
   type AgentOptions,
   startAgent,
-} from "../../src/agent/index.ts";
+} from "../../src/server/agent/index.ts";
 import { PROMPT_GOSSIP } from "./gossip-profile.ts";
 
 /** The settings of each server by its position, from 0. */

@@ -8,7 +8,7 @@ import {
   stampBatch,
 } from "../../src/base/index.ts";
 import type { ProducerStamp, RecordInput } from "../../src/base/index.ts";
-import { encodeLz4 } from "../../src/compression/index.ts";
+import { encodeLz4 } from "../../src/storage/compression/index.ts";
 
 /** The same batch with its records in one gzip block, or in the given block. */
 export function compressed(

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { OFFSET_COMMIT } from "../../src/kafka/messages/index.ts";
+import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "./kafka-client.ts";
 
 /** A name with characters that URLs, terminals, JSON and metrics have to escape. */

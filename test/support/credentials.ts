@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createAuthority, issueCertificate } from "../../src/auth/index.ts";
-import type { IssueOptions, KeyPairPem } from "../../src/auth/index.ts";
+import { createAuthority, issueCertificate } from "../../src/server/auth/index.ts";
+import type { IssueOptions, KeyPairPem } from "../../src/server/auth/index.ts";
 
 export const CLUSTER = "proglog";
 const DAY_MS = 86_400_000;

@@ -3,9 +3,9 @@ import { Agent, request } from "node:http";
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { connect } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
-import { createHttpGateway } from "../../src/http/gateway.ts";
-import type { HttpGateway, HttpGatewayOptions } from "../../src/http/gateway.ts";
-import { Tails } from "../../src/service/index.ts";
+import { createHttpGateway } from "../../src/protocols/http/gateway.ts";
+import type { HttpGateway, HttpGatewayOptions } from "../../src/protocols/http/gateway.ts";
+import { Tails } from "../../src/server/service/index.ts";
 import { MemoryCommitLog } from "./memory-commit-log.ts";
 
 export interface Answer {

@@ -2,12 +2,15 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
-import type { Decoded } from "../../src/kafka/fields.ts";
-import { Frames } from "../../src/kafka/frames.ts";
-import { decodeResponseHeader, encodeRequestHeader } from "../../src/kafka/messages/index.ts";
-import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
-import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
+import type { Decoded } from "../../src/protocols/kafka/fields.ts";
+import { Frames } from "../../src/protocols/kafka/frames.ts";
+import {
+  decodeResponseHeader,
+  encodeRequestHeader,
+} from "../../src/protocols/kafka/messages/index.ts";
+import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
+import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
 
 /** A connection to the port for Kafka's clients that sends any request, in any order. */
 export class KafkaClient implements Disposable {

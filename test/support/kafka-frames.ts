@@ -1,7 +1,7 @@
-import type { Api, ApiTable } from "../../src/kafka/api.ts";
-import { Frames } from "../../src/kafka/frames.ts";
-import { encodeRequestHeader } from "../../src/kafka/messages/index.ts";
-import { WireWriter } from "../../src/kafka/wire.ts";
+import type { Api, ApiTable } from "../../src/protocols/kafka/api.ts";
+import { Frames } from "../../src/protocols/kafka/frames.ts";
+import { encodeRequestHeader } from "../../src/protocols/kafka/messages/index.ts";
+import { WireWriter } from "../../src/protocols/kafka/wire.ts";
 
 /** A request as it is sent: with its length and its header. */
 export function requestFrame<T extends ApiTable>(

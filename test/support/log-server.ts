@@ -15,16 +15,20 @@ import {
   fromServiceError,
   LOG_METHODS,
   METHODS,
-} from "../../src/api/index.ts";
-import type { ConsumeRequest, LogMethodName, ProduceRequest } from "../../src/api/index.ts";
+} from "../../src/protocols/api/index.ts";
+import type {
+  ConsumeRequest,
+  LogMethodName,
+  ProduceRequest,
+} from "../../src/protocols/api/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
-import { GrpcServer } from "../../src/grpc/index.ts";
-import type { GrpcServerOptions } from "../../src/grpc/index.ts";
-import type { ControlMethodName } from "../../src/methods/index.ts";
-import { Tails } from "../../src/service/index.ts";
-import type { Topics } from "../../src/service/index.ts";
-import { startTelemetry } from "../../src/telemetry/index.ts";
-import type { Telemetry } from "../../src/telemetry/index.ts";
+import { GrpcServer } from "../../src/protocols/grpc/index.ts";
+import type { GrpcServerOptions } from "../../src/protocols/grpc/index.ts";
+import type { ControlMethodName } from "../../src/protocols/methods/index.ts";
+import { Tails } from "../../src/server/service/index.ts";
+import type { Topics } from "../../src/server/service/index.ts";
+import { startTelemetry } from "../../src/server/telemetry/index.ts";
+import type { Telemetry } from "../../src/server/telemetry/index.ts";
 import { MemoryCommitLog } from "./memory-commit-log.ts";
 
 /** Short helpers for tests. */

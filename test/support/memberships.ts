@@ -1,8 +1,8 @@
 import type { TestContext } from "node:test";
-import { PROFILES } from "../../src/gossip/index.ts";
-import type { Member } from "../../src/gossip/index.ts";
-import { Membership } from "../../src/membership/index.ts";
-import type { MembershipOptions } from "../../src/membership/index.ts";
+import { PROFILES } from "../../src/cluster/gossip/index.ts";
+import type { Member } from "../../src/cluster/gossip/index.ts";
+import { Membership } from "../../src/cluster/membership/index.ts";
+import type { MembershipOptions } from "../../src/cluster/membership/index.ts";
 import type { Observer } from "../../src/base/index.ts";
 import {
   formatIp,
@@ -10,7 +10,7 @@ import {
   Keyring,
   resolveHost,
   serfCodec,
-} from "../../src/transport/index.ts";
+} from "../../src/cluster/transport/index.ts";
 
 export interface MemberSettings extends Partial<
   Pick<MembershipOptions, "address" | "tags" | "profile" | "snapshot" | "onConflictLost">

@@ -20,9 +20,9 @@ import type {
   TopicPartition,
   TopicState,
 } from "../../src/base/index.ts";
-import { inflateBounded } from "../../src/compression/index.ts";
-import { TopicTable } from "../../src/log/index.ts";
-import type { PartitionReader, Topics } from "../../src/service/index.ts";
+import { inflateBounded } from "../../src/storage/compression/index.ts";
+import { TopicTable } from "../../src/storage/log/index.ts";
+import type { PartitionReader, Topics } from "../../src/server/service/index.ts";
 
 export interface MemoryCommitLogOptions {
   /** False: entries are committed only by `commit()`. */

@@ -1,4 +1,4 @@
-import { launchSeaweed, type Seaweed } from "../../src/archive/testing/seaweed.ts";
+import { launchSeaweed, type Seaweed } from "../../src/storage/archive/testing/seaweed.ts";
 import { freePort } from "../system/support/ports.ts";
 import { commandExists, skipUnless } from "./require.ts";
 

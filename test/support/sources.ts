@@ -43,8 +43,9 @@ export function readSources(folder: string, base: string = root): Source[] {
     });
 }
 
-/** The path of a relative import; undefined for a package. */
+/** The path of an imported file; undefined for a package. */
 export function resolveImport(source: Source, specifier: string): string | undefined {
+  if (specifier.startsWith("#")) return `src/${specifier.slice(1)}/index.ts`;
   if (!specifier.startsWith(".")) return undefined;
   return normalize(join(dirname(source.path), specifier))
     .split(sep)

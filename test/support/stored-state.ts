@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
 import type { ProducerStamp } from "../../src/base/index.ts";
-import { ClusterClient, connect } from "../../src/client/index.ts";
-import type { Client } from "../../src/client/index.ts";
-import { OFFSET_FETCH, PRODUCE } from "../../src/kafka/messages/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import type { Client } from "../../src/clients/node/index.ts";
+import { OFFSET_FETCH, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "./kafka-client.ts";
 
 /** A batch of an idempotent producer of Kafka, and the offset that it got. */

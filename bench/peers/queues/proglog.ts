@@ -1,4 +1,4 @@
-import { connect, type Delivery, type ProducerRecord } from "../../../src/client/index.ts";
+import { connect, type Delivery, type ProducerRecord } from "../../../src/clients/node/index.ts";
 import { HOST, type Job, type Queue, type QueuePlace } from "./queue.ts";
 
 /** A record that fails is retried every second, without an end. */

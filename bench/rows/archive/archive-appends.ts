@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ClusterClient, connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { callsPerSecond } from "../../support/latencies.ts";
 import { paced } from "../../support/pace.ts";
 import { produceValues } from "../../support/produced.ts";

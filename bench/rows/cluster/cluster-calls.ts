@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { AgentCluster } from "../../support/cluster.ts";
 import { callsPerSecond, latencyRounds, latencyRows, timesOf } from "../../support/latencies.ts";
 import { ratedAgainst } from "../../support/result.ts";

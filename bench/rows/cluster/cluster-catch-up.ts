@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { AgentCluster, only } from "../../support/cluster.ts";
 import { paced } from "../../support/pace.ts";
 import { produceValues } from "../../support/produced.ts";

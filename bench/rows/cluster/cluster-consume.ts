@@ -1,4 +1,4 @@
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { AgentCluster } from "../../support/cluster.ts";
 import { messagesOf, readRecords } from "../../support/consumed.ts";
 import { Driver, readStream } from "../../support/driver.ts";

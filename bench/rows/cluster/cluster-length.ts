@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { encodeProduceRequest } from "../../../src/api/index.ts";
+import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
 import { AgentCluster } from "../../support/cluster.ts";
 import { callUnary, Driver } from "../../support/driver.ts";
 import { produceRecords } from "../../support/produced.ts";

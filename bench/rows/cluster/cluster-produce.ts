@@ -1,7 +1,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { encodeProduceRequest } from "../../../src/api/index.ts";
-import { connect } from "../../../src/client/index.ts";
+import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { startJetStreamCluster } from "../../peers/jetstream.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { AgentCluster } from "../../support/cluster.ts";

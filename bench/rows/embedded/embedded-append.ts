@@ -1,6 +1,6 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { openLog } from "../../../src/embedded/open-log.ts";
+import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import { syncedWritesPerSecond } from "../../support/raw-writes.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

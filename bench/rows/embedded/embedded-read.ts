@@ -1,8 +1,8 @@
 import { closeSync, openSync, readdirSync, readSync } from "node:fs";
 import { join } from "node:path";
 import { crc32c, limits, RecordCursor } from "../../../src/base/index.ts";
-import { openLog } from "../../../src/embedded/open-log.ts";
-import type { EmbeddedLog } from "../../../src/embedded/open-log.ts";
+import { openLog } from "../../../src/clients/embedded/open-log.ts";
+import type { EmbeddedLog } from "../../../src/clients/embedded/open-log.ts";
 import { ratedAgainst, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";

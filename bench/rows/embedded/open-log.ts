@@ -1,7 +1,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { limits } from "../../../src/base/index.ts";
-import { openLog } from "../../../src/embedded/open-log.ts";
+import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import { Child } from "../../processes/child.ts";
 import { rated, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

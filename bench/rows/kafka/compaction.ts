@@ -1,7 +1,7 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AgentConfig } from "../../../src/agent/index.ts";
+import type { AgentConfig } from "../../../src/server/agent/index.ts";
 import { CompactionDriver } from "../../peers/compaction-driver.ts";
 import { KAFKA_SETTINGS, KafkaSetup } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";

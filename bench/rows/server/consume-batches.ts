@@ -1,6 +1,6 @@
 import { readBatchHeader } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { messagesOf, readRecords } from "../../support/consumed.ts";
 import { Driver, readStream } from "../../support/driver.ts";
 import { checkProduced, produceRecords } from "../../support/produced.ts";

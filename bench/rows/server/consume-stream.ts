@@ -3,7 +3,7 @@ import {
   decodeConsumeResponse,
   encodeConsumeRequest,
   encodeConsumeResponse,
-} from "../../../src/api/index.ts";
+} from "../../../src/protocols/api/index.ts";
 import { Driver, readStream } from "../../support/driver.ts";
 import { produceRecords } from "../../support/produced.ts";
 import { ratedAgainst } from "../../support/result.ts";

@@ -1,8 +1,8 @@
 import { mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { connect } from "../../../src/client/index.ts";
-import { openLog } from "../../../src/embedded/open-log.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import { HttpDriver } from "../../support/http-driver.ts";
 import { callsPerSecond, latencyRounds, latencyRows, timesOf } from "../../support/latencies.ts";
 import { ratedAgainst } from "../../support/result.ts";

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ClientReadableStream } from "@grpc/grpc-js";
-import { encodeConsumeRequest } from "../../../src/api/index.ts";
+import { encodeConsumeRequest } from "../../../src/protocols/api/index.ts";
 import { Driver } from "../../support/driver.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

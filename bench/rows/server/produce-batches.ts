@@ -1,7 +1,7 @@
-import { encodeProduceBatchRequest } from "../../../src/api/index.ts";
+import { encodeProduceBatchRequest } from "../../../src/protocols/api/index.ts";
 import { encodeBatch } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
-import * as limits from "../../../src/client/limits.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import * as limits from "../../../src/clients/node/limits.ts";
 import { callDuplex, Driver } from "../../support/driver.ts";
 import { checkProduced } from "../../support/produced.ts";
 import { syncedWritesPerSecond } from "../../support/raw-writes.ts";

@@ -1,6 +1,6 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { startRedis } from "../../peers/redis.ts";
 import { Driver } from "../../support/driver.ts";

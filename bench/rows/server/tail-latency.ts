@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { Driver } from "../../support/driver.ts";
 import { latencyRounds, latencyRows } from "../../support/latencies.ts";
 import { paced } from "../../support/pace.ts";

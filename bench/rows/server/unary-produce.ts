@@ -1,4 +1,4 @@
-import { decodeProduceResponse, encodeProduceRequest } from "../../../src/api/index.ts";
+import { decodeProduceResponse, encodeProduceRequest } from "../../../src/protocols/api/index.ts";
 import { callUnary, Driver } from "../../support/driver.ts";
 import { checkProduced } from "../../support/produced.ts";
 import { ratedAgainst } from "../../support/result.ts";

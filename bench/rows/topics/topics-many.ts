@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { callsPerSecond } from "../../support/latencies.ts";
 import { told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { encodeProduceRequest } from "../../../src/api/index.ts";
-import { connect } from "../../../src/client/index.ts";
+import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { callUnary, Driver } from "../../support/driver.ts";
 import { checkProduced, produceRecords } from "../../support/produced.ts";
 import { ratedAgainst } from "../../support/result.ts";

@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { openLog } from "../../../src/embedded/open-log.ts";
-import type { EmbeddedLog } from "../../../src/embedded/open-log.ts";
+import { openLog } from "../../../src/clients/embedded/open-log.ts";
+import type { EmbeddedLog } from "../../../src/clients/embedded/open-log.ts";
 import { paced } from "../../support/pace.ts";
 import { rated, ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

@@ -1,8 +1,8 @@
 import { join } from "node:path";
-import { encodeConsumeRequest } from "../../../src/api/index.ts";
+import { encodeConsumeRequest } from "../../../src/protocols/api/index.ts";
 import type { RecordInput } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { Http2Tails } from "../../support/http2-tails.ts";
 import { paced } from "../../support/pace.ts";
 import { ratedAgainst } from "../../support/result.ts";

@@ -1,6 +1,6 @@
-import { encodeConsumeRequest } from "../../../src/api/index.ts";
+import { encodeConsumeRequest } from "../../../src/protocols/api/index.ts";
 import { ProglogError } from "../../../src/base/index.ts";
-import { consume } from "../../../src/service/consume.ts";
+import { consume } from "../../../src/server/service/consume.ts";
 import type { Violation } from "../../checkers/index.ts";
 import type { Host } from "../../cluster/host.ts";
 import { FleetLab } from "./fleet-lab.ts";

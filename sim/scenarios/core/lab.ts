@@ -12,7 +12,7 @@ import {
   type Message,
   type RaftOptions,
   type Ready,
-} from "../../../src/raft/index.ts";
+} from "../../../src/cluster/raft/index.ts";
 import { Watch, type LogFacts, type Violation } from "../../checkers/index.ts";
 import { digestOf, entryWith, memberOf } from "../../core/replica.ts";
 import { SimulatedStorage, type StorageTask } from "../../core/storage.ts";

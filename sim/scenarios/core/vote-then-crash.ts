@@ -1,5 +1,5 @@
 import { seededRandom, soleVoter } from "../../../src/base/index.ts";
-import { Raft, type Message } from "../../../src/raft/index.ts";
+import { Raft, type Message } from "../../../src/cluster/raft/index.ts";
 import { Watch, type Violation } from "../../checkers/index.ts";
 import { memberOf } from "../../core/replica.ts";
 import { SimulatedStorage } from "../../core/storage.ts";

@@ -1,4 +1,4 @@
-import type { Log } from "../../../src/log/index.ts";
+import type { Log } from "../../../src/storage/log/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import type { FaultDisk } from "../../disk/index.ts";
 import { ENTRIES, filledLog, noopOf, open } from "./engine.ts";

@@ -1,5 +1,5 @@
 import { seededRandom, soleVoter } from "../../../src/base/index.ts";
-import { ENTRY_TYPE, type Entry, Log } from "../../../src/log/index.ts";
+import { ENTRY_TYPE, type Entry, Log } from "../../../src/storage/log/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { FaultDisk } from "../../disk/index.ts";
 import { World } from "../../world/index.ts";

@@ -1,5 +1,5 @@
 import { encodeBatch, seededRandom } from "../../../src/base/index.ts";
-import { encodeLogStart, ENTRY_TYPE } from "../../../src/log/index.ts";
+import { encodeLogStart, ENTRY_TYPE } from "../../../src/storage/log/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { FaultDisk } from "../../disk/index.ts";
 import { open } from "./engine.ts";

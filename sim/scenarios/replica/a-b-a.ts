@@ -4,7 +4,7 @@ import {
   type Entry,
   type StorageAppend,
   type StorageResponse,
-} from "../../../src/raft/index.ts";
+} from "../../../src/cluster/raft/index.ts";
 import { Watch, type EntryFacts, type Violation } from "../../checkers/index.ts";
 import { digestOf, entryWith, memberOf } from "../../core/replica.ts";
 import { SimulatedStorage } from "../../core/storage.ts";

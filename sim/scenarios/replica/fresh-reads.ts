@@ -1,4 +1,4 @@
-import type { PeerMessage } from "../../../src/replica/index.ts";
+import type { PeerMessage } from "../../../src/cluster/replica/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import type { ReplicaMachine } from "../../replica/machine.ts";
 import { ReplicaLab } from "./replica-lab.ts";

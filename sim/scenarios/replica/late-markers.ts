@@ -1,5 +1,5 @@
 import { membersOf } from "../../../src/base/index.ts";
-import type { PeerMessage } from "../../../src/replica/index.ts";
+import type { PeerMessage } from "../../../src/cluster/replica/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import type { ReplicaMachine } from "../../replica/machine.ts";
 import { ReplicaLab } from "./replica-lab.ts";

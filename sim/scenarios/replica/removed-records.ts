@@ -8,7 +8,7 @@ import {
   type EntryType,
   type Log,
   type Partition,
-} from "../../../src/log/index.ts";
+} from "../../../src/storage/log/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { FaultDisk } from "../../disk/index.ts";
 import { recordsIn } from "../../harness/index.ts";

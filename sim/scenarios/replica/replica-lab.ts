@@ -1,4 +1,4 @@
-import type { Replica } from "../../../src/replica/index.ts";
+import type { Replica } from "../../../src/cluster/replica/index.ts";
 import { Play } from "../../harness/index.ts";
 import { ReplicaCluster } from "../../replica/cluster.ts";
 import type { ReplicaMachine } from "../../replica/machine.ts";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { compressed } from "../../../test/support/compressed.ts";
 import * as limits from "../../../test/support/limits.ts";
-import { inflateBounded } from "../../compression/index.ts";
+import { inflateBounded } from "#storage/compression";
 import {
   BATCH_OVERHEAD_BYTES,
   batchSizeAt,

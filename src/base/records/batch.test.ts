@@ -4,7 +4,7 @@ import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import * as limits from "../../../test/support/limits.ts";
 import { withoutRecords } from "../../../test/support/removed-records.ts";
-import { inflateBounded } from "../../compression/index.ts";
+import { inflateBounded } from "#storage/compression";
 import {
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,

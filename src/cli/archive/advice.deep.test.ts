@@ -15,10 +15,10 @@ import {
 import { until } from "../../../test/support/cluster.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
-import { commandPorts } from "../../archive/catalog/catalog.ts";
-import { claim } from "../../archive/catalog/claim.ts";
-import { openStore, runBackup } from "../../archive/index.ts";
-import { type MockS3, reply, startMockS3 } from "../../archive/testing/mock-s3.ts";
+import { commandPorts } from "../../storage/archive/catalog/catalog.ts";
+import { claim } from "../../storage/archive/catalog/claim.ts";
+import { openStore, runBackup } from "#storage/archive";
+import { type MockS3, reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 
 /** The arguments of the last command in a text, as a shell splits them. */
 function advisedIn(text: string, dataDir = ""): string[] {

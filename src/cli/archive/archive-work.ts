@@ -8,16 +8,9 @@ import {
   s3Words,
   shellWord,
   storeKind,
-} from "../../archive/index.ts";
-import type { ArchivePoint } from "../../archive/index.ts";
-import {
-  asMeant,
-  keepAlive,
-  misconfigured,
-  ProglogError,
-  systemClock,
-  systemRandom,
-} from "../../base/index.ts";
+} from "#storage/archive";
+import type { ArchivePoint } from "#storage/archive";
+import { asMeant, keepAlive, misconfigured, ProglogError, systemClock, systemRandom } from "#base";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { progressBar } from "../output/terminal.ts";

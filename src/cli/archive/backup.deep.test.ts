@@ -9,8 +9,8 @@ import { credentials } from "../../../test/support/credentials.ts";
 import { startGuarded } from "../../../test/support/guarded-cluster.ts";
 import { cleanEnvironment, makeFolder } from "../../../test/support/program.ts";
 import { CLI, runCli, succeeds } from "../../../test/support/server.ts";
-import { refuse, startMockS3 } from "../../archive/testing/mock-s3.ts";
-import { startTestServer } from "../../testing/index.ts";
+import { refuse, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { startTestServer } from "#clients/test-server";
 
 const countIn = async (dataDir: string): Promise<number> =>
   (await succeeds(["log", "export", dataDir])).split("\n").length - 1;

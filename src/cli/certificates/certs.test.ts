@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { commandExists, skipUnless } from "../../../test/support/require.ts";
 import { beginCli, FREE_PORTS, runCli } from "../../../test/support/server.ts";
-import { identityOf } from "../../auth/index.ts";
+import { identityOf } from "#server/auth";
 
 describe("certs", () => {
   test("creates an authority and certificates of each kind, and never replaces a file", async (t) => {

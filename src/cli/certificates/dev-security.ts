@@ -1,7 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import * as path from "node:path";
-import type { AgentConfig } from "../../agent/index.ts";
+import type { AgentConfig } from "#server/agent";
 import { initAuthority, issueFromFiles, writeBrowserFile } from "./files.ts";
 import type { CertificateFiles } from "./files.ts";
 

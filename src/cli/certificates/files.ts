@@ -9,9 +9,9 @@ import {
   readAnyPair,
   isClusterName,
   issueCertificate,
-} from "../../auth/index.ts";
-import type { IssueOptions, KeyPairPem, PemPair } from "../../auth/index.ts";
-import { misconfigured, ProglogError } from "../../base/index.ts";
+} from "#server/auth";
+import type { IssueOptions, KeyPairPem, PemPair } from "#server/auth";
+import { misconfigured, ProglogError } from "#base";
 import { hostsForCertificate } from "./hosts.ts";
 
 /** The paths of a certificate and its key. */

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { asMeant, misconfigured, type ProglogError } from "../../base/index.ts";
+import { asMeant, misconfigured, type ProglogError } from "#base";
 
 /** A DNS name. The first label can be a wildcard. Underscores are allowed, because container names have them. */
 const DNS_NAME =

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { takeOverArchive } from "../../agent/index.ts";
+import { takeOverArchive } from "#server/agent";
 import {
   checkPacksListed,
   describeArchive,
@@ -7,8 +7,8 @@ import {
   pointText,
   rebuildHead,
   verifyArchive,
-} from "../../archive/index.ts";
-import type { ArchiveDescription, Progress } from "../../archive/index.ts";
+} from "#storage/archive";
+import type { ArchiveDescription, Progress } from "#storage/archive";
 import {
   addStoreOptions,
   locationOf,

@@ -7,11 +7,11 @@ import {
   storeKind,
   tarFileOutput,
   TarWriter,
-} from "../../archive/index.ts";
-import type { BackupSource, BackupSummary, TarOutput } from "../../archive/index.ts";
-import { invalid, ProglogError, systemClock } from "../../base/index.ts";
-import type { ClusterClient } from "../../client/index.ts";
-import { letHeapGrow } from "../../log/index.ts";
+} from "#storage/archive";
+import type { BackupSource, BackupSummary, TarOutput } from "#storage/archive";
+import { invalid, ProglogError, systemClock } from "#base";
+import type { ClusterClient } from "#clients/node";
+import { letHeapGrow } from "#storage/log";
 import {
   addStoreOptions,
   locationOf,

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
-import { ProglogError } from "../../base/index.ts";
-import type { Client } from "../../client/index.ts";
+import { ProglogError } from "#base";
+import type { Client } from "#clients/node";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import * as limits from "../limits.ts";

@@ -1,8 +1,8 @@
 /** `proglog cluster erase`. */
 import { Option } from "commander";
 import type { Command } from "commander";
-import { decodeBase64 } from "../../api/index.ts";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { decodeBase64 } from "#protocols/api";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import { wholeNumber } from "../client-options.ts";
 import type { PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";

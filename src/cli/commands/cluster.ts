@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { onAbort } from "../../base/index.ts";
-import type { ClusterClient, ClusterMember, ClusterStatus } from "../../client/index.ts";
+import { onAbort } from "#base";
+import type { ClusterClient, ClusterMember, ClusterStatus } from "#clients/node";
 import { wholeNumber } from "../client-options.ts";
 import { counted, offsetsInWords, rangeInWords } from "../output/words.ts";
 import { defineErase } from "./cluster-erase.ts";

@@ -7,7 +7,7 @@ import {
   ProglogError,
   SEARCH_FIELDS,
   searchQueryOf,
-} from "../../base/index.ts";
+} from "#base";
 import type {
   Client,
   ConsumerOrder,
@@ -18,7 +18,7 @@ import type {
   SearchField,
   Topic,
   WholeTopic,
-} from "../../client/index.ts";
+} from "#clients/node";
 import {
   addClientOptions,
   addressOf,

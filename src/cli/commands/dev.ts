@@ -3,7 +3,7 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import type { Command } from "commander";
-import { misconfigured } from "../../base/index.ts";
+import { misconfigured } from "#base";
 import { addAgentOptions, configOf } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { CommonOptions, Run } from "../run.ts";

@@ -1,9 +1,9 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { CONSUMER_ORDERS } from "../../api/index.ts";
-import { ALL_PARTITIONS, printable, ProglogError, UINT32_MAX } from "../../base/index.ts";
-import type { ConsumerOrder } from "../../base/index.ts";
-import type { ClusterClient, GroupSummary, Position } from "../../client/index.ts";
+import { CONSUMER_ORDERS } from "#protocols/api";
+import { ALL_PARTITIONS, printable, ProglogError, UINT32_MAX } from "#base";
+import type { ConsumerOrder } from "#base";
+import type { ClusterClient, GroupSummary, Position } from "#clients/node";
 import {
   partitionsOption,
   position,

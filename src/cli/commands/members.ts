@@ -1,7 +1,7 @@
 import type { Command } from "commander";
-import { IpcClient, parseAddress } from "../../agent/index.ts";
-import type { IpcMember } from "../../agent/index.ts";
-import { asMeant, formatAddress, misconfigured, ProglogError } from "../../base/index.ts";
+import { IpcClient, parseAddress } from "#server/agent";
+import type { IpcMember } from "#server/agent";
+import { asMeant, formatAddress, misconfigured, ProglogError } from "#base";
 import { timeoutOption } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { table } from "../output/table.ts";

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { DEFAULT_TOPIC, invalid } from "../../base/index.ts";
-import type { Client } from "../../client/index.ts";
+import { DEFAULT_TOPIC, invalid } from "#base";
+import type { Client } from "#clients/node";
 import {
   addTlsOptions,
   addTopicArgument,

@@ -2,9 +2,9 @@ import { isUtf8 } from "node:buffer";
 import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { decodeBase64, readRecordLine } from "../../api/index.ts";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError } from "../../base/index.ts";
-import type { Ack, Client, Compression, RecordHeader, RecordInput } from "../../client/index.ts";
+import { decodeBase64, readRecordLine } from "#protocols/api";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError } from "#base";
+import type { Ack, Client, Compression, RecordHeader, RecordInput } from "#clients/node";
 import {
   addClientOptions,
   addressOf,

@@ -1,9 +1,9 @@
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { restoreDataDirectory } from "../../agent/index.ts";
-import { pointText, shellWord } from "../../archive/index.ts";
-import type { RestoreTarget } from "../../archive/index.ts";
-import { parseMoment } from "../../base/index.ts";
+import { restoreDataDirectory } from "#server/agent";
+import { pointText, shellWord } from "#storage/archive";
+import type { RestoreTarget } from "#storage/archive";
+import { parseMoment } from "#base";
 import {
   addStoreOptions,
   locationOf,

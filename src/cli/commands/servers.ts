@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { ServerListing } from "../../client/index.ts";
+import type { ServerListing } from "#clients/node";
 import { addClientOptions, addressOf, connectTo } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import { table } from "../output/table.ts";

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import type { Command } from "commander";
-import { pause, ProglogError } from "../../base/index.ts";
-import type { Client, ServerListing } from "../../client/index.ts";
+import { pause, ProglogError } from "#base";
+import type { Client, ServerListing } from "#clients/node";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import * as limits from "../limits.ts";

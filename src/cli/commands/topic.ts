@@ -12,8 +12,8 @@ import {
   storedSettings,
   topicSettingNotices,
   UINT32_MAX,
-} from "../../base/index.ts";
-import type { TopicSettings } from "../../client/index.ts";
+} from "#base";
+import type { TopicSettings } from "#clients/node";
 import { addressOf, connectTo, topicName, wholeNumber } from "../client-options.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import {

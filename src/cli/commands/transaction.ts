@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { printable, ProglogError } from "../../base/index.ts";
-import type { ListedTransaction } from "../../base/index.ts";
+import { printable, ProglogError } from "#base";
+import type { ListedTransaction } from "#base";
 import { topicOption, wholeNumber } from "../client-options.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";

@@ -11,10 +11,10 @@ import {
   portableBatch,
   ProglogError,
   readBatchHeader,
-} from "../../base/index.ts";
-import type { TopicPartition } from "../../base/index.ts";
-import type { Producer, RecordsOptions } from "../../client/index.ts";
-import { openBatch } from "../../compression/index.ts";
+} from "#base";
+import type { TopicPartition } from "#base";
+import type { Producer, RecordsOptions } from "#clients/node";
+import { openBatch } from "#storage/compression";
 import { oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { Pieces } from "./pieces.ts";

@@ -1,11 +1,5 @@
-import {
-  batchBaseOffset,
-  batchEndOffset,
-  isGapBatch,
-  pause,
-  ProglogError,
-} from "../../base/index.ts";
-import type { Topic } from "../../client/index.ts";
+import { batchBaseOffset, batchEndOffset, isGapBatch, pause, ProglogError } from "#base";
+import type { Topic } from "#clients/node";
 import * as limits from "../limits.ts";
 import { endOf } from "../topic-shape.ts";
 

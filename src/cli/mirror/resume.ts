@@ -7,9 +7,9 @@ import {
   MAY_BE_INCOMPLETE,
   ProglogError,
   readBatchHeader,
-} from "../../base/index.ts";
-import type { TopicInfo } from "../../base/index.ts";
-import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "../../client/index.ts";
+} from "#base";
+import type { TopicInfo } from "#base";
+import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "#clients/node";
 import { toAppend } from "../copied-record.ts";
 import { notice } from "../output/notice.ts";
 import { offsetsInWords } from "../output/words.ts";

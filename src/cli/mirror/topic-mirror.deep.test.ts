@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { credentials, writeServerFiles } from "../../../test/support/credentials.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { connect } from "../../client/index.ts";
+import { connect } from "#clients/node";
 import { oversizedBatch } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { beginCli, runCli, startServer } from "../../../test/support/server.ts";
-import type { TopicSettings } from "../../base/index.ts";
-import { connect } from "../../client/index.ts";
-import type { Client } from "../../client/index.ts";
+import type { TopicSettings } from "#base";
+import { connect } from "#clients/node";
+import type { Client } from "#clients/node";
 import * as limits from "../limits.ts";
 import { producerNameOf } from "./partition-mirror.ts";
 

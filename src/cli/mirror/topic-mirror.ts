@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
-import { invalid, onAbort, pause, ProglogError } from "../../base/index.ts";
-import type { PartitionInfo, TopicInfo } from "../../base/index.ts";
-import type { Client } from "../../client/index.ts";
+import { invalid, onAbort, pause, ProglogError } from "#base";
+import type { PartitionInfo, TopicInfo } from "#base";
+import type { Client } from "#clients/node";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { counted, partitionsInWords } from "../output/words.ts";

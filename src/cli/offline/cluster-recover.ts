@@ -1,6 +1,6 @@
 import { statSync } from "node:fs";
-import { parseAddress, recoverDataLog } from "../../agent/index.ts";
-import { invalid, misconfigured, ProglogError } from "../../base/index.ts";
+import { parseAddress, recoverDataLog } from "#server/agent";
+import { invalid, misconfigured, ProglogError } from "#base";
 import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 

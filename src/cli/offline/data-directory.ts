@@ -1,17 +1,10 @@
 /** Opens and reads the log of a stopped server, and continues after damage. */
-import { openDataLog, SETTINGS } from "../../agent/index.ts";
-import type { DataLog } from "../../agent/index.ts";
-import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "../../base/index.ts";
-import { inflateBatch, isUnreadable } from "../../compression/index.ts";
-import { offsetsOf, partsIn } from "../../log/index.ts";
-import type {
-  DamagedRange,
-  Entry,
-  Log,
-  Partition,
-  PartitionId,
-  TopicTable,
-} from "../../log/index.ts";
+import { openDataLog, SETTINGS } from "#server/agent";
+import type { DataLog } from "#server/agent";
+import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "#base";
+import { inflateBatch, isUnreadable } from "#storage/compression";
+import { offsetsOf, partsIn } from "#storage/log";
+import type { DamagedRange, Entry, Log, Partition, PartitionId, TopicTable } from "#storage/log";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 

@@ -16,8 +16,8 @@ import {
   checkTopicSettings,
   invalid,
   ProglogError,
-} from "../../base/index.ts";
-import type { TopicPartition, TopicSettings } from "../../base/index.ts";
+} from "#base";
+import type { TopicPartition, TopicSettings } from "#base";
 import type { TopicShape } from "../topic-shape.ts";
 
 export type Mark = TopicMark | PartitionMark | EndMark;

@@ -12,15 +12,15 @@ import {
   portableBatch,
   ProglogError,
   unknownTopic,
-} from "../../base/index.ts";
-import type { TopicInfo, TopicPartition } from "../../base/index.ts";
-import { recordToJson } from "../../api/index.ts";
-import type { DataLog } from "../../agent/index.ts";
-import type { Client, Position } from "../../client/index.ts";
-import { isUnreadable, openBatch } from "../../compression/index.ts";
-import { durableRecords } from "../../embedded/index.ts";
-import type { DurableRecords } from "../../embedded/index.ts";
-import type { Topic } from "../../log/index.ts";
+} from "#base";
+import type { TopicInfo, TopicPartition } from "#base";
+import { recordToJson } from "#protocols/api";
+import type { DataLog } from "#server/agent";
+import type { Client, Position } from "#clients/node";
+import { isUnreadable, openBatch } from "#storage/compression";
+import { durableRecords } from "#clients/embedded";
+import type { DurableRecords } from "#clients/embedded";
+import type { Topic } from "#storage/log";
 import { splitAtGaps } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";

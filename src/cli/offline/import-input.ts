@@ -1,5 +1,5 @@
 /** Reads what `log export` has written. */
-import { readRecordLine } from "../../api/index.ts";
+import { readRecordLine } from "#protocols/api";
 import {
   batchSizeAt,
   invalid,
@@ -7,9 +7,9 @@ import {
   ProglogError,
   validateBatch,
   validateBatchHeader,
-} from "../../base/index.ts";
-import type { RecordInput } from "../../base/index.ts";
-import { openBatch } from "../../compression/index.ts";
+} from "#base";
+import type { RecordInput } from "#base";
+import { openBatch } from "#storage/compression";
 import { toAppend, watchOrigins } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";

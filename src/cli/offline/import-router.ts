@@ -7,8 +7,8 @@ import {
   type ProglogError,
   settingsOfCopy,
   unknownTopic,
-} from "../../base/index.ts";
-import type { TopicSettings } from "../../base/index.ts";
+} from "#base";
+import type { TopicSettings } from "#base";
 import type { PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";

@@ -1,9 +1,9 @@
 /** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
-import { startReplica } from "../../agent/index.ts";
-import type { DataLog } from "../../agent/index.ts";
-import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "../../base/index.ts";
-import type { RecordInput, TopicPartition, TopicSettings } from "../../base/index.ts";
-import type { Client, Producer } from "../../client/index.ts";
+import { startReplica } from "#server/agent";
+import type { DataLog } from "#server/agent";
+import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "#base";
+import type { RecordInput, TopicPartition, TopicSettings } from "#base";
+import type { Client, Producer } from "#clients/node";
 import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import { shapeInLog } from "./export-source.ts";

@@ -8,10 +8,10 @@ import { beginCopy, compactByHand } from "../../../test/log/rounds.ts";
 import type { Put } from "../../../test/log/rounds.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
-import { openLog } from "../../embedded/index.ts";
-import type { EmbeddedRecords } from "../../embedded/index.ts";
-import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID } from "../../log/index.ts";
-import type { Log } from "../../log/index.ts";
+import { openLog } from "#clients/embedded";
+import type { EmbeddedRecords } from "#clients/embedded";
+import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID } from "#storage/log";
+import type { Log } from "#storage/log";
 
 type Json = Record<string, unknown>;
 

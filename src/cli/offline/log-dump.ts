@@ -4,9 +4,9 @@ import {
   isMarkerBatch,
   markerResult,
   readBatchHeader,
-} from "../../base/index.ts";
-import type { ProducerIdentity, ProglogError } from "../../base/index.ts";
-import { isUnreadable, openBatch } from "../../compression/index.ts";
+} from "#base";
+import type { ProducerIdentity, ProglogError } from "#base";
+import { isUnreadable, openBatch } from "#storage/compression";
 import {
   decodeCompaction,
   decodeRemovals,
@@ -17,8 +17,8 @@ import {
   partsIn,
   topicsIn,
   TopicTable,
-} from "../../log/index.ts";
-import type { Entry, Log, PartitionId, TopicChange, TopicPart } from "../../log/index.ts";
+} from "#storage/log";
+import type { Entry, Log, PartitionId, TopicChange, TopicPart } from "#storage/log";
 import { EXIT } from "../exit-codes.ts";
 import { inSnakeCase, jsonOf } from "../output/output.ts";
 import type { Output } from "../output/output.ts";

@@ -1,5 +1,5 @@
-import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, misconfigured } from "../../base/index.ts";
-import type { Position } from "../../client/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, misconfigured } from "#base";
+import type { Position } from "#clients/node";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { EXIT } from "../exit-codes.ts";

@@ -1,6 +1,6 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
-import { DEFAULT_TOPIC, misconfigured, unknownPartition } from "../../base/index.ts";
+import { DEFAULT_TOPIC, misconfigured, unknownPartition } from "#base";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { oversizedBatch } from "../copied-record.ts";

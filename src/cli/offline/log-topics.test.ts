@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { openLog } from "../../embedded/index.ts";
+import { openLog } from "#clients/embedded";
 
 type Json = Record<string, unknown>;
 

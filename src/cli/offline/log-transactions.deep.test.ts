@@ -6,8 +6,8 @@ import type { TestContext } from "node:test";
 import { TransactionRig } from "../../../test/log/transaction-rig.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
-import { openLog } from "../../embedded/index.ts";
-import type { EmbeddedLog } from "../../embedded/index.ts";
+import { openLog } from "#clients/embedded";
+import type { EmbeddedLog } from "#clients/embedded";
 
 /** The records 0 (aborted), 1 and 2 (committed after a record of `default`), and 3 (open). */
 async function makeLog(t: TestContext): Promise<string> {

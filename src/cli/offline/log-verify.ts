@@ -1,4 +1,4 @@
-import type { Log } from "../../log/index.ts";
+import type { Log } from "#storage/log";
 import { EXIT } from "../exit-codes.ts";
 import { counted } from "../output/words.ts";
 import type { Context } from "../run.ts";

@@ -7,9 +7,9 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { completeConfig, openDataLog, startAgent } from "../../agent/index.ts";
-import { batchEndOffset, encodeBatch } from "../../base/index.ts";
-import { connect } from "../../client/index.ts";
+import { completeConfig, openDataLog, startAgent } from "#server/agent";
+import { batchEndOffset, encodeBatch } from "#base";
+import { connect } from "#clients/node";
 
 type Json = Record<string, unknown>;
 

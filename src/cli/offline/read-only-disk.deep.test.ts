@@ -6,9 +6,9 @@ import { describe, test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { skipUnless } from "../../../test/support/require.ts";
 import { CLI, runCli } from "../../../test/support/server.ts";
-import { startAgent } from "../../agent/index.ts";
-import type { Agent } from "../../agent/index.ts";
-import { connect } from "../../client/index.ts";
+import { startAgent } from "#server/agent";
+import type { Agent } from "#server/agent";
+import { connect } from "#clients/node";
 
 /** Mounts a directory over itself, read-only, for one program only. */
 const READ_ONLY = 'mount --bind "$0" "$0" && mount -o remount,ro,bind "$0" && exec "$@"';

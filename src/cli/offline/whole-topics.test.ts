@@ -8,9 +8,9 @@ import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import type { CliResult } from "../../../test/support/server.ts";
-import { readRecordLine } from "../../api/index.ts";
-import { connect } from "../../client/index.ts";
-import { openLog } from "../../embedded/index.ts";
+import { readRecordLine } from "#protocols/api";
+import { connect } from "#clients/node";
+import { openLog } from "#clients/embedded";
 import { main } from "../program.ts";
 
 const SETTINGS = { "retention.ms": "604800000", "x.teamName": "shop" };

@@ -1,6 +1,6 @@
 /** A consumer group as text: its state, what is wrong with it, and the commands that help. */
-import { printable, printableLines } from "../../base/index.ts";
-import type { GroupDetails, GroupLane, GroupTopic } from "../../base/index.ts";
+import { printable, printableLines } from "#base";
+import type { GroupDetails, GroupLane, GroupTopic } from "#base";
 import { table } from "./table.ts";
 import { counted, namesInWords } from "./words.ts";
 

@@ -1,4 +1,4 @@
-import { printableLines, ProglogError } from "../../base/index.ts";
+import { printableLines, ProglogError } from "#base";
 import type { Host } from "../host.ts";
 
 /** Small writes are collected up to this size, for at most one turn of the event loop. */

@@ -1,7 +1,7 @@
-import { encodeBase64, recordToJson, recordToJsonPieces } from "../../api/index.ts";
-import { printable } from "../../base/index.ts";
-import type { RecordCursor } from "../../base/index.ts";
-import type { LogRecord } from "../../client/index.ts";
+import { encodeBase64, recordToJson, recordToJsonPieces } from "#protocols/api";
+import { printable } from "#base";
+import type { RecordCursor } from "#base";
+import type { LogRecord } from "#clients/node";
 import type { Output } from "./output.ts";
 
 export const RECORD_FORMATS = ["value", "json", "base64", "columns"] as const;

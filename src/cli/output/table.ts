@@ -1,4 +1,4 @@
-import { printable } from "../../base/index.ts";
+import { printable } from "#base";
 
 /** A longer cell does not widen its column: one long name would be paid for in every row. */
 const COLUMN_CHARS_MAX = 250;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { test } from "node:test";
-import { ProglogError } from "../../base/index.ts";
+import { ProglogError } from "#base";
 import { printError } from "../run.ts";
 import { table } from "./table.ts";
 import { Terminal } from "./terminal.ts";

@@ -1,6 +1,6 @@
 import { styleText } from "node:util";
-import { printable } from "../../base/index.ts";
-import type { LogLevel, Observer } from "../../base/index.ts";
+import { printable } from "#base";
+import type { LogLevel, Observer } from "#base";
 import type { Host } from "../host.ts";
 import { sizeInWords } from "./words.ts";
 

@@ -1,12 +1,6 @@
 /** Topics as `topic list` and `topic describe` print them. */
-import {
-  compactionOf,
-  deferredUntilOf,
-  recordsIn,
-  retentionOf,
-  storedSettings,
-} from "../../base/index.ts";
-import type { PartitionCompaction, TopicInfo } from "../../base/index.ts";
+import { compactionOf, deferredUntilOf, recordsIn, retentionOf, storedSettings } from "#base";
+import type { PartitionCompaction, TopicInfo } from "#base";
 import { table } from "./table.ts";
 import { counted } from "./words.ts";
 

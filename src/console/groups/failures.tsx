@@ -1,8 +1,8 @@
 /** The records of a group that have failed: stuck ones, and dead letters. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable, printableLines } from "../../base/index.ts";
-import { type GroupLane, type GroupTopic, ProglogError, textOf } from "../../browser/index.ts";
+import { printable, printableLines } from "#base";
+import { type GroupLane, type GroupTopic, ProglogError, textOf } from "#clients/browser";
 import {
   Button,
   Card,

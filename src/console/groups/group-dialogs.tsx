@@ -1,8 +1,8 @@
 /** Resets and deletes a group. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable } from "../../base/index.ts";
-import type { GroupDetails, GroupPosition } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { GroupDetails, GroupPosition } from "#clients/browser";
 import {
   ConfirmDialog,
   Field,

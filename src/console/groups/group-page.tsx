@@ -1,8 +1,8 @@
 import "./groups.css";
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable } from "../../base/index.ts";
-import type { GroupDetails, GroupTopic } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { GroupDetails, GroupTopic } from "#clients/browser";
 import {
   Badge,
   Button,

@@ -1,6 +1,6 @@
 /** The offsets and the members of a group. */
 import type { VNode } from "preact";
-import type { GroupDetails, GroupMember, GroupPartition } from "../../browser/index.ts";
+import type { GroupDetails, GroupMember, GroupPartition } from "#clients/browser";
 import { Card, type Column, countColumn, None, Printable, Table } from "../kit/index.ts";
 import { topicHref } from "../state/router.ts";
 

@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
-import { printable } from "../../base/index.ts";
-import type { GroupSummary } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { GroupSummary } from "#clients/browser";
 import {
   Badge,
   type Column,

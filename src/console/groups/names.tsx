@@ -1,6 +1,6 @@
 /** The words for the kinds and states of groups. */
 import type { VNode } from "preact";
-import type { GroupKind } from "../../browser/index.ts";
+import type { GroupKind } from "#clients/browser";
 import type { Tone } from "../kit/index.ts";
 
 export const KIND_NAMES: Readonly<Record<GroupKind, string>> = {

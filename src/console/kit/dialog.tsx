@@ -1,7 +1,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { printable } from "../../base/index.ts";
-import { ProglogError } from "../../browser/index.ts";
+import { printable } from "#base";
+import { ProglogError } from "#clients/browser";
 import { useAction } from "../state/poll.ts";
 import { Button, TextField } from "./controls.tsx";
 import { Notice, sentence } from "./surfaces.tsx";

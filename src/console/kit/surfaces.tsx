@@ -1,8 +1,8 @@
 /** The parts of a page: its header, cards, badges, and what stands in for missing data. */
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
-import { printable, printableLines } from "../../base/index.ts";
-import type { ProglogError } from "../../browser/index.ts";
+import { printable, printableLines } from "#base";
+import type { ProglogError } from "#clients/browser";
 import { isReachable } from "../state/server.ts";
 import { useStore } from "../state/store.ts";
 import { classes, CopyButton, Segmented } from "./controls.tsx";

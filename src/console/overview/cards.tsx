@@ -1,7 +1,7 @@
 /** The cards of the overview: the servers, the disk and the archive. */
 import type { VNode } from "preact";
-import { printable } from "../../base/index.ts";
-import type { ArchiveStatus, MemberStatus, ServerStatus } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { ArchiveStatus, MemberStatus, ServerStatus } from "#clients/browser";
 import {
   Badge,
   Card,

@@ -1,7 +1,7 @@
 import "./overview.css";
 import type { VNode } from "preact";
-import { printable } from "../../base/index.ts";
-import type { ServerStatus } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { ServerStatus } from "#clients/browser";
 import {
   Badge,
   Card,

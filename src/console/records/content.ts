@@ -1,5 +1,5 @@
 /** Reads the bytes of keys, values and headers for display. */
-import type { SearchField } from "../../browser/index.ts";
+import type { SearchField } from "#clients/browser";
 import * as limits from "../limits.ts";
 
 export interface Filter {

@@ -1,5 +1,5 @@
-import { printableField } from "../../base/index.ts";
-import type { HttpRecord } from "../../browser/index.ts";
+import { printableField } from "#base";
+import type { HttpRecord } from "#clients/browser";
 import { exactText } from "./content.ts";
 
 const BASE64_CHUNK_BYTES = 8_192;

@@ -1,7 +1,7 @@
 /** The forms that append a record, and that jump to an offset or a time. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { TopicInfo } from "../../browser/index.ts";
+import type { TopicInfo } from "#clients/browser";
 import {
   Button,
   CopyButton,

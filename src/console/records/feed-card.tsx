@@ -1,8 +1,8 @@
 /** The list of one view, with the bar that says what it shows. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { SEARCH_FIELDS } from "../../base/index.ts";
-import type { TopicInfo } from "../../browser/index.ts";
+import { SEARCH_FIELDS } from "#base";
+import type { TopicInfo } from "#clients/browser";
 import {
   Badge,
   Button,

@@ -1,13 +1,13 @@
 /** The records that the page shows, newest first, with the ranges between them that are not loaded. */
-import { MAY_BE_INCOMPLETE, pause } from "../../base/index.ts";
-import { ProglogError } from "../../browser/index.ts";
+import { MAY_BE_INCOMPLETE, pause } from "#base";
+import { ProglogError } from "#clients/browser";
 import type {
   FoundRecord,
   HttpLog,
   SearchBound,
   SearchOptions,
   SearchPage,
-} from "../../browser/index.ts";
+} from "#clients/browser";
 import * as limits from "../limits.ts";
 
 /** Records that are not loaded. `newer` is above the list, `older` below it, and `skipped` within. */

@@ -2,7 +2,7 @@
 import "./records.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { ClientPermissions, SearchField, TopicInfo } from "../../browser/index.ts";
+import type { ClientPermissions, SearchField, TopicInfo } from "#clients/browser";
 import { Button, SearchBox } from "../kit/index.ts";
 import { useRoute } from "../state/router.ts";
 import { AppendDialog, JumpDialog, PartitionSelect } from "./dialogs.tsx";

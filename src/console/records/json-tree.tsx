@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { printable } from "../../base/index.ts";
+import { printable } from "#base";
 import { Icon, plural } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { colourOf, isContainer, type Member, membersOf } from "./json.ts";

@@ -1,8 +1,8 @@
 /** All of one record, below its row. */
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { ProglogError } from "../../browser/index.ts";
-import type { FoundRecord, HttpRecord, SearchField } from "../../browser/index.ts";
+import { ProglogError } from "#clients/browser";
+import type { FoundRecord, HttpRecord, SearchField } from "#clients/browser";
 import {
   CopyButton,
   Fact,

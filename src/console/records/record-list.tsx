@@ -1,8 +1,8 @@
 /** The rows of records. A row opens its details below itself. */
 import type { ComponentChildren, VNode } from "preact";
 import { useMemo } from "preact/hooks";
-import { printable } from "../../base/index.ts";
-import type { FoundRecord, SearchField } from "../../browser/index.ts";
+import { printable } from "#base";
+import type { FoundRecord, SearchField } from "#clients/browser";
 import { Badge, formatBytes, formatClock, formatCount, formatTime, Icon } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { decode, type Filter, hexOf, matchesIn } from "./content.ts";

@@ -1,7 +1,7 @@
 /** The text of users, with marked matches, and in parts if it is long. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable, printableLines } from "../../base/index.ts";
+import { printable, printableLines } from "#base";
 import { plural } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { hexOf, type Range } from "./content.ts";

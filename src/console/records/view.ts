@@ -1,6 +1,6 @@
 /** What the address of the page selects, so that each view has a link. */
-import { SEARCH_FIELDS } from "../../base/index.ts";
-import type { SearchField } from "../../browser/index.ts";
+import { SEARCH_FIELDS } from "#base";
+import type { SearchField } from "#clients/browser";
 import { navigate, topicHref } from "../state/router.ts";
 
 export interface View {

@@ -1,5 +1,5 @@
 import { useCallback, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { ProglogError } from "../../browser/index.ts";
+import { ProglogError } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { isReachable, isVisible } from "./server.ts";
 import { Store } from "./store.ts";

@@ -1,5 +1,5 @@
 /** Turns the totals that servers report into rates, quantiles and the points of charts. */
-import type { DurationCounts } from "../../browser/index.ts";
+import type { DurationCounts } from "#clients/browser";
 import * as limits from "../limits.ts";
 
 export interface Point {

@@ -1,5 +1,5 @@
 /** The server that has sent the page. */
-import { connect, type HttpLog } from "../../browser/index.ts";
+import { connect, type HttpLog } from "#clients/browser";
 import { Store } from "./store.ts";
 
 /** False from a request without an answer until the next answer. */

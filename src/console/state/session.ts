@@ -1,8 +1,8 @@
 /** What all pages know: the permissions of the client, and the status of the server. */
 import { type ComponentChildren, createContext, h, type VNode } from "preact";
 import { useContext } from "preact/hooks";
-import { isTopicName } from "../../base/index.ts";
-import type { ClientPermissions, ServerActivity, ServerStatus } from "../../browser/index.ts";
+import { isTopicName } from "#base";
+import type { ClientPermissions, ServerActivity, ServerStatus } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { type Polled, usePoll } from "./poll.ts";
 import { type Point, quantileMs, rateOf, type Sample, withPoint, withSample } from "./series.ts";

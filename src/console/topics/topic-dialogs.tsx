@@ -1,15 +1,9 @@
 /** Creates, changes and deletes a topic, and erases a key. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import {
-  DEFAULT_PARTITIONS,
-  DEFAULT_TOPIC,
-  isTopicName,
-  limits,
-  storedSettings,
-} from "../../base/index.ts";
-import type { TopicInfo } from "../../browser/index.ts";
-import { ProglogError } from "../../browser/index.ts";
+import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits, storedSettings } from "#base";
+import type { TopicInfo } from "#clients/browser";
+import { ProglogError } from "#clients/browser";
 import {
   BYTE_UNITS,
   type Confirmation,

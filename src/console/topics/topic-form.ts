@@ -1,5 +1,5 @@
 /** The fields of the form that creates or changes a topic, and the request that they mean. */
-import { invalid, isUnlimited, type TopicSettings, zeroRetentions } from "../../base/index.ts";
+import { invalid, isUnlimited, type TopicSettings, zeroRetentions } from "#base";
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
 /** `number` is as it was typed. Empty or `unlimited` means no limit. */

@@ -1,7 +1,7 @@
 /** The header and the tabs of one topic. */
 import type { VNode } from "preact";
-import { checkTopicName, DEFAULT_TOPIC, printable, unknownTopic } from "../../base/index.ts";
-import type { TopicInfo } from "../../browser/index.ts";
+import { checkTopicName, DEFAULT_TOPIC, printable, unknownTopic } from "#base";
+import type { TopicInfo } from "#clients/browser";
 import {
   Badge,
   Empty,

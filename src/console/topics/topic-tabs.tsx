@@ -11,8 +11,8 @@ import {
   printable,
   recordsIn,
   storedSettings,
-} from "../../base/index.ts";
-import type { TopicInfo, TopicReader } from "../../browser/index.ts";
+} from "#base";
+import type { TopicInfo, TopicReader } from "#clients/browser";
 import { KIND_NAMES } from "../groups/names.tsx";
 import {
   Badge,

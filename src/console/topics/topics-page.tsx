@@ -1,8 +1,8 @@
 import "./topics.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_TOPIC, printable } from "../../base/index.ts";
-import type { TopicReaders } from "../../browser/index.ts";
+import { DEFAULT_TOPIC, printable } from "#base";
+import type { TopicReaders } from "#clients/browser";
 import {
   Badge,
   Button,

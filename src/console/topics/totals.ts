@@ -1,6 +1,6 @@
 /** The totals of topics, with their rates. */
-import { retentionOf } from "../../base/index.ts";
-import type { PageOptions, TopicInfo, TopicTotals } from "../../browser/index.ts";
+import { retentionOf } from "#base";
+import type { PageOptions, TopicInfo, TopicTotals } from "#clients/browser";
 import { formatBytes, formatPeriod } from "../kit/index.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";

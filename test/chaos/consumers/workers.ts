@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { below } from "../../../src/base/index.ts";
-import type { ConsumerOptions } from "../../../src/client/index.ts";
+import type { ConsumerOptions } from "../../../src/clients/node/index.ts";
 import type { Fault, Stage } from "../faults/stage.ts";
 import type { Lab } from "../lab.ts";
 import { Program } from "../program.ts";

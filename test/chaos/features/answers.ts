@@ -10,10 +10,10 @@
  * An empty server of 0.3.0 breaks these rules, so the lab starts every empty server with this version.
  */
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
-import { connect as connectByHttp } from "../../../src/browser/index.ts";
-import type { HttpLog } from "../../../src/browser/index.ts";
-import type { Client } from "../../../src/client/index.ts";
-import { METADATA } from "../../../src/kafka/messages/index.ts";
+import { connect as connectByHttp } from "../../../src/clients/browser/index.ts";
+import type { HttpLog } from "../../../src/clients/browser/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
+import { METADATA } from "../../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import type { Place } from "../lab.ts";
 import type { History } from "../load/history.ts";

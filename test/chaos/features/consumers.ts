@@ -1,7 +1,7 @@
 /** Workers in processes of their own handle `payments`, with outputs and dead letters. `consumers/judge.ts` has the rules. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ClusterClient } from "../../../src/client/index.ts";
+import type { ClusterClient } from "../../../src/clients/node/index.ts";
 import { until } from "../../system/kafka/tools/until.ts";
 import { judge } from "../consumers/judge.ts";
 import type { Output } from "../consumers/judge.ts";

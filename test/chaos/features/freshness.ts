@@ -1,6 +1,6 @@
 /** How long following readers wait for acknowledged records, and writers for acknowledgements. `waits.ts` has the rules. */
 import { ProglogError } from "../../../src/base/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import type { History } from "../load/history.ts";
 import { textIn } from "../load/readers.ts";
 import { waitUnless } from "../wait.ts";

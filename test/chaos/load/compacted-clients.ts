@@ -1,7 +1,13 @@
 /** The clients of the compacted topic. `compacted-partition.ts` checks what they get. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, ProglogError } from "../../../src/base/index.ts";
-import type { Client, LogRecord, RecordsOptions, Table, Topic } from "../../../src/client/index.ts";
+import type {
+  Client,
+  LogRecord,
+  RecordsOptions,
+  Table,
+  Topic,
+} from "../../../src/clients/node/index.ts";
 import type { Lab } from "../lab.ts";
 import { patiently } from "../wait.ts";
 import { COMPACTED_TOPIC } from "./compacted-partition.ts";

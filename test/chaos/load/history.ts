@@ -1,7 +1,7 @@
 import type { AppendAttempt, Operation, Violation } from "../../../sim/checkers/index.ts";
 import { DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import type { TopicPartition } from "../../../src/base/index.ts";
-import type { Client, Topic } from "../../../src/client/index.ts";
+import type { Client, Topic } from "../../../src/clients/node/index.ts";
 import { Journal } from "./journal.ts";
 import type { Begun, Outcome, WriterKind } from "./journal.ts";
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, ProglogError } from "../../../src/base/index.ts";
 import type { Random } from "../../../src/base/index.ts";
-import type { ClusterClient } from "../../../src/client/index.ts";
+import type { ClusterClient } from "../../../src/clients/node/index.ts";
 import type { Lab } from "../lab.ts";
 import { waitUnless } from "../wait.ts";
 import type { Histories } from "./histories.ts";

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, ProglogError } from "../../../src/base/index.ts";
-import type { Client, LogRecord, Topic } from "../../../src/client/index.ts";
+import type { Client, LogRecord, Topic } from "../../../src/clients/node/index.ts";
 import type { History } from "./history.ts";
 import type { RecreatedTopic } from "./recreated-topic.ts";
 import type { Load } from "./writers.ts";

@@ -1,6 +1,6 @@
 import type { Violation } from "../../../sim/checkers/index.ts";
 import { ProglogError } from "../../../src/base/index.ts";
-import type { Client, Topic } from "../../../src/client/index.ts";
+import type { Client, Topic } from "../../../src/clients/node/index.ts";
 import { History, outcomeOf } from "./history.ts";
 import type { Target } from "./history.ts";
 import type { Begun, Journal, Outcome, WriterKind } from "./journal.ts";

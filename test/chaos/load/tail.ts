@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ProglogError } from "../../../src/base/index.ts";
-import type { ReadRecord } from "../../../src/client/index.ts";
+import type { ReadRecord } from "../../../src/clients/node/index.ts";
 import type { Scene } from "../features/feature.ts";
 import { patiently, waitUnless } from "../wait.ts";
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import type { Random } from "../../../src/base/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import type { History, Target } from "./history.ts";
 import { textOf } from "./history.ts";
 

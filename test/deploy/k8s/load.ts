@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import { seededRandom } from "../../../src/base/index.ts";
-import { type Client, connect, type ConnectOptions } from "../../../src/client/index.ts";
+import { type Client, connect, type ConnectOptions } from "../../../src/clients/node/index.ts";
 import { judge } from "../../chaos/judge.ts";
 import { History, nameOf, textOf } from "../../chaos/load/history.ts";
 import { consumer, freshReader, textIn } from "../../chaos/load/readers.ts";

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import { connect, type ConnectOptions } from "../../../src/client/index.ts";
+import { connect, type ConnectOptions } from "../../../src/clients/node/index.ts";
 import type { Figures } from "../../prove/proof.ts";
 import { root } from "../../support/root.ts";
 import { run } from "../../system/support/mounts.ts";

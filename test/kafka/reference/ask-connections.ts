@@ -7,8 +7,8 @@ import {
   METADATA,
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
-} from "../../../src/kafka/messages/index.ts";
-import { WireReader, WireWriter } from "../../../src/kafka/wire.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
+import { WireReader, WireWriter } from "../../../src/protocols/kafka/wire.ts";
 import type { Interview } from "./interview.ts";
 import { createTopic, topicIdOf, UNKNOWN_TOPIC_ID } from "./prepared.ts";
 

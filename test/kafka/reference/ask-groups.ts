@@ -9,7 +9,7 @@ import {
   OFFSET_DELETE,
   OFFSET_FETCH,
   SYNC_GROUP,
-} from "../../../src/kafka/messages/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
 import type { Interview } from "./interview.ts";
 import { createTopic, topicIdOf } from "./prepared.ts";
 

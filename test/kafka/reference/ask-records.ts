@@ -6,7 +6,7 @@ import {
   LIST_OFFSETS,
   OFFSET_FOR_LEADER_EPOCH,
   PRODUCE,
-} from "../../../src/kafka/messages/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
 import { JAVA_BATCHES } from "../../support/compressed-samples.ts";
 import type { Interview } from "./interview.ts";
 import {

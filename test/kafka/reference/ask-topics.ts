@@ -11,7 +11,7 @@ import {
   DESCRIBE_LOG_DIRS,
   INCREMENTAL_ALTER_CONFIGS,
   METADATA,
-} from "../../../src/kafka/messages/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
 import { deletion } from "./ask-records.ts";
 import type { Interview } from "./interview.ts";
 import { append, batchOf, createTopic, topicIdOf, UNKNOWN_TOPIC_ID } from "./prepared.ts";

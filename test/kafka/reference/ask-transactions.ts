@@ -2,8 +2,8 @@
  * Transactions, in both versions. Each case has a transactional id, a topic and a group of its own, all with
  * the same name.
  */
-import type { Api, ApiTable } from "../../../src/kafka/api.ts";
-import type { Decoded } from "../../../src/kafka/fields.ts";
+import type { Api, ApiTable } from "../../../src/protocols/kafka/api.ts";
+import type { Decoded } from "../../../src/protocols/kafka/fields.ts";
 import {
   ADD_OFFSETS_TO_TXN,
   ADD_PARTITIONS_TO_TXN,
@@ -20,7 +20,7 @@ import {
   PRODUCE,
   SYNC_GROUP,
   TXN_OFFSET_COMMIT,
-} from "../../../src/kafka/messages/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
 import type { Interview } from "./interview.ts";
 import {
   append,

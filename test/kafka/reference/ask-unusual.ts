@@ -1,5 +1,5 @@
 /** Requests that a strict server would refuse: surplus bytes, repeated and empty names, odd numbers. */
-import type { Api } from "../../../src/kafka/api.ts";
+import type { Api } from "../../../src/protocols/kafka/api.ts";
 import {
   CREATE_PARTITIONS,
   CREATE_TOPICS,
@@ -21,8 +21,8 @@ import {
   OFFSET_DELETE,
   OFFSET_FETCH,
   PRODUCE,
-} from "../../../src/kafka/messages/index.ts";
-import { WireReader } from "../../../src/kafka/wire.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
+import { WireReader } from "../../../src/protocols/kafka/wire.ts";
 import type { Interview } from "./interview.ts";
 import {
   append,

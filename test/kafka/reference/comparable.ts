@@ -1,7 +1,7 @@
 /** Replaces what must differ between two servers, such as ids, so that their answers can be compared. */
 import { batchEndOffset, readBatchHeader } from "../../../src/base/index.ts";
-import { APIS } from "../../../src/kafka/messages/index.ts";
-import { NO_TOPIC_ID } from "../../../src/service/index.ts";
+import { APIS } from "../../../src/protocols/kafka/messages/index.ts";
+import { NO_TOPIC_ID } from "../../../src/server/service/index.ts";
 import type { Answers } from "./interview.ts";
 
 const UUID = /[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;

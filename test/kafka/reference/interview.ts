@@ -1,7 +1,7 @@
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { ProglogError } from "../../../src/base/index.ts";
-import type { Api, ApiTable } from "../../../src/kafka/api.ts";
-import type { Decoded } from "../../../src/kafka/fields.ts";
+import type { Api, ApiTable } from "../../../src/protocols/kafka/api.ts";
+import type { Decoded } from "../../../src/protocols/kafka/fields.ts";
 import { comparable } from "./comparable.ts";
 
 /** The longest time for an answer. None of the requests waits so long by itself. */

@@ -6,8 +6,8 @@ import {
   LIST_OFFSETS,
   METADATA,
   PRODUCE,
-} from "../../../src/kafka/messages/index.ts";
-import { NO_TOPIC_ID } from "../../../src/service/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
+import { NO_TOPIC_ID } from "../../../src/server/service/index.ts";
 import type { Interview } from "./interview.ts";
 
 /** The time of the first record: any in the past, which is the same in each run. */

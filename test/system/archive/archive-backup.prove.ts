@@ -1,7 +1,7 @@
 /** Backups of three servers under load, and a new cluster from each kind. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { ClusterProcesses } from "../support/cluster.ts";

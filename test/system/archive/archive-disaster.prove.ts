@@ -1,7 +1,7 @@
 /** What an operator needs the continuous archive for: a deleted topic, an erasure, and the loss of all disks. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { until } from "../kafka/tools/until.ts";

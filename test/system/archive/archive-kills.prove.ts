@@ -1,7 +1,7 @@
 /** The leader is killed at the first request of its claim, then at the second, and so on into its uploads. */
 import assert from "node:assert/strict";
-import type { Deliver } from "../../../src/archive/testing/store-front.ts";
-import { ClusterClient } from "../../../src/client/index.ts";
+import type { Deliver } from "../../../src/storage/archive/testing/store-front.ts";
+import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { until } from "../kafka/tools/until.ts";

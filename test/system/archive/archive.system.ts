@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EXIT } from "../../../src/cli/exit-codes.ts";
-import { ClusterClient, connect } from "../../../src/client/index.ts";
+import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
 import { NEEDS_SEAWEED } from "../../support/seaweed.ts";
 import { AgentProcess } from "../support/agent.ts";
 import { Lab } from "./lab.ts";

@@ -1,8 +1,8 @@
 /** Everything that clients can read from a server, to compare a restored log with its original. */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { ClusterClient, connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 
 export interface PartitionContents {
   readonly lowest: number;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { startTestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { skipUnless } from "../../support/require.ts";
 import { runCli, succeeds } from "../../support/server.ts";
 import { canMount, fill, mountTmpfs } from "../support/mounts.ts";

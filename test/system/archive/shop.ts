@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import kafkajs from "kafkajs";
-import { ClusterClient, connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { until } from "../kafka/tools/until.ts";
 import { digestOf, groupsOf } from "./contents.ts";
 import type { Contents } from "./contents.ts";

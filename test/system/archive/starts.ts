@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { EXIT } from "../../../src/cli/exit-codes.ts";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import type { Figures } from "../../prove/proof.ts";
 import { AgentProcess } from "../support/agent.ts";
 import type { Lab } from "./lab.ts";

@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { Journal } from "../support/journal.ts";

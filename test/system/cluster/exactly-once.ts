@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { seededRandom } from "../../../src/base/index.ts";
-import { type Client, connect, type Producer, type Sent } from "../../../src/client/index.ts";
+import { type Client, connect, type Producer, type Sent } from "../../../src/clients/node/index.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { Front } from "../support/front.ts";
 import { type Fault, LeaderFaults, plan } from "../support/leader-faults.ts";

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, seededRandom } from "../../../src/base/index.ts";
-import { ClusterClient } from "../../../src/client/index.ts";
+import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { Acks } from "../support/acks.ts";
 import { clusterWriter } from "../support/cluster-writers.ts";
 import { ClusterProcesses } from "../support/cluster.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import { seededRandom } from "../../../src/base/index.ts";
-import { type Client, connect, ProglogError } from "../../../src/client/index.ts";
+import { type Client, connect, ProglogError } from "../../../src/clients/node/index.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { type Fault, LeaderFaults, plan } from "../support/leader-faults.ts";
 import { endAlike } from "../support/leader-kills.ts";

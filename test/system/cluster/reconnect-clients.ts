@@ -2,7 +2,7 @@
  * Some of the clients of `reconnect.ts`, which describes them: `reconnect-clients.ts ADDRESSES
  * COUNT`.
  */
-import { connect, ProglogError, type Client } from "../../../src/client/index.ts";
+import { connect, ProglogError, type Client } from "../../../src/clients/node/index.ts";
 
 // Source maps are disabled, as in applications, because they slow down the creation of errors.
 process.setSourceMapsEnabled(false);

@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CONSUMERS_TOPIC } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
-import type { Client, Delivery } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client, Delivery } from "../../../src/clients/node/index.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startTestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { credentials, writeServerFiles } from "../../support/credentials.ts";
 import { makeFolder } from "../../support/program.ts";
 import { expectAccessible, untilFigure, visit } from "./rig.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Page } from "playwright-core";
 import { limits } from "../../../src/base/index.ts";
-import { type Client, connect } from "../../../src/client/index.ts";
+import { type Client, connect } from "../../../src/clients/node/index.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { AgentProcess } from "../support/agent.ts";
 import { ClusterProcesses } from "../support/cluster.ts";

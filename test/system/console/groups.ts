@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Kafka, logLevel } from "kafkajs";
-import { connect } from "../../../src/browser/index.ts";
-import { startTestServer } from "../../../src/testing/index.ts";
+import { connect } from "../../../src/clients/browser/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { until } from "../../support/cluster.ts";
 import { commitOffsets, ODD_NAME } from "../../support/consumer-groups.ts";
 import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Route } from "playwright-core";
-import { startTestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { RawProducer, TOPIC } from "../../kafka/raw-producer.ts";
 import { commitOffsets } from "../../support/consumer-groups.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";

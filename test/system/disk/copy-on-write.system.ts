@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ProglogError } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { commandExists, skipUnless } from "../../support/require.ts";
 import { AgentProcess } from "../support/agent.ts";

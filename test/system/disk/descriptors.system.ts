@@ -8,8 +8,8 @@ import type { Socket } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { connect } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { AgentProcess } from "../support/agent.ts";
 

@@ -33,7 +33,7 @@ function compileEngine(): string {
   for (const name of SOURCES) {
     const source = readFileSync(join(import.meta.dirname, name), "utf8");
     const { outputText } = ts.transpileModule(source, { compilerOptions: OPTIONS, fileName: name });
-    const text = outputText.replaceAll('"../../../src/embedded/', `"${dist}/log/`);
+    const text = outputText.replaceAll('"../../../src/clients/embedded/', `"${dist}/log/`);
     writeFileSync(join(folder, name.replace(/\.ts$/, ".js")), text);
   }
   return join(folder, "engine.js");

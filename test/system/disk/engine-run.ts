@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { closeSync, openSync, readFileSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { decodeBatch } from "../../../src/base/index.ts";
-import { openLog } from "../../../src/embedded/index.ts";
+import { openLog } from "../../../src/clients/embedded/index.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { engineProgram } from "./engine-program.ts";
 import { valueOf } from "./engine-value.ts";

@@ -15,8 +15,8 @@
  */
 import { writeSync } from "node:fs";
 import { argv, exit } from "node:process";
-import { openLog } from "../../../src/embedded/index.ts";
-import type { EmbeddedLog } from "../../../src/embedded/index.ts";
+import { openLog } from "../../../src/clients/embedded/index.ts";
+import type { EmbeddedLog } from "../../../src/clients/embedded/index.ts";
 import { valueOf } from "./engine-value.ts";
 
 interface Settings {

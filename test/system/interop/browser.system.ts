@@ -9,7 +9,7 @@ import { join, normalize } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 
-import { startTestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { commandExists, isRoot, skipUnless } from "../../support/require.ts";
 import { root } from "../../support/root.ts";

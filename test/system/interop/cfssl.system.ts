@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder, runProgram } from "../../support/program.ts";
 import { commandExists, skipUnless } from "../../support/require.ts";
 import { root } from "../../support/root.ts";

@@ -82,7 +82,7 @@ describe("the image", needsContainers, () => {
   });
 
   test("the server can load Amazon's credential provider", () => {
-    const load = `const from = require("module").createRequire("/app/dist/bundle/archive.js");
+    const load = `const from = require("module").createRequire("/app/dist/bundle/storage-archive.js");
       process.stdout.write(typeof from("@aws-sdk/credential-provider-node").defaultProvider)`;
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", load);
     assert.equal(stdout, "function");

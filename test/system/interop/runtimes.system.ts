@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { build } from "esbuild";
 import type { Format } from "esbuild";
 
-import { startTestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { useLibraries } from "../../package/use-libraries.ts";
 import { differs, findFiles, findSnippets } from "../../repository/snippets.ts";
 import { installOffline, pack } from "../../support/package.ts";

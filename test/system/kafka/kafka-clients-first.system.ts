@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import kafkajs from "kafkajs";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { installOffline, pack } from "../../support/package.ts";
 import { cleanEnvironment, freePorts, makeFolder, startProgram } from "../../support/program.ts";
 import { installFirst } from "./clients/install.ts";

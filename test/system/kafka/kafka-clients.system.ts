@@ -11,11 +11,11 @@ import {
   readBatchHeader,
 } from "../../../src/base/index.ts";
 import type { BatchHeader } from "../../../src/base/index.ts";
-import type { Topic } from "../../../src/client/index.ts";
-import { FIND_COORDINATOR } from "../../../src/kafka/messages/index.ts";
-import { HANDLERS } from "../../../src/kafka/requests/index.ts";
-import { startTestServer } from "../../../src/testing/index.ts";
-import type { TestServer } from "../../../src/testing/index.ts";
+import type { Topic } from "../../../src/clients/node/index.ts";
+import { FIND_COORDINATOR } from "../../../src/protocols/kafka/messages/index.ts";
+import { HANDLERS } from "../../../src/protocols/kafka/requests/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../../src/clients/test-server/index.ts";
 import { PARTITION_COUNTS, randomKeys } from "../../support/keys.ts";
 import { proglog } from "../support/agent.ts";
 import { installClient } from "./clients/install.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { GroupRun } from "./kafka-group-run.ts";
 import type { ProgramMember } from "./kafka-members.ts";

@@ -3,7 +3,7 @@ import { EventEmitter, once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import kafkajs from "kafkajs";
 import type { Admin } from "kafkajs";
-import type { Client } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { NumberWriter } from "../support/number-writer.ts";
 import type { KafkaMemberName } from "./clients/install.ts";
 import { KafkajsMember, PlatformaticMember } from "./kafka-members-js.ts";

@@ -1,8 +1,8 @@
 /** Consumer groups of Kafka's clients: members join, leave, restart and die. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { startTestServer } from "../../../src/testing/index.ts";
-import type { TestServer } from "../../../src/testing/index.ts";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
+import type { TestServer } from "../../../src/clients/test-server/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { needsClients } from "./kafka-clients.ts";
 import { killCoordinators } from "./kafka-coordinator-kills.ts";

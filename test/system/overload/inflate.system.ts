@@ -6,8 +6,8 @@ import {
   decodeProduceBatchResponse,
   encodeCreateProducerRequest,
   encodeProduceBatchRequest,
-} from "../../../src/api/index.ts";
-import { connect } from "../../../src/client/index.ts";
+} from "../../../src/protocols/api/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { largeWhenInflated, withStamp } from "../../support/compressed.ts";
 import { bytes, collect, LogClient } from "../../support/log-server.ts";
 import { makeFolder } from "../../support/program.ts";

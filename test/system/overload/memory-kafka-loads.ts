@@ -11,7 +11,7 @@ import {
   OFFSET_COMMIT,
   OFFSET_FETCH,
   PRODUCE,
-} from "../../../src/kafka/messages/index.ts";
+} from "../../../src/protocols/kafka/messages/index.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { requestFrame } from "../../support/kafka-frames.ts";
 

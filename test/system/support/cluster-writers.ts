@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, ProglogError } from "../../../src/client/index.ts";
-import type { Client } from "../../../src/client/index.ts";
+import { connect, ProglogError } from "../../../src/clients/node/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import type { Journal } from "./journal.ts";
 
 export interface ClusterWriterOptions {

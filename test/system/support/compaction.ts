@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { Client } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 import { until } from "../kafka/tools/until.ts";
 
 /** The flags of a server that finds a due round soon. */

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkHistory } from "../../../sim/checkers/index.ts";
 import type { AppendAttempt, Operation } from "../../../sim/checkers/index.ts";
-import { connect, ProglogError } from "../../../src/client/index.ts";
-import type { Client, ProduceAnswer, Producer } from "../../../src/client/index.ts";
+import { connect, ProglogError } from "../../../src/clients/node/index.ts";
+import type { Client, ProduceAnswer, Producer } from "../../../src/clients/node/index.ts";
 
 /** A pause between appends, so that the tests do not use the whole machine. */
 const BREATH_MS = 5;

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { Client } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/clients/node/index.ts";
 
 /**
  * Records the responses of a server outside of its process, and compares them with its log. Each

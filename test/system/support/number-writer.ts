@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Client, Producer } from "../../../src/client/index.ts";
+import type { Client, Producer } from "../../../src/clients/node/index.ts";
 
 /** The time between two records, which leaves processor time for the servers. */
 const PAUSE_MS = 5;

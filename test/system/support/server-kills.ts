@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, seededRandom } from "../../../src/base/index.ts";
-import { connect, ProglogError } from "../../../src/client/index.ts";
-import type { Client, Producer, Sent } from "../../../src/client/index.ts";
+import { connect, ProglogError } from "../../../src/clients/node/index.ts";
+import type { Client, Producer, Sent } from "../../../src/clients/node/index.ts";
 import { Acks } from "./acks.ts";
 import { AgentProcess } from "./agent.ts";
 import { freePort } from "./ports.ts";

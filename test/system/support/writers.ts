@@ -1,5 +1,5 @@
-import { decodeProduceResponse } from "../../../src/api/index.ts";
-import { connect, ProglogError } from "../../../src/client/index.ts";
+import { decodeProduceResponse } from "../../../src/protocols/api/index.ts";
+import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import { LogClient, produceRequest } from "../../support/log-server.ts";
 import type { Journal } from "./journal.ts";
 

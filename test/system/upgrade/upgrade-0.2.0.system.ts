@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ProglogError } from "../../../src/base/index.ts";
-import { connect } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { needsClients } from "../kafka/kafka-clients.ts";
 import { COMPACTION_FLAGS } from "../support/compaction.ts";

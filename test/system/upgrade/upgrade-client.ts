@@ -10,7 +10,11 @@ import assert from "node:assert/strict";
 import http2, { type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import type { connect as Connect, LogRecord, ProglogError } from "../../../src/client/index.ts";
+import type {
+  connect as Connect,
+  LogRecord,
+  ProglogError,
+} from "../../../src/clients/node/index.ts";
 
 /** Appends one record, and returns its offset; undefined if the outcome is unknown. */
 type Append = (value: Uint8Array) => Promise<number | undefined>;

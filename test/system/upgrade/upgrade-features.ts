@@ -1,8 +1,8 @@
 /** Consumers, transactions, compaction and the archive at work while servers of two versions share a cluster. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { connect } from "../../../src/client/index.ts";
-import type { Client, Consumer } from "../../../src/client/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
+import type { Client, Consumer } from "../../../src/clients/node/index.ts";
 import { RawProducer } from "../../kafka/raw-producer.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { cleanEnvironment } from "../../support/program.ts";

@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import type * as Node from "../../../src/client/index.ts";
+import type * as Node from "../../../src/clients/node/index.ts";
 import { keyAt, RECORDS_PER_STEP, TOPIC } from "./upgrade-prices.ts";
 
 /** Enough to wait for a server that is restarted. */

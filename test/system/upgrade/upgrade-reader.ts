@@ -5,8 +5,8 @@
  */
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type * as Browser from "../../../src/browser/index.ts";
-import type * as Node from "../../../src/client/index.ts";
+import type * as Browser from "../../../src/clients/browser/index.ts";
+import type * as Node from "../../../src/clients/node/index.ts";
 
 const [module = "", address = "", topic = ""] = process.argv.slice(2);
 const browserModule = join(dirname(module), "..", "browser", "index.js");

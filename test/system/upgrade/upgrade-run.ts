@@ -1,6 +1,6 @@
 /** The rolling upgrade from a release with topics and Kafka's groups, and the way back. */
 import assert from "node:assert/strict";
-import { ClusterClient, connect } from "../../../src/client/index.ts";
+import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
 import { KafkaProgram } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Transaction } from "kafkajs";
 import type { IncompleteRead } from "../../../src/base/index.ts";
-import { INIT_PRODUCER_ID } from "../../../src/kafka/messages/index.ts";
+import { INIT_PRODUCER_ID } from "../../../src/protocols/kafka/messages/index.ts";
 import { RawProducer } from "../../kafka/raw-producer.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { cleanEnvironment } from "../../support/program.ts";

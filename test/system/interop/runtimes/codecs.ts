@@ -1,5 +1,5 @@
 /** Codecs for KafkaJS, which has only gzip. They only compress. */
-import { encodeLz4 } from "../../../../src/compression/lz4-encoder.ts";
+import { encodeLz4 } from "../../../../src/storage/compression/lz4-encoder.ts";
 import { asSnappy, asZstd } from "../../../support/compressed.ts";
 
 /** By their numbers in Kafka's protocol. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import * as zlib from "node:zlib";
-import { connect } from "../../../../src/client/index.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
 import { ClusterProcesses } from "../../support/cluster.ts";
 import { COMPACTION_FLAGS, FREQUENT_ROUNDS, untilCompacted } from "../../support/compaction.ts";
 import type { Codec } from "../kafka-clients.ts";

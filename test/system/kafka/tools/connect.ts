@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { appendFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { connect } from "../../../../src/client/index.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
 import { ClusterProcesses } from "../../support/cluster.ts";
 import {
   COMPACTION_FLAGS,

@@ -4,7 +4,7 @@ import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Admin } from "kafkajs";
-import { connect } from "../../../../src/client/index.ts";
+import { connect } from "../../../../src/clients/node/index.ts";
 import { proglog } from "../../support/agent.ts";
 import { ClusterProcesses } from "../../support/cluster.ts";
 import { COMPACTION_FLAGS, compactNow, untilCompacted } from "../../support/compaction.ts";

@@ -1,0 +1,165 @@
+import { limits, ProglogError, reading, type TopicPartition, Warnings } from "#base";
+import { laterEnd, type OwnEnd } from "#clients/core";
+import { readEvents } from "./event-stream.ts";
+import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
+import { asObject, type Json, parseJson } from "./record-json.ts";
+import { Retries } from "./retries.ts";
+
+export interface BrowserOptions {
+  /** Replaces the global `fetch`, for example in tests, or to add headers for a proxy. */
+  readonly fetch?: typeof globalThis.fetch | undefined;
+  /** The maximum number of attempts of a call, or of a stream without progress. */
+  readonly attemptsMax?: number | undefined;
+  /**
+   * `include` sends cookies and client certificates to another origin. Default: that of `fetch`.
+   */
+  readonly credentials?: "omit" | "same-origin" | "include" | undefined;
+}
+
+export type { SignalOptions } from "#clients/core";
+
+/** The log changes all the time, so responses must not be cached. */
+const NOT_CACHED = { cache: "no-store" } as const;
+/** The server has used partition 0 of so many, because the request has named none. */
+const PARTITIONS_HEADER = "proglog-partitions";
+
+export function warn(text: string): void {
+  // oxlint-disable-next-line no-console -- a page has no other place for a warning
+  console.warn(`proglog: ${text}`);
+}
+
+/** The requests to one server, and what all topics of a `connect()` share. */
+export class Endpoint {
+  readonly attemptsMax: number;
+  readonly warnings: Warnings = new Warnings(warn);
+  readonly #base: string;
+  readonly #fetch: typeof globalThis.fetch;
+  readonly #credentials: BrowserOptions["credentials"];
+  /** How far the page has written, by topic and partition. The server of a later request may be behind. */
+  readonly #ownEnds = new Map<string, Map<number, OwnEnd>>();
+
+  constructor(url: string, options: BrowserOptions) {
+    this.#base = checkedUrl(url);
+    this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
+    this.attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
+    this.#credentials = options.credentials;
+  }
+
+  hasAppendedTo(topic: string): boolean {
+    return this.#ownEnds.has(topic);
+  }
+
+  ownEnd({ topic, partition }: TopicPartition): OwnEnd | undefined {
+    return this.#ownEnds.get(topic)?.get(partition);
+  }
+
+  acknowledged(of: TopicPartition, end: OwnEnd): void {
+    const ends = this.#ownEnds.get(of.topic) ?? new Map<number, OwnEnd>();
+    this.#ownEnds.set(of.topic, ends.set(of.partition, laterEnd(this.ownEnd(of) ?? end, end)));
+  }
+
+  /** Retries only if the request has certainly changed nothing. */
+  async post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
+    const retries = new Retries(this.attemptsMax);
+    for (;;) {
+      try {
+        return await this.postOnce(path, body, signal);
+      } catch (caught) {
+        const error = caught as ProglogError;
+        if (!error.notAppended) throw error;
+        await retries.failed(error, signal);
+      }
+    }
+  }
+
+  async postOnce(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
+    const init = { method: "POST", body, headers: { "content-type": "application/json" } };
+    try {
+      return await bodyOf(await this.request(path, init, signal));
+    } catch (caught) {
+      throw this.errorOf(caught, signal);
+    }
+  }
+
+  get<T>(
+    path: string,
+    signal: AbortSignal | undefined,
+    read: (response: Response) => Promise<T>,
+  ): Promise<T> {
+    const retries = new Retries(this.attemptsMax);
+    return reading(async () => {
+      for (;;) {
+        try {
+          return await read(await this.request(path, {}, signal));
+        } catch (caught) {
+          await retries.failed(this.errorOf(caught, signal), signal);
+        }
+      }
+    });
+  }
+
+  /** The data of the events of one response, without retries. `onId` is that of `readEvents`. */
+  async *events(
+    path: string,
+    signal: AbortSignal | undefined,
+    onId?: (id: string) => boolean,
+  ): AsyncGenerator<unknown, void, undefined> {
+    const headers = { accept: "text/event-stream" };
+    const { body } = await this.request(path, { headers }, signal);
+    if (body === null) return;
+    for await (const { event, data } of readEvents(body, onId)) {
+      const json = parseJson(data);
+      if (event === "failure") throw errorOfBody(json);
+      yield json;
+    }
+  }
+
+  errorOf(caught: unknown, signal: AbortSignal | undefined): ProglogError {
+    return errorOfFetch(caught, this.#base, signal);
+  }
+
+  /** One attempt. Throws the error of a response that is not successful. */
+  async request(
+    path: string,
+    init: RequestInit,
+    signal: AbortSignal | undefined,
+  ): Promise<Response> {
+    const response = await this.#fetch(`${this.#base}${path}`, {
+      ...init,
+      ...NOT_CACHED,
+      ...(this.#credentials === undefined ? {} : { credentials: this.#credentials }),
+      ...(signal === undefined ? {} : { signal }),
+    });
+    const count = response.headers.get(PARTITIONS_HEADER);
+    if (count !== null) {
+      const topic = queryOf(path).get("topic") ?? "";
+      this.warnings.once(
+        `the topic "${topic}" has ${count} partitions, and only partition 0 is used. Pass { partition: "all" } to topic() for all of them, or the number of one.`,
+        `partitions of ${topic}`,
+      );
+    }
+    if (!response.ok) throw await errorOfResponse(response);
+    return response;
+  }
+}
+
+export function queryOf(path: string): URLSearchParams {
+  return new URLSearchParams(path.slice(path.indexOf("?")));
+}
+
+/** Validates the URL, and removes slashes at its end. */
+function checkedUrl(url: string): string {
+  const { location } = globalThis as { readonly location?: { readonly href: string } };
+  try {
+    const { protocol } = new URL(url, location?.href);
+    if (/^https?:$/.test(protocol)) return url.replace(/\/+$/, "");
+  } catch {
+    // The string is not a URL.
+  }
+  const message = `"${url}" is not an http: or https: URL: pass the address of the server's HTTP port, such as http://127.0.0.1:8080`;
+  throw new ProglogError("INVALID_ARGUMENT", message);
+}
+
+export async function bodyOf(response: Response): Promise<Json> {
+  return asObject(parseJson(await response.text()));
+}

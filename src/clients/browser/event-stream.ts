@@ -1,0 +1,65 @@
+import { limits, ProglogError } from "#base";
+
+/** One server-sent event with its fields. */
+export interface ServerSentEvent {
+  readonly event: string;
+  readonly id: string;
+  readonly data: string;
+}
+
+/**
+ * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot
+ * be ended by a signal, cannot send custom requests, and reconnects without limit. An event that is
+ * larger than any record throws `INTERNAL`. `onId` gets the ids that come without data, and returns
+ * true to end the response.
+ */
+export async function* readEvents(
+  body: ReadableStream<Uint8Array>,
+  onId?: (id: string) => boolean,
+): AsyncGenerator<ServerSentEvent, void, undefined> {
+  const decoder = new TextDecoder();
+  const reader = body.getReader();
+  /** The beginning of the next event. It is joined once, because it may have thousands of parts. */
+  let parts: string[] = [];
+  let chars = 0;
+  /** A line end at the end of the last chunk, which may be the first of the two after an event. */
+  let lineEnd = "";
+  try {
+    for (;;) {
+      const { done, value } = await reader.read();
+      if (done) return;
+      const blocks = (lineEnd + decoder.decode(value, { stream: true })).split("\n\n");
+      const rest = blocks.pop() ?? "";
+      for (const block of blocks) {
+        const { event, id, data } = parseEvent(parts.join("") + block);
+        parts = [];
+        chars = 0;
+        if (data !== undefined) yield { event, id, data };
+        else if (id !== "" && onId?.(id) === true) return;
+      }
+      lineEnd = rest.endsWith("\n") ? "\n" : "";
+      parts.push(rest.slice(0, rest.length - lineEnd.length));
+      chars += rest.length;
+      if (chars > limits.recordJsonCharsMax) {
+        throw new ProglogError("INTERNAL", "the server sent an event that is too large");
+      }
+    }
+  } finally {
+    // Ends the response if the caller stops reading early.
+    await reader.cancel().catch(() => undefined);
+  }
+}
+
+/** A block can be without data, such as a heartbeat comment. */
+function parseEvent(block: string): { event: string; id: string; data: string | undefined } {
+  const fields = { event: "message", id: "", data: undefined as string | undefined };
+  for (const line of block.split("\n")) {
+    const colon = line.indexOf(":");
+    const name = colon < 0 ? line : line.slice(0, colon);
+    const value = colon < 0 ? "" : line.slice(colon + 1).replace(/^ /, "");
+    if (name === "data")
+      fields.data = fields.data === undefined ? value : `${fields.data}\n${value}`;
+    else if (name === "id" || name === "event") fields[name] = value;
+  }
+  return fields;
+}

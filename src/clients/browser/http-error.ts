@@ -1,0 +1,71 @@
+import {
+  abortError,
+  ERROR_CODES,
+  type ErrorCode,
+  type ErrorDetails,
+  isError,
+  ProglogError,
+} from "#base";
+
+/** The header of an error that occurred before the append was proposed. */
+const NOT_APPENDED = "proglog-not-appended";
+
+/** The closest error code for an answer of a proxy or another server. */
+const BY_STATUS: Readonly<Record<number, ErrorCode>> = {
+  400: "INVALID_ARGUMENT",
+  401: "UNAUTHENTICATED",
+  403: "PERMISSION_DENIED",
+  404: "UNKNOWN_METHOD",
+  413: "BATCH_TOO_LARGE",
+  429: "RESOURCE_EXHAUSTED",
+  502: "UNAVAILABLE",
+  503: "UNAVAILABLE",
+  504: "DEADLINE_EXCEEDED",
+};
+
+/** Converts an error response to the `ProglogError` of the server. */
+export async function errorOfResponse(response: Response): Promise<ProglogError> {
+  const notAppended = response.headers.get(NOT_APPENDED) === "1";
+  const text = await response.text().catch(() => "");
+  try {
+    return errorOfBody(JSON.parse(text), notAppended);
+  } catch {
+    const code = BY_STATUS[response.status] ?? "INTERNAL";
+    const message = `the server answered with HTTP status ${response.status}`;
+    return new ProglogError(code, message, { notAppended });
+  }
+}
+
+/** Converts `{"error":{"code":…,"message":…,"details":…}}`. Throws for any other body. */
+export function errorOfBody(body: unknown, notAppended = false): ProglogError {
+  const { code, message, details } = (body as { error: Record<string, unknown> }).error;
+  if (typeof code !== "string" || !Object.hasOwn(ERROR_CODES, code)) {
+    throw new ProglogError("INTERNAL", "the server's error response is malformed");
+  }
+  const facts = (details ?? {}) as ErrorDetails;
+  return new ProglogError(code as ErrorCode, String(message), { details: facts, notAppended });
+}
+
+/**
+ * Converts an error of `fetch`: the caller's signal, or a server at `url` that cannot be reached.
+ */
+export function errorOfFetch(
+  caught: unknown,
+  url: string,
+  signal: AbortSignal | undefined,
+): ProglogError {
+  if (caught instanceof ProglogError) return caught;
+  if (signal?.aborted === true) return abortError(signal);
+  const { location } = globalThis as { readonly location?: { readonly origin: string } };
+  // A browser does not report whether the origin was rejected or the server is not running.
+  const page = location === undefined ? "" : ` with --http-allow-origin ${location.origin}`;
+  const message = `the server at ${url} cannot be reached: ${reasonOf(caught)}. Check that it runs there${page}`;
+  return new ProglogError("UNAVAILABLE", message, { cause: caught });
+}
+
+/** Some implementations of `fetch` have the reason only in `cause`. */
+function reasonOf(caught: unknown): string {
+  if (!isError(caught)) return String(caught);
+  const { message, cause } = caught;
+  return isError(cause) && cause.message !== "" ? cause.message : message;
+}

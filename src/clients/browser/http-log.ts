@@ -1,0 +1,419 @@
+import {
+  ALL_PARTITIONS,
+  checkTopicName,
+  type ClosableStream,
+  DEFAULT_TOPIC,
+  endByError,
+  heldRange,
+  offsetOutOfRange,
+  type PartitionEnds,
+  ProglogError,
+  reportIncomplete,
+  type SearchOptions,
+  type ServerInfo,
+  type TopicInfo,
+  type TopicPartition,
+  unknownOptions,
+} from "#base";
+import {
+  Admin,
+  checkTablePartition,
+  checkWholeTopic,
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
+  type OwnEnd,
+  type Position,
+  streamOf,
+  type StreamOptions,
+  type Table,
+  type TableOptions,
+  type TopicOptions,
+  type WholeTopicOptions,
+} from "#clients/core";
+import { adminPorts, describeTopic } from "./administration.ts";
+import { openConsumer } from "./consumer.ts";
+import { bodyOf, type BrowserOptions, Endpoint, type SignalOptions, warn } from "./endpoint.ts";
+import { errorOfBody } from "./http-error.ts";
+import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { Reconnects } from "./reconnects.ts";
+import {
+  asObject,
+  type HttpRecordInput,
+  parseJson,
+  type ReadRecord,
+  recordFromJson,
+  recordToJson,
+  unreadable,
+} from "./record-json.ts";
+import { search, type SearchPages } from "./search.ts";
+import { WholeTopic } from "./whole-topic.ts";
+
+export interface ReadOptions extends SignalOptions {
+  /**
+   * Wait until the server has the record at this offset. Default: the last record appended through
+   * this `HttpLog`. Set it to read a record of which the page learned in another way.
+   */
+  readonly minOffset?: number | undefined;
+}
+
+export interface RecordsOptions extends ReadOptions, StreamOptions {
+  /** Default: `start`. */
+  readonly from?: Position | undefined;
+}
+
+/** The arguments of `topic()`. */
+interface Selection extends TopicOptions {
+  readonly topic: string;
+}
+
+export interface ProduceAnswer {
+  readonly offset: number;
+}
+
+export type ServerListing = Omit<ServerInfo, "fsyncRelaxed">;
+
+export interface ServerListings {
+  readonly clusterId: string;
+  readonly term: number;
+  readonly servers: readonly ServerListing[];
+}
+
+/** The first offset to read, and the end of a read that does not follow the log. */
+interface Range {
+  readonly start: number;
+  readonly logEnd: number;
+  readonly topicEpoch: number;
+  /** Absent if the read leaves out nothing that it was asked for. */
+  readonly ends?: PartitionEnds;
+}
+
+const DEFAULT_URL = "http://127.0.0.1:8080";
+const OPTIONS: Readonly<Record<keyof BrowserOptions, true>> = {
+  fetch: true,
+  attemptsMax: true,
+  credentials: true,
+};
+
+const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
+
+/** Connects to the log of the server at `http://127.0.0.1:8080`. */
+export function connect(options?: BrowserOptions): HttpLog;
+/**
+ * Connects to the log of the server with the HTTP API at `url`, such as `https://log.example:8080`.
+ * In a web page, a path of the page's own origin works too. The connection is opened at the first
+ * call. Throws `INVALID_ARGUMENT` for an invalid URL.
+ */
+export function connect(url: string, options?: BrowserOptions): HttpLog;
+export function connect(...given: [(BrowserOptions | string)?, BrowserOptions?]): HttpLog {
+  const [first, options = {}] = given;
+  // An explicit undefined is rejected: if a setting is missing, the page must not connect to the
+  // default log.
+  if (given.length > 0 && (typeof first !== "object" || (first as object | null) === null)) {
+    const problem = unknownOptions("connect()", options, OPTIONS);
+    // Not an error: version 0.1.0 ignored unknown options, and pages that have some must keep
+    // working.
+    const endpoint = new Endpoint(first as string, options);
+    if (problem !== undefined) endpoint.warnings.once(`${problem}. The option is ignored.`);
+    return new HttpLog(endpoint, options);
+  }
+  const own = (first ?? {}) as BrowserOptions;
+  const problem = unknownOptions("connect()", own, OPTIONS);
+  if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
+  return new HttpLog(DEFAULT_URL, own);
+}
+
+/**
+ * The log of one server, over HTTP. Every failure is a `ProglogError` with a `code` and
+ * `retryable`.
+ */
+export class HttpLog extends Admin {
+  readonly #endpoint: Endpoint;
+  readonly #partition: TopicPartition;
+  /** The query parameters that select the topic; empty: `default`. */
+  readonly #topic: string;
+  readonly #create: boolean;
+  /** The partition, if the page has named one. */
+  readonly #selected: number | undefined;
+
+  /** @private Use `connect`. */
+  constructor(url: string | Endpoint, options: BrowserOptions, selection?: Selection) {
+    const endpoint = url instanceof Endpoint ? url : new Endpoint(url, options);
+    super(adminPorts(endpoint));
+    const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
+    this.#endpoint = endpoint;
+    this.#partition = { topic, partition: partition ?? 0 };
+    // Without `partition`, the server uses partition 0 and says if there are others.
+    const named = partition === undefined ? "" : `&partition=${partition}`;
+    this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
+    this.#create = create;
+    this.#selected = partition;
+  }
+
+  /** All partitions of a topic, over one connection. Throws `INVALID_ARGUMENT` for an invalid name. */
+  topic(name: string, options: WholeTopicOptions): WholeTopic;
+  /** One partition of a topic, with the same methods. Throws `INVALID_ARGUMENT` for an invalid name. */
+  topic(name: string, options?: TopicOptions): HttpLog;
+  topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | WholeTopic {
+    checkTopicName(name);
+    this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
+    const { partition, create = false } = options;
+    return partition === ALL_PARTITIONS
+      ? new WholeTopic(this.#endpoint, name, create)
+      : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
+  }
+
+  /** The settings and partitions of a topic. Rejects with `UNKNOWN_LOG` if there is none. */
+  describeTopic(name: string, options: SignalOptions = {}): Promise<TopicInfo> {
+    return describeTopic(this.#endpoint, name, options.signal);
+  }
+
+  /**
+   * Appends one record; resolves when it is durable. If the call fails and `error.notAppended` is
+   * false, the record may have been appended.
+   */
+  async produce(
+    record: HttpRecordInput,
+    options: SignalOptions & { readonly expectedOffset?: number | undefined } = {},
+  ): Promise<ProduceAnswer> {
+    const { expectedOffset, signal } = options;
+    const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
+    const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
+    const [offset] = await this.#append(body, signal);
+    return { offset: offset as number };
+  }
+
+  /** Appends records as one batch: all of them or none. Returns their consecutive offsets. */
+  produceAll(
+    records: readonly HttpRecordInput[],
+    { signal }: SignalOptions = {},
+  ): Promise<readonly number[]> {
+    const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
+    return this.#append(JSON.stringify({ records: json }), signal);
+  }
+
+  /** Reads the first record from an offset on. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */
+  read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
+    const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#freshness(options)}`;
+    return this.#endpoint.get(path, options.signal, async (response) => {
+      const text = await response.text();
+      if (text === "") throw offsetOutOfRange(offset);
+      const json = asObject(parseJson(text));
+      // An error can occur after the headers were sent.
+      if ("error" in json) throw errorOfBody(json);
+      return recordFromJson(json, this.#partition);
+    });
+  }
+
+  /**
+   * Records in the order of the log, each once, up to the current end of the log; with
+   * `follow: true` also new ones. To end a loop, use `break`, `close()` of the stream, or
+   * `closeSignal`.
+   */
+  records(options: RecordsOptions = {}): ClosableStream<ReadRecord> {
+    return streamOf(options, (signal) => this.#read({ ...options, signal }));
+  }
+
+  /**
+   * The records that contain a text, or with `newestFirst` the newest ones. The server searches, and
+   * answers in pages, which tell the progress and can be empty. Leave the loop to stop.
+   */
+  search(options: SearchOptions = {}): SearchPages {
+    const { topic: log, partition } = this.#partition;
+    return search(this.#endpoint, { log, partition }, this.#topic, options);
+  }
+
+  async *#read(options: RecordsOptions): AsyncGenerator<ReadRecord, void, undefined> {
+    const range = await this.#resolve(options);
+    let left = options.limit ?? Infinity;
+    for await (const record of this.#recordsIn(range, options)) {
+      left -= 1;
+      yield record;
+    }
+    if (range.ends === undefined || left <= 0 || options.signal?.aborted === true) return;
+    const { topic, partition } = this.#partition;
+    const heldBack = heldRange(partition, range.ends, Math.max(range.start, range.logEnd));
+    reportIncomplete(topic, heldBack, options, warn);
+  }
+
+  async *#recordsIn(
+    range: Range,
+    options: RecordsOptions,
+  ): AsyncGenerator<ReadRecord, void, undefined> {
+    const { follow = false, signal, limit = Infinity } = options;
+    const logEnd = follow ? Infinity : range.logEnd;
+    let left = limit;
+    const reconnects = new Reconnects(this.#endpoint, options);
+    let next = range.start;
+    // The server names the last of some offsets without a record in an id without data.
+    const onId = (id: string): boolean => {
+      if (Number(id) >= next) next = Number(id) + 1;
+      return next >= logEnd;
+    };
+    while (next < logEnd && left > 0) {
+      let asked = Math.min(left, logEnd - next);
+      const path = (): string => this.#streamPath(next, asked, range.topicEpoch, options);
+      try {
+        for await (const json of this.#endpoint.events(path(), signal, onId)) {
+          const record = recordFromJson(json, this.#partition);
+          // A topic can have offsets without a record.
+          if (record.offset < next || (this.#topic === "" && record.offset !== next)) {
+            const message = `the server sent offset ${record.offset} instead of ${next}`;
+            throw new ProglogError("INTERNAL", message);
+          }
+          if (record.offset >= logEnd) return;
+          next = record.offset + 1;
+          left -= 1;
+          reconnects.progressed();
+          yield record;
+          // After a gap, the server would wait for more records than the range has.
+          if (--asked > 0 && next >= logEnd) return;
+        }
+        if (next >= logEnd || left <= 0) return;
+        throw new ProglogError("UNAVAILABLE", "the server ended the stream");
+      } catch (caught) {
+        await reconnects.failed(caught, path());
+      }
+    }
+  }
+
+  /**
+   * A worker of the group, whose progress the servers store. It covers all partitions, so it throws if
+   * one was selected. Nothing is sent before `run` or a `for await` loop.
+   */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    checkWholeTopic(this.#selected);
+    return openConsumer(this.#endpoint, this.#partition.topic, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /**
+   * The last value of each key, in memory and up to date. It covers all partitions, so it rejects if one
+   * was selected. Resolves when it has all acknowledged records. A record with `value: null` deletes its key.
+   */
+  table(options?: TableOptions): Promise<Table>;
+  async table(options: TableOptions = {}): Promise<Table<unknown>> {
+    checkTablePartition(this.#selected);
+    return new WholeTopic(this.#endpoint, this.#partition.topic, false).table(options);
+  }
+
+  offsets(options: OffsetsOptions = {}): Promise<Offsets> {
+    return this.#offsets(options).then(({ lowest, next, atTimestamp, stable }) => ({
+      lowest,
+      next,
+      atTimestamp,
+      ...(stable !== undefined && { stable }),
+    }));
+  }
+
+  #offsets({
+    timestampMs,
+    signal,
+  }: OffsetsOptions): Promise<
+    Offsets & { readonly topicEpoch: number; readonly ends: PartitionEnds }
+  > {
+    const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
+    const path = withQuery("/v1/offsets", `${this.#topic}${time}${this.#epochMin}`);
+    return this.#endpoint.get(path, signal, async (response) => {
+      const json = await bodyOf(response);
+      return {
+        ...offsetsFromJson(json),
+        ends: endsFromJson(json),
+        topicEpoch: Number(json["topic_epoch"] ?? 0),
+      };
+    });
+  }
+
+  /** Lists the servers of the cluster, and which of them is the leader. */
+  servers({ signal }: SignalOptions = {}): Promise<ServerListings> {
+    return this.#endpoint.get("/v1/servers", signal, async (response) => {
+      const { servers, cluster_id: clusterId, term } = await bodyOf(response);
+      if (!Array.isArray(servers))
+        throw new ProglogError("INTERNAL", "the server's response has no list of servers");
+      return {
+        clusterId: String(clusterId),
+        term: Number(term),
+        servers: servers.map((server: unknown) => listingOf(asObject(server))),
+      };
+    });
+  }
+
+  #streamPath(from: number, recordsMax: number, topicEpoch: number, options: ReadOptions): string {
+    const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
+    // After a deletion, another topic may have the name. Its offsets mean other records.
+    const topic = `${this.#topic}${topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`}`;
+    return `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
+  }
+
+  /** Converts a position to offsets. Calls the server only if necessary. */
+  async #resolve(options: RecordsOptions): Promise<Range> {
+    const { from = "start", follow = false, minOffset = -1, signal } = options;
+    const isNamed = this.#topic !== "";
+    if (typeof from === "number" && follow && !isNamed)
+      return { start: from, logEnd: Infinity, topicEpoch: 0 };
+    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const offsets = await this.#offsets({ timestampMs, signal });
+    const { lowest, next, stable = next, atTimestamp, topicEpoch, ends } = offsets;
+    if (typeof from === "number" && follow) return { start: from, logEnd: Infinity, topicEpoch };
+    const own = this.#ownEnd;
+    const ownNext = own?.topicEpoch === topicEpoch ? own.next : 0;
+    let logEnd = Math.max(stable, ownNext, minOffset + 1);
+    if (from === "start") return { start: lowest, logEnd, topicEpoch, ends };
+    if (from === "end") return { start: logEnd, logEnd, topicEpoch };
+    // If the server has no record since then, the first record that it lacks may be the one.
+    if (from instanceof Date) return { start: atTimestamp ?? next, logEnd, topicEpoch, ends };
+    if (from <= next) return { start: from, logEnd, topicEpoch, ends };
+    if (from > logEnd)
+      logEnd = Math.max(logEnd, await endByError((offset) => this.read(offset, { signal })));
+    if (from > logEnd)
+      throw offsetOutOfRange(from, { lowestOffset: lowest, highWatermark: logEnd });
+    return { start: from, logEnd, topicEpoch };
+  }
+
+  get #ownEnd(): OwnEnd | undefined {
+    return this.#endpoint.ownEnd(this.#partition);
+  }
+
+  /** The query parameter that excludes topics from before the page's own appends. */
+  get #epochMin(): string {
+    const { topicEpoch = 0 } = this.#ownEnd ?? {};
+    return topicEpoch === 0 ? "" : `&topic_epoch_min=${topicEpoch}`;
+  }
+
+  /** The query parameters that name what the server must have. */
+  #freshness({ minOffset }: ReadOptions): string {
+    if (minOffset !== undefined) return minOffset < 0 ? "" : `&min_offset=${minOffset}`;
+    const own = this.#ownEnd;
+    return own === undefined ? "" : `&min_offset=${own.next - 1}${this.#epochMin}`;
+  }
+
+  async #append(body: string, signal: AbortSignal | undefined): Promise<readonly number[]> {
+    const path = withQuery("/v1/records", this.#topic + (this.#create ? "&create=true" : ""));
+    const { offsets, topic_epoch: topicEpoch = 0 } = await this.#endpoint.post(path, body, signal);
+    if (!Array.isArray(offsets)) throw unreadable();
+    const end = { next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) };
+    this.#endpoint.acknowledged(this.#partition, end);
+    return offsets as readonly number[];
+  }
+}
+
+/** `parameters` begin with "&", or are empty. */
+function withQuery(path: string, parameters: string): string {
+  return parameters === "" ? path : `${path}?${parameters.slice(1)}`;
+}
+
+function wholeOrNone(json: unknown): number | undefined {
+  return typeof json === "number" ? json : undefined;
+}
+
+function listingOf(server: Readonly<Record<string, unknown>>): ServerListing {
+  return {
+    id: String(server["id"]),
+    rpcAddress: String(server["rpc_addr"]),
+    httpAddress: String(server["http_addr"]),
+    isLeader: server["is_leader"] === true,
+    role: server["role"] === "learner" ? "learner" : "voter",
+    highWatermark: wholeOrNone(server["high_watermark"]),
+  };
+}

@@ -1,0 +1,121 @@
+/**
+ * # clients/browser: the log from a web page
+ *
+ * A client of the HTTP API that uses `fetch`, and server-sent events to follow the log. Its
+ * interface is that of the Node client, for any environment with `fetch` but without sockets.
+ * Browsers can load it without a bundler.
+ *
+ * ```ts
+ * import { connect } from "proglog/browser";
+ *
+ * const log = connect("http://127.0.0.1:8080");
+ * const { offset } = await log.produce({ value: "Let's Go #1" });
+ * const record = await log.read(offset);
+ *
+ * for await (const record of log.records({ from: "start" })) {
+ *   console.log(record.offset, record.text());
+ * }
+ * ```
+ *
+ * Invariants:
+ *
+ * - Neither this folder nor its imports use `node:` modules or globals of Node.
+ * - A stream continues with the next record after any number of broken connections.
+ * - An append is retried only if it certainly did not happen.
+ *
+ * Not supported by design: finding the servers of a cluster (the page uses one server, which
+ * forwards appends to the leader), batches, and idempotent producers. The servers must allow the
+ * page's origin with `--http-allow-origin`.
+ */
+export {
+  type ArchiveStatus,
+  type ClientPermissions,
+  type ClosableStream,
+  type ConsumerOrder,
+  type ConsumerStart,
+  type DurationCounts,
+  type ErasedKey,
+  type ErrorCode,
+  type ErrorDetails,
+  type GroupDetails,
+  type GroupKind,
+  type GroupLane,
+  type GroupMember,
+  type GroupPage,
+  type GroupPartition,
+  type GroupPosition,
+  type GroupSummary,
+  type GroupTopic,
+  type HeldRange,
+  type IncompleteRead,
+  type ListedTransaction,
+  type MemberStatus,
+  type OpenTransactions,
+  ProglogError,
+  type RedriveGroupResponse as GroupRedrive,
+  type ResetGroupResponse as GroupReset,
+  type ResetPartition,
+  type SearchBound,
+  type SearchField,
+  type SearchOptions,
+  type SearchPage,
+  type ServerActivity,
+  type ServerStatus,
+  type StatusWarning,
+  type TopicInfo,
+  type TopicReader,
+  type TopicReaders,
+  type TopicTotals,
+  type TopicTotalsPage,
+  type TruncatedTopic,
+} from "#base";
+export type {
+  ChangeTopicOptions,
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerErrorListener,
+  ConsumerOptions,
+  CreateTopicOptions,
+  DecodingTableOptions,
+  Delivery,
+  GroupTopicOptions,
+  ListOptions as GroupsOptions,
+  PageOptions,
+  PermissionsOptions,
+  Position,
+  ResetGroupOptions,
+  RunOptions,
+  SkipRecordOptions,
+  Table,
+  TableListener,
+  TableOptions,
+  TableRecord,
+  TopicOptions,
+  TransactionsOptions,
+  WholeTopicOptions,
+} from "#clients/core";
+export type { BrowserOptions } from "./endpoint.ts";
+export {
+  connect,
+  HttpLog,
+  type ProduceAnswer,
+  type ReadOptions,
+  type RecordsOptions,
+  type ServerListing,
+  type ServerListings,
+} from "./http-log.ts";
+export type { Offsets } from "./offsets.ts";
+export {
+  type HttpHeader,
+  type HttpRecord,
+  type HttpRecordInput,
+  type ReadRecord,
+  textOf,
+} from "./record-json.ts";
+export type { FoundRecord } from "./search.ts";
+export type {
+  PartitionAnswer,
+  TopicRecordsOptions,
+  TopicStream,
+  WholeTopic,
+} from "./whole-topic.ts";

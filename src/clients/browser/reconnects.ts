@@ -1,0 +1,56 @@
+import { limits, type ProglogError } from "#base";
+import type { StreamOptions } from "#clients/core";
+import { type Endpoint, queryOf } from "./endpoint.ts";
+import { Retries } from "./retries.ts";
+
+/** Decides whether and when a stream of records connects again. */
+export class Reconnects {
+  readonly #endpoint: Endpoint;
+  readonly #follow: boolean;
+  readonly #signal: AbortSignal | undefined;
+  readonly #retries: Retries;
+  #connectedAtMs = performance.now();
+
+  constructor(endpoint: Endpoint, { follow = false, signal }: StreamOptions) {
+    this.#endpoint = endpoint;
+    this.#follow = follow;
+    this.#signal = signal;
+    this.#retries = new Retries(follow ? limits.followRetryAttemptsMax : endpoint.attemptsMax);
+  }
+
+  /** A record has arrived, so the next failure counts as the first. */
+  progressed(): void {
+    this.#retries.reset();
+  }
+
+  /** Waits for the next attempt, or throws if there is none. `path` is the request that resumes the stream. */
+  async failed(caught: unknown, path: string): Promise<void> {
+    const error = this.#endpoint.errorOf(caught, this.#signal);
+    if (this.#follow && (await this.#wasQuiet(error, path))) this.#retries.reset();
+    await this.#retries.failed(error, this.#signal);
+    this.#connectedAtMs = performance.now();
+  }
+
+  /** Whether the stream had nothing to send. Proxies end such streams, and that must not use up the attempts. */
+  async #wasQuiet({ code }: ProglogError, path: string): Promise<boolean> {
+    if (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED") return false;
+    // Otherwise occasional restarts over days would use up the attempts.
+    if (performance.now() - this.#connectedAtMs > limits.sseHeartbeatMs) return true;
+    // A server ends a stream after a temporary error just as a proxy does. A read that does not follow
+    // tells them apart: it is empty only if the server is up to date and has no further record.
+    const query = queryOf(path);
+    query.set("follow", "false");
+    query.set("limit", "1");
+    try {
+      const response = await this.#endpoint.request(
+        `/v1/records?${query.toString()}`,
+        {},
+        this.#signal,
+      );
+      return (await response.text()) === "";
+    } catch (caught) {
+      // The reader waits for an offset beyond the end.
+      return this.#endpoint.errorOf(caught, this.#signal).code === "OFFSET_OUT_OF_RANGE";
+    }
+  }
+}

@@ -1,0 +1,126 @@
+import {
+  located,
+  type ProducerRecord,
+  ProglogError,
+  readable,
+  type TopicPartition,
+  type ValueReader,
+  type Warnings,
+} from "#base";
+import { fromBase64, toBase64 } from "./base64.ts";
+
+export interface HttpHeader {
+  readonly key: string;
+  readonly value: Uint8Array | null;
+}
+
+/**
+ * The data of a record in the log. `read` and `records` return a `ReadRecord`, which also has
+ * `text()` and `json()`.
+ */
+export interface HttpRecord {
+  readonly offset: number;
+  /** Milliseconds since 1970. */
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly HttpHeader[];
+}
+
+/** A record that was read: `record.text()` is its value as text, `record.json<Order>()` as JSON. */
+export interface ReadRecord extends HttpRecord, ValueReader, TopicPartition {}
+
+/**
+ * A record to append: `{ value, key, headers, timestampMs }`, of which only `value` is required.
+ */
+export type HttpRecordInput = ProducerRecord;
+
+type Bytes = string | Uint8Array;
+
+export type Json = Readonly<Record<string, unknown>>;
+
+/** Decodes bytes as UTF-8. Invalid bytes become U+FFFD. */
+export function textOf(bytes: Uint8Array | null): string {
+  return bytes === null ? "" : new TextDecoder().decode(bytes);
+}
+
+/** Converts a record to the body of a request. */
+export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json {
+  warnings.ofFields(record, "log.topic");
+  const { value, key, headers, timestampMs } = record;
+  return {
+    ...bytesToJson("value", value),
+    ...(key === undefined ? {} : bytesToJson("key", key)),
+    ...(headers === undefined ? {} : { headers: headersToJson(headers) }),
+    ...(timestampMs === undefined ? {} : { timestamp_ms: timestampMs }),
+  };
+}
+
+/** Always a list, which servers of 0.2.0 accept too. */
+function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[] {
+  const toJson = (key: string, value: Bytes | null): Json => ({
+    key,
+    ...bytesToJson("value", value),
+  });
+  if (isList(headers)) return headers.map(({ key, value }) => toJson(key, value));
+  // The entries of a `Map` or of `Headers` are not properties, and would be lost.
+  if (Object.prototype.toString.call(headers) !== "[object Object]") {
+    const message = "a record's headers must be a plain object, or a list of { key, value }";
+    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  }
+  return Object.entries(headers).flatMap(([key, value]) =>
+    value === undefined ? [] : [toJson(key, value)],
+  );
+}
+
+function isList(value: unknown): value is readonly unknown[] {
+  return Array.isArray(value);
+}
+
+/** Throws `INTERNAL` if the server's record is malformed. */
+export function recordFromJson(json: unknown, source: TopicPartition): ReadRecord {
+  const { offset, timestamp_ms: timestampMs, headers = [] } = asObject(json);
+  if (!Number.isSafeInteger(offset) || typeof timestampMs !== "number" || !Array.isArray(headers)) {
+    throw unreadable();
+  }
+  const record = readable({
+    offset: offset as number,
+    timestampMs,
+    key: bytesFromJson(asObject(json), "key"),
+    value: bytesFromJson(asObject(json), "value"),
+    headers: headers.map((header: unknown) => ({
+      key: String(asObject(header)["key"]),
+      value: bytesFromJson(asObject(header), "value"),
+    })),
+  });
+  return located(record, source);
+}
+
+/** Throws `INTERNAL` if the server's response is not JSON. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (cause) {
+    throw unreadable(cause);
+  }
+}
+
+export function asObject(json: unknown): Json {
+  if (typeof json !== "object" || json === null) throw unreadable();
+  return json as Json;
+}
+
+function bytesToJson(name: string, value: string | Uint8Array | null): Json {
+  return value instanceof Uint8Array ? { [`${name}_base64`]: toBase64(value) } : { [name]: value };
+}
+
+function bytesFromJson(object: Json, name: string): Uint8Array | null {
+  const base64 = object[`${name}_base64`];
+  if (typeof base64 === "string") return fromBase64(base64);
+  const text = object[name];
+  return typeof text === "string" ? new TextEncoder().encode(text) : null;
+}
+
+export function unreadable(cause?: unknown): ProglogError {
+  return new ProglogError("INTERNAL", "the server's response cannot be decoded", { cause });
+}

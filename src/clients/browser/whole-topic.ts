@@ -1,0 +1,287 @@
+import {
+  ALL_PARTITIONS,
+  type ClosableStream,
+  DEFAULT_TOPIC,
+  heldRange,
+  limits,
+  type PartitionEnds,
+  ProglogError,
+  reportIncomplete,
+  type SearchOptions,
+  systemClock,
+} from "#base";
+import {
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
+  openTable,
+  streamOf,
+  type StreamOptions,
+  type Table,
+  type TableOptions,
+  type TableSource,
+  type TopicEnds,
+  topicEndsOf,
+} from "#clients/core";
+import { describeTopic } from "./administration.ts";
+import { openConsumer } from "./consumer.ts";
+import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
+import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { Reconnects } from "./reconnects.ts";
+import {
+  asObject,
+  type HttpRecordInput,
+  type ReadRecord,
+  recordFromJson,
+  recordToJson,
+  unreadable,
+} from "./record-json.ts";
+import { search, type SearchPages } from "./search.ts";
+
+/** What a table needs of a read, beyond the options of programs. */
+interface Demands {
+  readonly isLinearizable?: boolean;
+  readonly topicEpoch?: number | undefined;
+}
+
+/** Where a record was appended. */
+export interface PartitionAnswer {
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export interface TopicRecordsOptions extends StreamOptions {
+  /**
+   * Default: `start`. A list has one offset for each partition, as `position` of an earlier stream;
+   * further partitions begin at their start.
+   */
+  readonly from?: "start" | "end" | Date | readonly number[] | undefined;
+}
+
+export interface TopicStream extends ClosableStream<ReadRecord> {
+  /** The next offset of each partition. Undefined until the stream has asked the server for its start. */
+  readonly position: readonly number[] | undefined;
+}
+
+/** The id with which the server ends a complete stream. */
+const LAST_OF_ALL = "end";
+
+/** All partitions of a topic. Records have an order within their partition only. */
+export class WholeTopic {
+  readonly #endpoint: Endpoint;
+  readonly #name: string;
+  readonly #query: string;
+  readonly #create: boolean;
+
+  /** @private Use `log.topic(name, { partition: "all" })`. */
+  constructor(endpoint: Endpoint, name: string, create: boolean) {
+    this.#endpoint = endpoint;
+    this.#name = name;
+    this.#query = `topic=${name}&partition=${ALL_PARTITIONS}`;
+    this.#create = create;
+  }
+
+  /**
+   * Appends one record to the partition of its key; resolves when it is durable. If the call fails and
+   * `error.notAppended` is false, the record may have been appended.
+   */
+  async produce(record: HttpRecordInput, options: SignalOptions = {}): Promise<PartitionAnswer> {
+    const [answer] = await this.produceAll([record], options);
+    return answer as PartitionAnswer;
+  }
+
+  /** Appends all records or none. The answers are in the order of the records. */
+  async produceAll(
+    records: readonly HttpRecordInput[],
+    options: SignalOptions = {},
+  ): Promise<readonly PartitionAnswer[]> {
+    if ("expectedOffset" in options && options.expectedOffset !== undefined) {
+      const message = 'expectedOffset applies to one partition: give its number instead of "all"';
+      throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+    }
+    const endpoint = this.#endpoint;
+    const path = `/v1/records?${this.#query}${this.#create ? "&create=true" : ""}`;
+    const body = JSON.stringify({
+      records: records.map((one) => recordToJson(one, endpoint.warnings)),
+    });
+    const json = await endpoint.post(path, body, options.signal);
+    const { offsets, partitions, topic_epoch: topicEpoch = 0 } = json;
+    if (!Array.isArray(offsets) || !Array.isArray(partitions)) throw unreadable();
+    return offsets.map((offset: number, index) => {
+      const partition = Number(partitions[index]);
+      const end = { next: offset + 1, topicEpoch: Number(topicEpoch) };
+      endpoint.acknowledged({ topic: this.#name, partition }, end);
+      return { partition, offset };
+    });
+  }
+
+  /** The same as `HttpLog.consumer`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    return openConsumer(this.#endpoint, this.#name, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /** The same as `HttpLog.table`. */
+  table(options?: TableOptions): Promise<Table>;
+  table(options: TableOptions = {}): Promise<Table<unknown>> {
+    const source: TableSource = {
+      topic: this.#name,
+      clock: systemClock,
+      warn,
+      ends: (signal) => this.#ends(signal),
+      records: (range, topicEpoch) =>
+        this.#read(range, [], { isLinearizable: !range.follow, topicEpoch }),
+    };
+    return openTable(source, options);
+  }
+
+  async #ends(signal: AbortSignal): Promise<TopicEnds> {
+    const [{ partitions, lastErasures, topicEpoch }, topic] = await Promise.all([
+      this.#offsets({ signal }, { isLinearizable: true }),
+      this.#name === DEFAULT_TOPIC ? undefined : describeTopic(this.#endpoint, this.#name, signal),
+    ]);
+    const offsets = partitions.map((each, at) => ({ ...each, lastErasure: lastErasures[at] }));
+    return topicEndsOf(offsets, topicEpoch, topic);
+  }
+
+  /** Like `HttpLog.search`. The partitions are merged by the times of their records. */
+  search(options: SearchOptions = {}): SearchPages {
+    const target = { log: this.#name, partition: ALL_PARTITIONS } as const;
+    return search(this.#endpoint, target, `&${this.#query}`, options);
+  }
+
+  /** The offsets of each partition. */
+  async offsets(options: OffsetsOptions = {}): Promise<readonly Offsets[]> {
+    return (await this.#offsets(options)).partitions;
+  }
+
+  /**
+   * The records of all partitions, each once, over one connection: up to their current ends, or with
+   * `follow: true` also new ones, including those of partitions that are added.
+   */
+  records(options: TopicRecordsOptions = {}): TopicStream {
+    const position: number[] = [];
+    const stream = streamOf(options, (signal) => this.#read({ ...options, signal }, position));
+    return Object.defineProperty(stream, "position", {
+      get: () => (position.length === 0 ? undefined : [...position]),
+    }) as TopicStream;
+  }
+
+  async *#read(
+    options: TopicRecordsOptions,
+    position: number[],
+    demands: Demands = {},
+  ): AsyncGenerator<ReadRecord, void, undefined> {
+    const { follow = false, signal, limit = Infinity } = options;
+    const { epoch, ends } = await this.#resolve(options, position, demands);
+    const reconnects = new Reconnects(this.#endpoint, options);
+    // A stream that ends must not end early because it reaches a server that is behind.
+    let mustBeFresh =
+      demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
+    for (let left = limit; left > 0; mustBeFresh = !follow) {
+      const path = (): string =>
+        `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
+        `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
+      let lastId = "";
+      const onId = (id: string): boolean => {
+        lastId = id;
+        return false;
+      };
+      try {
+        for await (const json of this.#endpoint.events(path(), signal, onId)) {
+          const record = this.#recordOf(json);
+          const { partition, offset } = record;
+          // Partitions that were added begin at 0.
+          while (position.length <= partition) position.push(0);
+          if (offset < (position[partition] as number)) {
+            const message = `the server sent offset ${offset} of partition ${partition} again`;
+            throw new ProglogError("INTERNAL", message);
+          }
+          position[partition] = offset + 1;
+          left -= 1;
+          reconnects.progressed();
+          yield record;
+        }
+        if (left <= 0) return;
+        if (lastId === LAST_OF_ALL) break;
+        throw new ProglogError("UNAVAILABLE", "the server ended the stream");
+      } catch (caught) {
+        await reconnects.failed(caught, path());
+      }
+    }
+    // A linearizable read has waited for the transactions, and one from the end lacks nothing.
+    if (mustBeFresh || limit <= 0 || options.from === "end") return;
+    const heldBack = ends.flatMap((each, at) => heldRange(at, each, position[at] ?? 0));
+    reportIncomplete(this.#name, heldBack, options, warn);
+  }
+
+  /**
+   * Fills `position` with the start. `epoch` is the query parameter that excludes a later topic with the
+   * same name, whose offsets would mean other records.
+   */
+  async #resolve(
+    { from = "start", signal }: TopicRecordsOptions,
+    position: number[],
+    demands: Demands,
+  ): Promise<{ readonly epoch: string; readonly ends: readonly PartitionEnds[] }> {
+    const isList =
+      Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
+    if (!isList && from !== "start" && from !== "end" && !(from instanceof Date)) {
+      const message = `"from" of a whole topic must be "start", "end", a Date, or a list with an offset for each partition`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const { partitions, ends, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
+    if (isList) position.push(...(from as readonly number[]));
+    for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
+      if (isList || from === "start") position.push(lowest);
+      else position.push(from === "end" ? stable : (atTimestamp ?? next));
+    }
+    return { epoch: epochParameter(topicEpoch), ends };
+  }
+
+  #recordOf(json: unknown): ReadRecord {
+    const { partition } = asObject(json);
+    const isKnown =
+      typeof partition === "number" && partition >= 0 && partition < limits.topicPartitionsMax;
+    if (!isKnown) throw unreadable();
+    return recordFromJson(json, { topic: this.#name, partition });
+  }
+
+  #offsets(
+    { timestampMs, signal }: OffsetsOptions,
+    { isLinearizable = false, topicEpoch: askedEpoch = 0 }: Demands = {},
+  ): Promise<{
+    readonly partitions: Offsets[];
+    readonly ends: PartitionEnds[];
+    readonly lastErasures: number[];
+    readonly topicEpoch: number;
+  }> {
+    const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
+    // The server may be behind the page's own appends.
+    const fresh =
+      isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
+    return this.#endpoint.get(
+      `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`,
+      signal,
+      async (answer) => {
+        const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
+        if (!Array.isArray(partitions)) throw unreadable();
+        return {
+          partitions: partitions.map((each: unknown) => offsetsFromJson(asObject(each))),
+          ends: partitions.map((each: unknown) => endsFromJson(asObject(each))),
+          lastErasures: partitions.map((each: unknown) =>
+            Number(asObject(each)["last_erasure"] ?? 0),
+          ),
+          topicEpoch: Number(topicEpoch),
+        };
+      },
+    );
+  }
+}
+
+/** `default` has no epoch, which is 0 here. */
+function epochParameter(topicEpoch: number): string {
+  return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
+}

@@ -1,0 +1,266 @@
+import {
+  type ClientPermissions,
+  DEFAULT_TOPIC,
+  type ErasedKey,
+  type GroupDetails,
+  type GroupPage,
+  type GroupSummary,
+  limits,
+  type OpenTransactions,
+  ProglogError,
+  type RedriveGroupResponse,
+  type ResetGroupResponse,
+  type ServerStatus,
+  type SkipRecordResponse,
+  type TopicInfo,
+  type TopicReaders,
+  topicSettingNotices,
+  type TopicSettings,
+  type TopicTotalsPage,
+  type TruncatedTopic,
+  type Warnings,
+} from "#base";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
+import {
+  type ChangeTopicOptions,
+  checkName,
+  checkOptions,
+  type CreateTopicOptions,
+  type GroupTopicOptions,
+  type ListOptions,
+  type PageOptions,
+  type PermissionsOptions,
+  type ResetGroupOptions,
+  type SignalOptions,
+  type SkipRecordOptions,
+  topicChangeOf,
+  type TransactionsOptions,
+} from "./options.ts";
+
+/** What `Admin` needs from its client. */
+export interface AdminPorts {
+  /** Repeats a read, and repeats a change only if it certainly did not happen. */
+  call<Name extends ControlMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    signal: AbortSignal | undefined,
+  ): Promise<ControlResponse<Name>>;
+  /** One page of `topics()`, which is not a method of the table. */
+  listTopics(
+    prefix: string,
+    after: string,
+    signal: AbortSignal | undefined,
+  ): Promise<{ readonly topics: readonly TopicInfo[]; readonly more: boolean }>;
+  readonly warnings: Warnings;
+}
+
+const OF_CALL = { signal: true } as const;
+const OF_LIST = { prefix: true, ...OF_CALL } as const;
+const OF_PAGE = { ...OF_LIST, after: true, limit: true } as const;
+const OF_CHANGE = { partitions: true, retention: true, settings: true, ...OF_CALL } as const;
+const OF_GROUP = { topic: true, ...OF_CALL } as const;
+
+/** The calls for topics, groups and the state of the cluster. Both clients have them as their own methods. */
+export class Admin {
+  readonly #ports: AdminPorts;
+
+  /** @private Use `connect`. */
+  constructor(ports: AdminPorts) {
+    this.#ports = ports;
+  }
+
+  /**
+   * Creates a topic. Rejects with `TOPIC_EXISTS`, unless `ifMissing` is set: `created` is then false,
+   * and the topic stays as it is. Needs the permission `administer` for the topic.
+   */
+  async createTopic(
+    name: string,
+    options: CreateTopicOptions = {},
+  ): Promise<{ readonly created: boolean }> {
+    checkOptions("createTopic()", options, { ...OF_CHANGE, ifMissing: true });
+    const { ifMissing = false, signal } = options;
+    const request = topicChangeOf(name, options);
+    if (ifMissing && name === DEFAULT_TOPIC) return { created: false };
+    try {
+      await this.#ports.call("CreateTopic", request, signal);
+    } catch (error) {
+      if (ifMissing && ProglogError.from(error).code === "TOPIC_EXISTS") return { created: false };
+      throw error;
+    }
+    this.#warnOfSettings(name, request.settings);
+    return { created: true };
+  }
+
+  /** Adds partitions or changes settings. With more partitions, keys move and lose their order. */
+  async changeTopic(name: string, options: ChangeTopicOptions): Promise<void> {
+    checkOptions("changeTopic()", options, OF_CHANGE);
+    const request = topicChangeOf(name, options);
+    await this.#ports.call("SetTopic", request, options.signal);
+    this.#warnOfSettings(name, request.settings);
+  }
+
+  /** Deletes a topic with its records. Rejects with `UNKNOWN_LOG` if it does not exist. */
+  async deleteTopic(name: string, options: SignalOptions = {}): Promise<void> {
+    this.#ports.warnings.ofOptions("deleteTopic()", options, OF_CALL);
+    checkName(name);
+    await this.#ports.call("DeleteTopic", { name }, options.signal);
+  }
+
+  /** Deletes all records of a topic. It keeps its settings and its groups, and offsets continue. */
+  async truncateTopic(name: string, options: SignalOptions = {}): Promise<TruncatedTopic> {
+    checkOptions("truncateTopic()", options, OF_CALL);
+    checkName(name);
+    return this.#ports.call("TruncateTopic", { name }, options.signal);
+  }
+
+  /** Erases all records of a key, with their dead letters. Check `incomplete` of the result. */
+  async eraseKey(
+    topic: string,
+    key: string | Uint8Array,
+    options: SignalOptions = {},
+  ): Promise<ErasedKey> {
+    checkOptions("eraseKey()", options, OF_CALL);
+    checkName(topic);
+    return this.#ports.call("EraseKey", { log: topic, key }, options.signal);
+  }
+
+  /** All topics that this client may use, except `default`, in the order of their names. */
+  async *topics(options: ListOptions = {}): AsyncGenerator<TopicInfo, void, undefined> {
+    this.#ports.warnings.ofOptions("topics()", options, OF_LIST);
+    const { prefix = "", signal } = options;
+    yield* allPages(async (after = "") => {
+      const { topics, more } = await this.#ports.listTopics(prefix, after, signal);
+      return { items: topics, more };
+    });
+  }
+
+  /** One page of the topics that this client may use, with `default`, and with sums in place of partitions. */
+  async topicPage(options: PageOptions = {}): Promise<TopicTotalsPage> {
+    this.#ports.warnings.ofOptions("topicPage()", options, OF_PAGE);
+    const { prefix, after, limit, signal } = options;
+    return this.#ports.call("GetTopicTotals", { prefix, after, limit }, signal);
+  }
+
+  /** The consumer groups that read these topics, as far as this client may see them, with their lag. */
+  async topicReaders(
+    topics: readonly string[],
+    options: SignalOptions = {},
+  ): Promise<TopicReaders> {
+    this.#ports.warnings.ofOptions("topicReaders()", options, OF_CALL);
+    const parts: TopicReaders[] = [];
+    for (const list of topicLists(topics)) {
+      parts.push(await this.#ports.call("ListReaders", { topics: list }, options.signal));
+    }
+    const problem = parts.find((part) => part.problem !== undefined)?.problem;
+    return {
+      readers: parts.flatMap(({ readers }) => readers),
+      incomplete: parts.flatMap(({ incomplete }) => incomplete),
+      ...(problem !== undefined && { problem }),
+    };
+  }
+
+  /** All consumer groups that this client may see, in the order of their names. */
+  async *groups(options: ListOptions = {}): AsyncGenerator<GroupSummary, void, undefined> {
+    this.#ports.warnings.ofOptions("groups()", options, OF_LIST);
+    const { prefix, signal } = options;
+    yield* allPages(async (after) => {
+      const { groups, more, problem } = await this.groupPage({ prefix, after, signal });
+      if (problem !== undefined) this.#ports.warnings.once(`groups() is incomplete: ${problem}`);
+      return { items: groups, more };
+    });
+  }
+
+  /** One page of `groups()`. */
+  async groupPage(options: PageOptions = {}): Promise<GroupPage> {
+    this.#ports.warnings.ofOptions("groupPage()", options, OF_PAGE);
+    const { prefix, after, limit, signal } = options;
+    return this.#ports.call("ListGroups", { prefix, after, limit }, signal);
+  }
+
+  /** The members, offsets and lanes of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
+  async describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
+    this.#ports.warnings.ofOptions("describeGroup()", options, OF_CALL);
+    return this.#ports.call("DescribeGroup", { group: name }, options.signal);
+  }
+
+  /** Changes the offsets or the order. Rejects with `GROUP_IN_USE` while the group has members or workers. */
+  async resetGroup(name: string, options: ResetGroupOptions): Promise<ResetGroupResponse> {
+    checkOptions("resetGroup()", options, { ...OF_GROUP, partition: true, to: true, order: true });
+    const { topic, partition, to, order, signal } = options;
+    return this.#ports.call("ResetGroup", { group: name, topic, partition, to, order }, signal);
+  }
+
+  /** Deletes a group, or with `topic` its progress in that topic. Rejects like `resetGroup`. */
+  async deleteGroup(name: string, options: GroupTopicOptions = {}): Promise<void> {
+    checkOptions("deleteGroup()", options, OF_GROUP);
+    const { topic, signal } = options;
+    if (topic === undefined) await this.#ports.call("DeleteGroup", { group: name }, signal);
+    else await this.#ports.call("ResetGroup", { group: name, topic, to: "none" }, signal);
+  }
+
+  /** Lets a group of consumers handle its dead letters again, up to their present end. */
+  async redriveGroup(name: string, options: GroupTopicOptions = {}): Promise<RedriveGroupResponse> {
+    checkOptions("redriveGroup()", options, OF_GROUP);
+    return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
+  }
+
+  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
+  async skipRecord(group: string, options: SkipRecordOptions): Promise<SkipRecordResponse> {
+    const known = { ...OF_GROUP, partition: true, offset: true, redriven: true } as const;
+    checkOptions("skipRecord()", options, known);
+    const { topic, partition, offset, redriven, signal } = options;
+    return this.#ports.call("SkipRecord", { group, topic, partition, offset, redriven }, signal);
+  }
+
+  /** The members of the cluster, the activity of the server that answers, and warnings. Needs the permission `monitor`. */
+  async status(options: SignalOptions = {}): Promise<ServerStatus> {
+    this.#ports.warnings.ofOptions("status()", options, OF_CALL);
+    return this.#ports.call("GetServerStatus", {}, options.signal);
+  }
+
+  /** The open transactions of Kafka's producers, the oldest first. Needs the permission `monitor`. */
+  async openTransactions(options: TransactionsOptions = {}): Promise<OpenTransactions> {
+    const known = { topic: true, limit: true, ...OF_CALL } as const;
+    this.#ports.warnings.ofOptions("openTransactions()", options, known);
+    const { topic, limit, signal } = options;
+    return this.#ports.call("ListTransactions", { inTopic: topic, limit }, signal);
+  }
+
+  /** What the access list allows this client. */
+  async permissions(options: PermissionsOptions = {}): Promise<ClientPermissions> {
+    this.#ports.warnings.ofOptions("permissions()", options, { topics: true, ...OF_CALL });
+    const ask = (topics: readonly string[]): Promise<ClientPermissions> =>
+      this.#ports.call("GetPermissions", { topics }, options.signal);
+    const [list = [], ...others] = topicLists(options.topics ?? []);
+    const first = await ask(list);
+    const topics = [...first.topics];
+    for (const other of others) topics.push(...(await ask(other)).topics);
+    return { ...first, topics };
+  }
+
+  #warnOfSettings(topic: string, settings: TopicSettings): void {
+    for (const notice of topicSettingNotices(settings, topic)) this.#ports.warnings.once(notice);
+  }
+}
+
+/** `pageAfter` gets the last name of the previous page. */
+async function* allPages<Item extends { readonly name: string }>(
+  pageAfter: (name: string | undefined) => Promise<{ items: readonly Item[]; more: boolean }>,
+): AsyncGenerator<Item, void, undefined> {
+  for (let after: string | undefined; ;) {
+    const { items, more } = await pageAfter(after);
+    yield* items;
+    after = items.at(-1)?.name;
+    if (!more || after === undefined) return;
+  }
+}
+
+/** The names, divided for as many requests as they need. */
+function topicLists(topics: readonly string[]): string[][] {
+  for (const name of topics) checkName(name);
+  const lists: string[][] = [];
+  for (let at = 0; at < topics.length; at += limits.topicsNamedMax) {
+    lists.push(topics.slice(at, at + limits.topicsNamedMax));
+  }
+  return lists;
+}

@@ -1,0 +1,147 @@
+/** The options of `Admin`, and the checks of those that JavaScript programs can pass in any shape. */
+import {
+  checkPartitionCount,
+  checkTopicName,
+  type ConsumerOrder,
+  type GroupPosition,
+  isUnlimited,
+  rejected,
+  type RetentionLimit,
+  type TopicSettings,
+  unknownOptions,
+  withNumericRetention,
+} from "#base";
+
+export interface SignalOptions {
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ListOptions extends SignalOptions {
+  /** Only names that begin with this. */
+  readonly prefix?: string | undefined;
+}
+
+export interface PageOptions extends ListOptions {
+  /** Only names that come after this one: the last of the previous page. */
+  readonly after?: string | undefined;
+  /** Default: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+/** How much of each partition is kept. `"unlimited"` removes a limit; 0 deletes all records, as in Kafka. */
+export interface TopicRetention {
+  readonly ms?: RetentionLimit | undefined;
+  readonly bytes?: RetentionLimit | undefined;
+}
+
+/** What is not given stays as it is. */
+export interface ChangeTopicOptions extends SignalOptions {
+  /** From 1 to 1,024. The number cannot decrease. */
+  readonly partitions?: number | undefined;
+  readonly retention?: TopicRetention | undefined;
+  /** By Kafka's names, such as `max.message.bytes`. In a change, an empty value removes a setting. */
+  readonly settings?: TopicSettings | undefined;
+}
+
+/** By default, a topic has one partition and keeps all records. */
+export interface CreateTopicOptions extends ChangeTopicOptions {
+  /** If the topic exists, leave it as it is. */
+  readonly ifMissing?: boolean | undefined;
+}
+
+export interface GroupTopicOptions extends SignalOptions {
+  /** Can be missing if consumers use the name for only one topic. */
+  readonly topic?: string | undefined;
+}
+
+export interface ResetGroupOptions extends GroupTopicOptions {
+  /** Default: all. */
+  readonly partition?: number | undefined;
+  /** The next record to process. Can be missing with `order`. */
+  readonly to?: GroupPosition | undefined;
+  /** The new order of a group of consumers. */
+  readonly order?: ConsumerOrder | undefined;
+}
+
+/** A record as `GroupLane` names it. */
+export interface SkipRecordOptions extends GroupTopicOptions {
+  /** Can be missing if there is only one. */
+  readonly partition?: number | undefined;
+  readonly offset: number;
+  readonly redriven?: boolean | undefined;
+}
+
+export interface PermissionsOptions extends SignalOptions {
+  /** The topics to ask about. They need not exist. */
+  readonly topics?: readonly string[] | undefined;
+}
+
+export interface TransactionsOptions extends SignalOptions {
+  /** Only transactions with records in this topic, and only its partitions. */
+  readonly topic?: string | undefined;
+  /** Default: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = { ms: true, bytes: true };
+
+/** An unknown option of a change is an error: a topic with another retention than intended loses records. */
+export function checkOptions(
+  call: string,
+  options: unknown,
+  known: Readonly<Record<string, true>>,
+): void {
+  if (typeof options !== "object" || options === null) {
+    throw rejected(`${call} needs an object with the options ${Object.keys(known).join(", ")}`);
+  }
+  const problem = unknownOptions(call, options, known);
+  if (problem !== undefined) throw rejected(problem);
+}
+
+/** In a request, a missing name could mean `default`. */
+export function checkName(topic: string): void {
+  if (typeof topic !== "string") throw rejected("the name of a topic must be a string");
+  checkTopicName(topic);
+}
+
+/** The request of `CreateTopic` and `SetTopic`. */
+export function topicChangeOf(
+  name: string,
+  options: ChangeTopicOptions,
+): { name: string; partitions: number | undefined; settings: TopicSettings } {
+  checkName(name);
+  const partitions = digitsAsNumber(options.partitions);
+  if (partitions !== undefined) checkPartitionCount(partitions);
+  return { name, partitions, settings: settingsOf(options) };
+}
+
+/** `retention` is a shorter way to write two settings. */
+function settingsOf(options: ChangeTopicOptions): TopicSettings {
+  const retention = options.retention ?? {};
+  checkOptions('"retention"', retention, OF_RETENTION);
+  const all = { ...options.settings };
+  for (const [name, value] of Object.entries<unknown>(all)) {
+    if (typeof value === "string") continue;
+    throw rejected(
+      `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
+    );
+  }
+  for (const unit of ["ms", "bytes"] as const) {
+    const limit = digitsAsNumber(retention[unit]);
+    if (limit === undefined) continue;
+    const name = `retention.${unit}`;
+    if (name in all) throw rejected(`${name} is given twice, in "retention" and in "settings"`);
+    if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
+      throw rejected(
+        `${name} must be a whole number from 0 on, or "unlimited", not ${String(limit)}`,
+      );
+    }
+    all[name] = isUnlimited(limit) ? "unlimited" : String(limit);
+  }
+  return withNumericRetention(all);
+}
+
+/** Pages pass the values of input fields, which the HTTP API has always accepted. */
+function digitsAsNumber<Value>(value: Value): Value | number {
+  return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
+}

@@ -1,0 +1,19 @@
+/**
+ * # clients/core: what the clients for Node and for web pages share
+ *
+ * The calls for administration (`admin/`), the loops of a worker (`worker/`) and of a search, and the table
+ * of last values (`table/`). Each is written once, over a small interface that gRPC and `fetch` implement.
+ *
+ * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
+ */
+export { Admin, type AdminPorts } from "./admin/admin.ts";
+export type * from "./admin/options.ts";
+export * from "./reads.ts";
+export { searchPages } from "./search.ts";
+export { checkTablePartition, openTable } from "./table/table.ts";
+export { topicEndsOf } from "./table/topic-ends.ts";
+export type * from "./table/types.ts";
+export type * from "./worker/consumer-types.ts";
+export { GroupConsumer } from "./worker/group-consumer.ts";
+export { checkWholeTopic } from "./worker/options.ts";
+export type { HandlerSpan, RunningConsumer, WorkerPorts } from "./worker/ports.ts";

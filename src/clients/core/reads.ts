@@ -1,0 +1,80 @@
+/** What both clients need to select a partition and to read it. */
+import {
+  type ALL_PARTITIONS,
+  closable,
+  type ClosableStream,
+  type IncompleteOptions,
+  onAbort,
+  readError,
+} from "#base";
+import type { SignalOptions } from "./admin/options.ts";
+
+export interface TopicOptions {
+  /** Default: 0, with a warning if the topic has more. */
+  readonly partition?: number | undefined;
+  /** Appends create the topic if it does not exist, with one partition. */
+  readonly create?: boolean | undefined;
+}
+
+export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
+  readonly partition: typeof ALL_PARTITIONS;
+}
+
+/**
+ * An offset, the first record (`start`), the next new record (`end`), or the first record appended
+ * at or after a time.
+ */
+export type Position = number | "start" | "end" | Date;
+
+export interface StreamOptions extends SignalOptions, IncompleteOptions {
+  /**
+   * Continue with new records. Default: end at the record that is the last one at the time of the
+   * call, or before an open transaction. The read waits for that transaction only if it must include
+   * records behind it, such as those that this client has appended.
+   */
+  readonly follow?: boolean | undefined;
+  /** End after this number of records. */
+  readonly limit?: number | undefined;
+  /**
+   * Ends the stream like `close()`: a loop ends without an exception. If `signal` is aborted
+   * instead, the loop throws.
+   */
+  readonly closeSignal?: AbortSignal | undefined;
+}
+
+/** The stream ends with `read`, by `close()`, or by one of the caller's signals. */
+export function streamOf<T>(
+  { signal, closeSignal }: StreamOptions,
+  read: (signal: AbortSignal) => AsyncGenerator<T, void, undefined>,
+): ClosableStream<T> {
+  const stop = new AbortController();
+  const closed = (): void => stop.abort();
+  async function* records(): AsyncGenerator<T, void, undefined> {
+    const releases = [onAbort(signal, (error) => stop.abort(error)), onAbort(closeSignal, closed)];
+    try {
+      yield* read(stop.signal);
+    } catch (error) {
+      const isClosed = stop.signal.aborted && signal?.aborted !== true;
+      if (!isClosed) throw readError(error);
+    } finally {
+      for (const release of releases) release();
+    }
+  }
+  return closable(records(), closed);
+}
+
+/** How far a client has written to a partition. */
+export interface OwnEnd {
+  /** One past the highest acknowledged offset; 0: none. */
+  readonly next: number;
+  /** A topic that was created again has a higher epoch, and its offsets begin at 0. */
+  readonly topicEpoch?: number | undefined;
+}
+
+/** Answers can arrive in another order than that of their records. */
+export function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
+  const { topicEpoch: epochOfA = 0 } = a;
+  const { topicEpoch: epochOfB = 0 } = b;
+  if (epochOfA === epochOfB) return a.next > b.next ? a : b;
+  return epochOfA > epochOfB ? a : b;
+}

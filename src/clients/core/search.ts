@@ -1,0 +1,86 @@
+/** The loop of a search. */
+import {
+  DEFAULT_TOPIC,
+  type HeldRange,
+  invalid,
+  limits,
+  ProglogError,
+  reportIncomplete,
+  type SearchOptions,
+  type SearchPage,
+  searchQueryOf,
+  type SearchRequest,
+  unknownOptions,
+  withFields,
+} from "#base";
+
+const OPTIONS: Readonly<Record<keyof SearchOptions, true>> = {
+  text: true,
+  ignoreCase: true,
+  fields: true,
+  from: true,
+  to: true,
+  newestFirst: true,
+  limit: true,
+  recordBytesMax: true,
+  follow: true,
+  consistency: true,
+  signal: true,
+  onIncomplete: true,
+};
+
+/** What a client provides to `searchPages`. Its calls end when the signal of the options is aborted. */
+export interface SearchPorts<Found> {
+  ask(request: SearchRequest): Promise<SearchPage<Found>>;
+  pause(ms: number): Promise<void>;
+  readonly warn: (text: string) => void;
+}
+
+/** Asks for one page after the other. Nothing runs on the server between two pages. */
+export async function* searchPages<Found>(
+  ports: SearchPorts<Found>,
+  target: Pick<SearchRequest, "log" | "partition">,
+  options: SearchOptions,
+): AsyncGenerator<SearchPage<Found>, void, undefined> {
+  // With a misspelled option, the search would find other records.
+  const problem = unknownOptions("search()", options, OPTIONS);
+  if (problem !== undefined) throw invalid(problem);
+  const query = searchQueryOf(options);
+  const { follow = false, consistency } = options;
+  if (follow && (query.newestFirst || options.to !== undefined)) {
+    throw invalid('a search with "follow" has no end: leave out "to" and "newestFirst"');
+  }
+  let request: SearchRequest = {
+    ...query,
+    ...target,
+    topicEpoch: undefined,
+    linearizable: consistency !== "stale",
+  };
+  const report = (heldBack: readonly HeldRange[] = []): void =>
+    reportIncomplete(target.log || DEFAULT_TOPIC, heldBack, options, ports.warn);
+  let first: SearchPage<Found> | undefined;
+  for (;;) {
+    const page = await ports.ask(request).catch(explainOldServer);
+    // Later requests end where the first one did, so only its answer knows what is left out. From the
+    // end of the range, those records would have come first.
+    if (first === undefined && query.newestFirst) report(page.heldBack);
+    first ??= page;
+    yield page;
+    const limit = request.limit - page.records.length;
+    if (limit <= 0) return;
+    if (page.remaining === 0 && !follow) {
+      if (!query.newestFirst) report(first.heldBack);
+      return;
+    }
+    if (page.remaining === 0) await ports.pause(limits.searchFollowIntervalMs);
+    const { from, topicEpoch } = page;
+    const to = follow ? "end" : page.to;
+    request = withFields(request, { from, to, limit, topicEpoch, linearizable: false });
+  }
+}
+
+function explainOldServer(cause: unknown): never {
+  if (!(cause instanceof ProglogError) || cause.code !== "UNKNOWN_METHOD") throw cause;
+  const message = "the server cannot search, because it is older than version 0.3.0: upgrade it";
+  throw new ProglogError("UNKNOWN_METHOD", message, { cause });
+}

@@ -1,0 +1,122 @@
+/** The rows of a table, and how far they cover each partition. */
+import { getUtf8, isUtf8, limits, ProglogError, readable, type RecordHeader } from "#base";
+import type { SourceRecord, TableRecord } from "./types.ts";
+
+export interface Row<Value> {
+  readonly value: Value;
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly bytes: number;
+}
+
+/** No text in UTF-8 has a lone surrogate, so two keys never get the same name. */
+const BINARY_PREFIX = "\udc00";
+
+export function nameOfKey(key: string | Uint8Array): string {
+  if (typeof key === "string") return key;
+  if (!ArrayBuffer.isView(key)) {
+    throw new ProglogError("INVALID_ARGUMENT", `a key is a string or bytes, not ${String(key)}`);
+  }
+  if (isUtf8(key, 0, key.length)) return getUtf8(key, 0, key.length);
+  return BINARY_PREFIX + Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+export class Rows<Value> {
+  readonly byKey: Map<string, Row<Value>> = new Map<string, Row<Value>>();
+  /** The next offset of each partition. */
+  readonly position: number[] = [];
+  readonly #topic: string;
+  readonly #bytesMax: number;
+  #bytes = 0;
+  #starts: readonly number[] = [];
+
+  constructor(topic: string, bytesMax: number) {
+    this.#topic = topic;
+    this.#bytesMax = bytesMax;
+  }
+
+  covers(partition: number, offset: number): boolean {
+    return offset < (this.position[partition] ?? 0);
+  }
+
+  advance(partition: number, next: number): void {
+    while (this.position.length <= partition) this.position.push(0);
+    if (!this.covers(partition, next)) this.position[partition] = next;
+  }
+
+  /**
+   * Sets the row of a key, or deletes it if there is no value. Returns whether that changed the table.
+   * Throws `RESOURCE_EXHAUSTED`.
+   */
+  put(key: string, record: SourceRecord, value: Value | undefined): boolean {
+    const { partition, offset, timestampMs } = record;
+    const former = this.byKey.get(key);
+    // A key moves when partitions are added, and there is no other order between them.
+    if (former && former.partition !== partition && former.timestampMs > timestampMs) return false;
+    const bytes = value === undefined ? 0 : bytesOf(record);
+    this.#bytes += bytes - (former?.bytes ?? 0);
+    if (value === undefined) return this.byKey.delete(key);
+    if (this.#bytes > this.#bytesMax) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        `the table of "${this.#topic}" needs more than ${this.#bytesMax} bytes, at ${this.byKey.size} keys: raise bytesMax of table(), or delete keys`,
+        { details: { topic: this.#topic, retryable: "false" } },
+      );
+    }
+    this.byKey.set(key, { value, partition, offset, timestampMs, bytes });
+    return true;
+  }
+
+  /** Deletes the rows whose records are below the start of their partition, and returns them. */
+  deleteBelow(starts: readonly number[]): [string, Row<Value>][] {
+    const hasMoved = starts.some((start, partition) => start > (this.#starts[partition] ?? 0));
+    this.#starts = starts;
+    if (!hasMoved) return [];
+    const deleted: [string, Row<Value>][] = [];
+    for (const [key, row] of this.byKey) {
+      if (row.offset >= (starts[row.partition] ?? 0)) continue;
+      this.byKey.delete(key);
+      this.#bytes -= row.bytes;
+      deleted.push([key, row]);
+    }
+    return deleted;
+  }
+}
+
+function bytesOf({ key, value, headers }: SourceRecord): number {
+  // The key is also kept as a text.
+  let bytes = limits.tableRowBytes + 2 * (key?.length ?? 0) + (value?.length ?? 0);
+  for (const each of headers) {
+    bytes += limits.tableRowBytes / 2 + each.key.length + (each.value?.length ?? 0);
+  }
+  return bytes;
+}
+
+const NO_HEADERS: readonly RecordHeader[] = Object.freeze([]);
+
+/** It copies the bytes, because a view would keep the whole message of the server in memory. */
+export class KeptRecord implements TableRecord {
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly headers: readonly RecordHeader[];
+  declare readonly text: TableRecord["text"];
+  declare readonly json: TableRecord["json"];
+
+  constructor(record: SourceRecord, key: Uint8Array, value: Uint8Array) {
+    this.partition = record.partition;
+    this.offset = record.offset;
+    this.timestampMs = record.timestampMs;
+    this.key = new Uint8Array(key);
+    this.value = new Uint8Array(value);
+    this.headers = record.headers.length === 0 ? NO_HEADERS : record.headers.map(copyOfHeader);
+  }
+}
+readable(KeptRecord.prototype);
+
+function copyOfHeader({ key, value }: RecordHeader): RecordHeader {
+  return { key, value: value && new Uint8Array(value) };
+}

@@ -1,0 +1,470 @@
+/**
+ * `topic.table()` of both clients.
+ *
+ * One stream follows the topic. It cannot show that the table is complete, because the last offsets may
+ * have no record, and its server may be cut off. A _check_ does: it asks for the linearizable ends, and
+ * reads up to them if the stream has not. Both readers skip what the other has applied.
+ *
+ * A tombstone that the last check has not covered was appended after that check began, and stays for
+ * `delete.retention.ms`. If half of that time passes before the next check succeeds, the table reads
+ * everything again.
+ *
+ * A check also deletes the keys whose last record retention has removed, because a new table lacks them.
+ * After an erasure it reads everything again, because no record says which key has lost its value.
+ */
+import {
+  keepAlive,
+  limits,
+  printable,
+  ProglogError,
+  readError,
+  reading,
+  throwIfAborted,
+  unknownOptions,
+  unlessAborted,
+} from "#base";
+import { describeError } from "../worker/problems.ts";
+import { KeptRecord, nameOfKey, Rows } from "./rows.ts";
+import type {
+  DecodingTableOptions,
+  SourceRecord,
+  Table,
+  TableListener,
+  TableOptions,
+  TableSource,
+  TopicEnds,
+} from "./types.ts";
+
+type Options<Value> = TableOptions & Partial<DecodingTableOptions<Value>>;
+
+const OPTIONS: Readonly<Record<keyof Options<unknown>, true>> = {
+  bytesMax: true,
+  decode: true,
+  onError: true,
+  signal: true,
+};
+
+/** Resolves when the table has all records that were acknowledged before. */
+export async function openTable<Value>(
+  source: TableSource,
+  options: Options<Value>,
+): Promise<Table<Value>> {
+  checkOptions(options);
+  const table = new TopicTable(source, options);
+  try {
+    await table.sync(options);
+  } catch (error) {
+    await table.close();
+    throw error;
+  }
+  return table;
+}
+
+/** Throws `INVALID_ARGUMENT` if `topic()` got the number of a partition. */
+export function checkTablePartition(partition: number | undefined): void {
+  if (partition === undefined) return;
+  throw invalid(
+    `a table covers all partitions of its topic: leave out { partition: ${partition} } in topic()`,
+  );
+}
+
+function checkOptions(options: Options<unknown>): void {
+  const problem = unknownOptions("table()", options, OPTIONS);
+  if (problem !== undefined) throw invalid(problem);
+  const { bytesMax = 1 } = options;
+  if (typeof bytesMax !== "number" || !(bytesMax > 0)) {
+    throw invalid(`bytesMax must be a number above 0, not ${String(bytesMax)}`);
+  }
+  for (const name of ["decode", "onError"] as const) {
+    const given: unknown = options[name] ?? undefined;
+    if (given !== undefined && typeof given !== "function")
+      throw invalid(`${name} must be a function`);
+  }
+}
+
+function invalid(message: string): ProglogError {
+  return readError(new ProglogError("INVALID_ARGUMENT", message));
+}
+
+/** The monotonic clock can stop while a computer sleeps, and the other one can be set back. */
+type Moment = readonly [wallMs: number, monotonicMs: number];
+
+interface Check extends TopicEnds {
+  readonly began: Moment;
+}
+
+class TopicTable<Value> implements Table<Value> {
+  readonly #source: TableSource;
+  readonly #options: Options<Value>;
+  readonly #listeners = new Set<TableListener<Value>>();
+  readonly #stop = new AbortController();
+  readonly #release = keepAlive();
+  #rows: Rows<Value>;
+  /** The last one that succeeded. */
+  #checked: Check | undefined;
+  /** That of the first answer. All reads name it, so that they fail in a later topic with the name. */
+  #topicEpoch: number | undefined;
+  #mustLoad = true;
+  #failure: ProglogError | undefined;
+  /** The check that has not begun yet. Calls of `sync` share it. */
+  #nextCheck: Promise<void> | undefined;
+  /** Settles after all checks so far, and never rejects. */
+  #checks: Promise<void> = Promise.resolve();
+  #follower: { readonly stop: AbortController; readonly done: Promise<void> } | undefined;
+  #cancelTimer: (() => void) | undefined;
+  readonly #warned = new Set<string>();
+  #hasKeyless = false;
+  /** Since the last check began. */
+  #hasSeenErased = false;
+  declare [Symbol.asyncDispose]: () => Promise<void>;
+
+  constructor(source: TableSource, options: Options<Value>) {
+    this.#source = source;
+    this.#options = options;
+    this.#rows = this.#newRows();
+    // Some browsers do not have it.
+    if (typeof Symbol.asyncDispose === "symbol") this[Symbol.asyncDispose] = () => this.close();
+  }
+
+  get size(): number {
+    return this.#byKey.size;
+  }
+
+  get(key: string | Uint8Array): Value | undefined {
+    return this.#byKey.get(nameOfKey(key))?.value;
+  }
+
+  has(key: string | Uint8Array): boolean {
+    return this.#byKey.has(nameOfKey(key));
+  }
+
+  keys(): IterableIterator<string> {
+    return this.#byKey.keys();
+  }
+
+  *values(): IterableIterator<Value> {
+    for (const [, value] of this.entries()) yield value;
+  }
+
+  *entries(): IterableIterator<[string, Value]> {
+    for (const [key, { value }] of this.#byKey) yield [key, value];
+  }
+
+  [Symbol.iterator](): IterableIterator<[string, Value]> {
+    return this.entries();
+  }
+
+  forEach(visit: (value: Value, key: string) => void): void {
+    for (const [key, value] of this.entries()) visit(value, key);
+  }
+
+  /** Node's `console.log` cannot see private fields, and would print every table as empty. */
+  [Symbol.for("nodejs.util.inspect.custom")](): unknown {
+    return this.#failure ?? new Map(this.entries());
+  }
+
+  onChange(listener: TableListener<Value>): () => void {
+    if (typeof listener !== "function") throw invalid("the listener must be a function");
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  sync({ signal }: Pick<TableOptions, "signal"> = {}): Promise<void> {
+    return reading(() => {
+      throwIfAborted(signal);
+      return unlessAborted(this.#requestCheck(), signal);
+    });
+  }
+
+  async close(): Promise<void> {
+    const follower = this.#follower;
+    this.#end();
+    await Promise.all([this.#checks, follower?.done]);
+  }
+
+  get #byKey(): Rows<Value>["byKey"] {
+    if (this.#failure !== undefined) throw this.#failure;
+    return this.#rows.byKey;
+  }
+
+  get #hasEnded(): boolean {
+    return this.#stop.signal.aborted;
+  }
+
+  #newRows(): Rows<Value> {
+    return new Rows(this.#source.topic, this.#options.bytesMax ?? limits.tableBytesMax);
+  }
+
+  #requestCheck(): Promise<void> {
+    if (this.#nextCheck !== undefined) return this.#nextCheck;
+    const check = this.#checks.then(async () => {
+      this.#nextCheck = undefined;
+      try {
+        await this.#check();
+      } catch (caught) {
+        const error = readError(caught);
+        const wasOpen = !this.#hasEnded;
+        this.#troubled(error);
+        if (wasOpen) throw error;
+        throw this.#failure ?? readError(new ProglogError("CLOSED", "the table is closed"));
+      }
+    });
+    this.#nextCheck = check;
+    this.#checks = check.catch(() => undefined);
+    return check;
+  }
+
+  async #check(): Promise<void> {
+    const { signal } = this.#stop;
+    signal.throwIfAborted();
+    const began = this.#now();
+    this.#hasSeenErased = false;
+    const applied = [...this.#rows.position];
+    const topic = await this.#ends();
+    // The log was restored from an older copy.
+    if (applied.some((next, partition) => next > (topic.ends[partition] ?? 0)))
+      this.#mustLoad = true;
+    const known = this.#checked?.lastErasures ?? [];
+    if (topic.lastErasures.some((last, partition) => last > 0 && last !== known[partition]))
+      this.#mustLoad = true;
+    const isOutdated = (): boolean => this.#mustLoad || this.#mayMissTombstones(topic);
+    if (!isOutdated()) this.#mustLoad = !(await this.#readTo(topic, this.#rows));
+    if (isOutdated()) await this.#load(topic);
+    signal.throwIfAborted();
+    for (const [key, { value }] of this.#rows.deleteBelow(topic.starts)) {
+      this.#changed(key, undefined, value);
+    }
+    // A listener can have closed the table.
+    if (this.#hasEnded) return;
+    this.#checked = { began, ...topic };
+    this.#follower ??= this.#follow();
+    const { tableCheckMsMin, tableCheckMsMax } = limits;
+    const waitMs = this.#isCheckUrgent() ? 0 : Math.min(topic.tombstoneMs / 4, tableCheckMsMax);
+    this.#checkAfter(Math.max(tableCheckMsMin, waitMs));
+  }
+
+  /** A method, because the compiler would assume that an `await` changes no field. */
+  #isCheckUrgent(): boolean {
+    return this.#hasSeenErased;
+  }
+
+  async #ends(): Promise<TopicEnds> {
+    const topic = await this.#source.ends(this.#stop.signal);
+    this.#topicEpoch ??= topic.topicEpoch;
+    if (topic.topicEpoch === this.#topicEpoch) return topic;
+    const message = `the topic "${this.#source.topic}" was deleted, and another one has its name now`;
+    throw new ProglogError("UNKNOWN_LOG", message);
+  }
+
+  #mayMissTombstones({ ends, tombstoneMs }: TopicEnds): boolean {
+    const last = this.#checked;
+    if (last === undefined) return false;
+    const isLate = this.#msSince(last.began) > Math.min(tombstoneMs, last.tombstoneMs) / 2;
+    return isLate && ends.some((end, partition) => end > (last.ends[partition] ?? 0));
+  }
+
+  /** Returns false if records that `rows` lacks were removed before it could read them. */
+  async #readTo(topic: TopicEnds, rows: Rows<Value>): Promise<boolean> {
+    const lacks = (ends: readonly number[]): boolean =>
+      ends.some((end, partition) => !rows.covers(partition, end - 1));
+    let { ends } = topic;
+    for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {
+      const isBehind = lacks(ends);
+      try {
+        if (isBehind) await this.#read(rows, false, this.#stop.signal);
+      } catch (error) {
+        if (ProglogError.from(error).code === "OFFSET_OUT_OF_RANGE") return false;
+        throw error;
+      }
+      for (const [partition, end] of ends.entries()) rows.advance(partition, end);
+      if (!isBehind || topic.tombstoneMs === Infinity) return true;
+      // During the read, a round may have replaced records by ones beyond its end.
+      const later = await this.#ends();
+      if (!lacks(later.compactedTo)) return true;
+      ({ ends } = later);
+    }
+    return false;
+  }
+
+  /** Until the new rows are complete, the table answers from the former ones. */
+  async #load(topic: TopicEnds): Promise<void> {
+    const { tombstoneMs } = topic;
+    this.#mustLoad = true;
+    // Otherwise it could get ahead of the new rows, and values would go back.
+    this.#follower?.stop.abort();
+    await this.#follower?.done;
+    for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {
+      const began = this.#now();
+      const rows = this.#newRows();
+      if (!(await this.#readTo(topic, rows))) continue;
+      this.#mustLoad = false;
+      this.#replaceRows(rows);
+      if (this.#msSince(began) <= tombstoneMs) return;
+      const message = `loading took longer than delete.retention.ms (${tombstoneMs}), so the table can have deleted keys: raise that setting of the topic`;
+      this.#report(new ProglogError("CONFIGURATION", message));
+      return;
+    }
+    const message = `the records of "${this.#source.topic}" are removed faster than the table reads them`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  #replaceRows(rows: Rows<Value>): void {
+    const former = this.#rows.byKey;
+    this.#rows = rows;
+    if (this.#listeners.size === 0) return;
+    for (const [key, { value }] of former) {
+      if (!rows.byKey.has(key)) this.#changed(key, undefined, value);
+    }
+    for (const [key, { value, partition, offset }] of rows.byKey) {
+      const row = former.get(key);
+      if (row?.partition !== partition || row.offset !== offset)
+        this.#changed(key, value, row?.value);
+    }
+  }
+
+  #follow(): { readonly stop: AbortController; readonly done: Promise<void> } {
+    const stop = new AbortController();
+    const ended = (caught: unknown = new ProglogError("UNAVAILABLE", "the stream ended")): void => {
+      this.#follower = undefined;
+      if (!stop.signal.aborted) this.#troubled(readError(caught));
+    };
+    return { stop, done: this.#read(this.#rows, true, stop.signal).then(ended, ended) };
+  }
+
+  async #read(rows: Rows<Value>, follow: boolean, signal: AbortSignal): Promise<void> {
+    const range = { from: [...rows.position], follow, signal };
+    for await (const record of this.#source.records(range, this.#topicEpoch)) {
+      const { partition, offset } = record;
+      if (rows.covers(partition, offset)) continue;
+      const decoded = this.#decode(record);
+      const value = decoded instanceof Promise ? await decoded : decoded;
+      signal.throwIfAborted();
+      if (rows.covers(partition, offset)) continue;
+      rows.advance(partition, offset + 1);
+      this.#apply(rows, record, value);
+    }
+  }
+
+  #apply(rows: Rows<Value>, record: SourceRecord, value: Value | undefined): void {
+    if (record.key === null) {
+      // An erased record has no value either. It may have been the tombstone of an erased key.
+      if (record.value === null && this.#follower !== undefined && !this.#hasSeenErased) {
+        this.#hasSeenErased = true;
+        this.#checkAfter(limits.tableCheckMsMin);
+      }
+      if (record.value === null || this.#hasKeyless) return;
+      this.#hasKeyless = true;
+      this.#report(
+        unusable(record, "has no key, so the table skips it, and all others without one"),
+      );
+      return;
+    }
+    const key = nameOfKey(record.key);
+    const previous = rows.byKey.get(key)?.value;
+    if (rows.put(key, record, value) && rows === this.#rows) this.#changed(key, value, previous);
+  }
+
+  /** An invalid value deletes its key: after compaction, a new table would not have the older one either. */
+  #decode(record: SourceRecord): Value | undefined | Promise<Value | undefined> {
+    if (record.key === null || record.value === null) return undefined;
+    const kept = new KeptRecord(record, record.key, record.value);
+    const { decode } = this.#options;
+    if (decode === undefined) return kept as Value;
+    const reject = (cause: unknown): undefined => {
+      const problem = `is invalid, so its key is absent: ${describeError(cause)}`;
+      this.#report(unusable(record, problem, cause));
+      return undefined;
+    };
+    try {
+      const value = decode(kept);
+      return isThenable(value) ? Promise.resolve(value).catch(reject) : value;
+    } catch (cause) {
+      reject(cause);
+      return undefined;
+    }
+  }
+
+  #changed(key: string, value: Value | undefined, previous: Value | undefined): void {
+    for (const listener of this.#listeners) {
+      try {
+        listener(key, value, previous);
+      } catch (cause) {
+        const message = `a listener of onChange threw ${describeError(cause)}`;
+        this.#report(new ProglogError("INTERNAL", message, { cause }));
+      }
+    }
+  }
+
+  #troubled(error: ProglogError): void {
+    // Before the first check has succeeded, `openTable` rejects with the error.
+    if (this.#hasEnded || this.#checked === undefined) return;
+    if (error.code === "CLOSED") {
+      this.#end();
+      return;
+    }
+    const isOvertaken = error.code === "OFFSET_OUT_OF_RANGE";
+    if (isOvertaken || error.retryable) {
+      this.#mustLoad ||= isOvertaken;
+      this.#checkAfter(limits.tableCheckMsMin);
+    } else {
+      this.#failure = error;
+      this.#rows = this.#newRows();
+      this.#end();
+    }
+    if (!isOvertaken) this.#report(error);
+  }
+
+  #checkAfter(ms: number): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = this.#source.clock.after(ms, () => void this.#requestCheck());
+  }
+
+  #end(): void {
+    this.#stop.abort();
+    this.#follower?.stop.abort();
+    this.#cancelTimer?.();
+    this.#release();
+  }
+
+  #report(error: ProglogError): void {
+    const { onError } = this.#options;
+    try {
+      if (onError !== undefined) onError(readError(error));
+      else this.#warn(error === this.#failure ? "ended" : error.code, error.message);
+    } catch (thrown) {
+      this.#warn("onError", `onError threw ${describeError(thrown)}`);
+    }
+  }
+
+  /** Once for each kind, because a topic can have millions of invalid records. */
+  #warn(kind: string, text: string): void {
+    if (this.#warned.has(kind)) return;
+    this.#warned.add(kind);
+    this.#source.warn(`table of "${this.#source.topic}": ${printable(text)}`);
+  }
+
+  #now(): Moment {
+    const { clock } = this.#source;
+    return [clock.now(), clock.monotonic()];
+  }
+
+  #msSince([wallMs, monotonicMs]: Moment): number {
+    const { clock } = this.#source;
+    return Math.max(clock.now() - wallMs, clock.monotonic() - monotonicMs);
+  }
+}
+
+/** Under Jest, a promise can belong to another realm. */
+function isThenable<T>(value: T | Promise<T>): value is Promise<T> {
+  return typeof (value as Partial<Promise<T>> | null | undefined)?.then === "function";
+}
+
+function unusable(
+  { partition, offset }: SourceRecord,
+  problem: string,
+  cause?: unknown,
+): ProglogError {
+  const message = `the record at offset ${offset} of partition ${partition} ${problem}`;
+  const details = { partition: String(partition), offset: String(offset) };
+  return new ProglogError("INVALID_ARGUMENT", message, { cause, details });
+}

@@ -1,0 +1,101 @@
+/** What programs see of a table, and what a table needs from its client. */
+import type { Clock, ProglogError, RecordHeader, ValueReader } from "#base";
+
+export interface TableOptions {
+  /**
+   * The table ends with `RESOURCE_EXHAUSTED` if it needs more memory. Default: 256 MiB. While it loads
+   * again, it also has its former rows.
+   */
+  readonly bytesMax?: number | undefined;
+  /**
+   * Gets records that cannot be used, lost connections, and the error that ends the table. Default: a
+   * warning.
+   */
+  readonly onError?: ((error: ProglogError) => void) | undefined;
+  /** Cancels the loading. Afterwards, use `close`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface DecodingTableOptions<Value> extends TableOptions {
+  /** Makes the value of a key. If it throws, the key is absent, and `onError` gets the reason. */
+  readonly decode: (record: TableRecord) => Value | Promise<Value>;
+}
+
+/** The last record of a key. */
+export interface TableRecord extends ValueReader {
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly headers: readonly RecordHeader[];
+}
+
+/** `value` is undefined if the key was deleted, and `previous` if it is new. */
+export type TableListener<Value> = (
+  key: string,
+  value: Value | undefined,
+  previous: Value | undefined,
+) => void;
+
+/**
+ * The last value of each key of a topic, in memory. It follows all partitions until it is closed. After
+ * an error that ends it, its methods throw that error, so it never answers from a part of the keys.
+ *
+ * Keys are texts. A key that is not UTF-8 is found by its bytes, and listed as U+DC00 and its hex digits.
+ */
+export interface Table<Value = TableRecord> extends Iterable<[string, Value]>, AsyncDisposable {
+  readonly size: number;
+  get(key: string | Uint8Array): Value | undefined;
+  has(key: string | Uint8Array): boolean;
+  keys(): IterableIterator<string>;
+  values(): IterableIterator<Value>;
+  entries(): IterableIterator<[string, Value]>;
+  forEach(visit: (value: Value, key: string) => void): void;
+  /** Calls the listener after each change. Returns a function that removes it. */
+  onChange(listener: TableListener<Value>): () => void;
+  /**
+   * Resolves when the table has all records that were acknowledged to any client before this call. It
+   * waits for open transactions before them.
+   */
+  sync(options?: { readonly signal?: AbortSignal | undefined }): Promise<void>;
+  /** Stops following. The table keeps its last values. */
+  close(): Promise<void>;
+}
+
+export interface SourceRecord extends Omit<TableRecord, "key" | "value" | keyof ValueReader> {
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+}
+
+export interface TopicEnds {
+  /** The lowest offset of each partition. */
+  readonly starts: readonly number[];
+  /** The next offset of each partition, linearizable. */
+  readonly ends: readonly number[];
+  /** The end of the last round in each partition. */
+  readonly compactedTo: readonly number[];
+  /** For each partition, another number after each erasure. Always 0 from a server of 0.3.0. */
+  readonly lastErasures: readonly number[];
+  /** A later topic with the same name has another one. */
+  readonly topicEpoch: number | undefined;
+  /** How long tombstones stay at least; `Infinity` without compaction. */
+  readonly tombstoneMs: number;
+}
+
+export interface SourceRange {
+  /** An offset for each partition. Further partitions are read from their start. */
+  readonly from: readonly number[];
+  /** Otherwise, the read ends at a linearizable end. */
+  readonly follow: boolean;
+  readonly signal: AbortSignal;
+}
+
+export interface TableSource {
+  readonly topic: string;
+  readonly clock: Clock;
+  warn(text: string): void;
+  ends(signal: AbortSignal): Promise<TopicEnds>;
+  /** Fails with `UNKNOWN_LOG` if the topic has another epoch. */
+  records(range: SourceRange, topicEpoch: number | undefined): AsyncIterable<SourceRecord>;
+}

@@ -1,0 +1,98 @@
+/** What programs see of a consumer, in Node and in a web page. */
+import type {
+  ConsumerOrder,
+  ConsumerStart,
+  IncompleteOptions,
+  LeasedRecord,
+  ProducerRecord,
+  ValueReader,
+} from "#base";
+
+/** `record` is set for an error of a handler, and not, for example, if no server can be reached. */
+export type ConsumerErrorListener = (error: unknown, record?: Delivery) => unknown;
+
+export interface ConsumerOptions extends IncompleteOptions {
+  /** Where a new group begins. A list has one offset for each partition. Default: `start`. */
+  readonly from?: ConsumerStart | undefined;
+  /**
+   * Which records wait for each other. It is stored with a new group, and all its workers must agree.
+   * Default: `key` for `run`, `partition` for a loop.
+   */
+  readonly order?: ConsumerOrder | undefined;
+  /**
+   * The failures after which a record becomes a dead letter. With `Infinity`, later records of its key
+   * wait until it succeeds. Default: 10 for `run`, `Infinity` for a loop.
+   */
+  readonly attempts?: number | undefined;
+  /** The delay after a failure doubles from the first value to the second. Default: 1 s and 5 min. */
+  readonly backoff?:
+    | { readonly delayMsMin?: number | undefined; readonly delayMsMax?: number | undefined }
+    | undefined;
+  /**
+   * How long the records of a worker that has died or blocks wait for another one. It does not limit
+   * a handler that awaits. From 1 s to 1 h; default: 30 s.
+   */
+  readonly leaseMs?: number | undefined;
+  /** False: close when the group has no unfinished records before an open transaction. Default: true. */
+  readonly follow?: boolean | undefined;
+  /** Closes the consumer like `close()`. */
+  readonly closeSignal?: AbortSignal | undefined;
+  /** Gets the errors after which the consumer continues. Default: a warning. */
+  readonly onError?: ConsumerErrorListener | undefined;
+}
+
+export interface RunOptions {
+  /** The most handlers that run at once. From 1 to 1,000; default: 10. */
+  readonly concurrency?: number | undefined;
+  /** Replaces the consumer's `onError`. */
+  readonly onError?: ConsumerErrorListener | undefined;
+}
+
+export interface ConsumerCloseOptions {
+  /** After this time, the signals of running handlers are aborted and their leases expire. Default: 25 s. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** A record for a handler. `postpone`, `reject` and `produce` take effect when the handler returns. */
+export interface Delivery extends LeasedRecord, ValueReader {
+  /** The consumer's topic, or that of its dead letters after a redrive. */
+  readonly topic: string;
+  readonly partition: number;
+  /** From 1. It counts failures, and leases that expired while the record was their first unfinished one. */
+  readonly attempt: number;
+  /** Aborted when the lease is lost, or `close` times out. Another worker may then get the record. */
+  readonly signal: AbortSignal;
+  /** Delivers the record again after this time, without using an attempt. Its key waits. */
+  postpone(delayMs: number): void;
+  /** Makes the record a dead letter, without further attempts. An `Error` also goes to `onError`. */
+  reject(reason: string | Error): void;
+  /**
+   * Appends a record in the commit that finishes this one, and therefore exactly once. Nothing is
+   * appended if the handler throws, postpones or rejects. The key chooses the partition by default.
+   */
+  produce(
+    topic: string,
+    record: ProducerRecord,
+    options?: { readonly partition?: number | undefined },
+  ): void;
+}
+
+/**
+ * One worker of a group. Each record goes to one of the group's workers, at least once.
+ *
+ * In a `for await` loop, a record is finished when the loop takes the next one. After `break` or an
+ * exception, it is delivered again. To finish it and end the loop, call `close()` in the body.
+ */
+export interface Consumer<R = Delivery> extends AsyncIterable<R>, AsyncDisposable {
+  /**
+   * Calls the handler for each record. A record is finished when the handler returns, and is retried
+   * if it throws. Resolves when the consumer is closed and its results are committed. Rejects only
+   * for errors that waiting cannot cure, such as a missing permission or a deleted topic.
+   */
+  run(handler: (record: R) => unknown, options?: RunOptions): Promise<void>;
+  /**
+   * Takes no more records, waits for running handlers, and commits their results. It does not wait
+   * for the body of a loop, nor if a handler calls it: the end of the loop or of `run` does.
+   */
+  close(options?: ConsumerCloseOptions): Promise<void>;
+}

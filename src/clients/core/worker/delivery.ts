@@ -1,0 +1,172 @@
+import {
+  checkNotInternal,
+  checkRecord,
+  checkTopicName,
+  DEFAULT_TOPIC,
+  type Lease,
+  type LeasedRecord,
+  limits,
+  type ProducerRecord,
+  ProglogError,
+  readable,
+  type RecordHeader,
+  type RecordInput,
+  recordSize,
+  rejected,
+  type WorkOutput,
+} from "#base";
+import type { Delivery } from "./consumer-types.ts";
+import { checkNames, checkWhole, mustBe } from "./options.ts";
+import type { HandlerSpan, WorkerPorts } from "./ports.ts";
+import { describeRecord } from "./problems.ts";
+
+const PRODUCE_OPTIONS = { partition: true } as const;
+
+/** What a handler has asked for in place of `done`. */
+export type Verdict =
+  | { readonly outcome: "release"; readonly delayMs: number }
+  | { readonly outcome: "reject"; readonly reason: unknown };
+
+/** The worker's side of one call of a handler. */
+export class Handling {
+  readonly record: Delivery;
+  readonly ports: WorkerPorts;
+  readonly startedMs: number;
+  span: HandlerSpan | undefined;
+  verdict: Verdict | undefined;
+  outputs: WorkOutput[] | undefined;
+  /** An upper bound for the size of the outputs in a call. */
+  outputsBytes = 0;
+  hasReturned = false;
+  isReportedAsSlow = false;
+  /** Made on demand: it costs more than all other work for a record. */
+  #controller: AbortController | undefined;
+  #abortReason: ProglogError | undefined;
+
+  constructor(ports: WorkerPorts, lease: Lease, index: number, startedMs: number) {
+    this.ports = ports;
+    this.startedMs = startedMs;
+    this.record = new DeliveredRecord(this, lease, index);
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#abortReason !== undefined) this.#controller.abort(this.#abortReason);
+    return this.#controller.signal;
+  }
+
+  /** Whether the handler can have seen an abort. */
+  get isInterrupted(): boolean {
+    return this.#controller?.signal.aborted === true;
+  }
+
+  abort(reason: ProglogError): void {
+    this.#abortReason ??= reason;
+    this.#controller?.abort(reason);
+  }
+}
+
+class DeliveredRecord implements Delivery {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly term: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+  readonly attempt: number;
+  readonly #handling: Handling;
+  declare readonly text: Delivery["text"];
+  declare readonly json: Delivery["json"];
+
+  constructor(handling: Handling, lease: Lease, index: number) {
+    const record = lease.records[index] as LeasedRecord;
+    this.topic = lease.topic;
+    this.partition = lease.partition;
+    this.offset = record.offset;
+    this.term = record.term;
+    this.timestampMs = record.timestampMs;
+    this.key = record.key;
+    this.value = record.value;
+    this.headers = record.headers;
+    this.attempt = index === 0 ? lease.attempt : 1;
+    this.#handling = handling;
+  }
+
+  get signal(): AbortSignal {
+    return this.#handling.signal;
+  }
+
+  postpone(delayMs: number): void {
+    const handling = this.#running("postpone");
+    if (typeof delayMs !== "number" || !(delayMs >= 0 && delayMs <= limits.laneDelayMsMax)) {
+      const expected = `a number of milliseconds from 0 to ${limits.laneDelayMsMax}`;
+      throw mustBe("the delay of postpone()", expected, delayMs);
+    }
+    handling.verdict = { outcome: "release", delayMs: Math.ceil(delayMs) };
+  }
+
+  reject(reason: string | Error = "the handler rejected the record"): void {
+    this.#running("reject").verdict = { outcome: "reject", reason };
+  }
+
+  produce(
+    topic: string,
+    input: ProducerRecord,
+    options?: { partition?: number | undefined },
+  ): void {
+    const handling = this.#running("produce");
+    checkOutputTopic(topic);
+    if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
+    const partition = options?.partition;
+    checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
+    const own = unshared(handling.ports.inBytes(input), input);
+    const record = handling.span?.carriedBy(own) ?? own;
+    checkRecord(record);
+    const outputs = (handling.outputs ??= []);
+    const framing = (handling.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
+    const bytes = handling.outputsBytes + recordSize(record) + topic.length + framing;
+    if (outputs.length >= limits.workOutputsMax || bytes > limits.workOutputsBytesMax) {
+      throw new ProglogError(
+        "BATCH_TOO_LARGE",
+        `one record can have ${limits.workOutputsMax} outputs with ${limits.workOutputsBytesMax} bytes, not ${outputs.length + 1} with ${bytes}: append more with a producer`,
+        { notAppended: true },
+      );
+    }
+    outputs.push({ topic, partition, record });
+    handling.outputsBytes = bytes;
+  }
+
+  #running(method: string): Handling {
+    if (!this.#handling.hasReturned) return this.#handling;
+    throw rejected(
+      `${method}() was called after the handler of ${describeRecord(this)} had returned: await all work in the handler`,
+    );
+  }
+}
+
+readable(DeliveredRecord.prototype);
+
+function checkOutputTopic(topic: string): void {
+  if (typeof topic !== "string") throw mustBe("the first argument of produce()", "a topic", topic);
+  checkTopicName(topic);
+  checkNotInternal(topic);
+  if (topic === DEFAULT_TOPIC) {
+    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
+  }
+}
+
+/** Copies the arrays of the handler, which may reuse them before the output is sent. */
+function unshared(record: RecordInput, input: ProducerRecord): RecordInput {
+  const { value, key, headers, timestampMs } = record;
+  return {
+    value: value && value === input.value ? new Uint8Array(value) : value,
+    key: key && key === input.key ? new Uint8Array(key) : key,
+    headers: headers?.map((header) => ({
+      key: header.key,
+      value: header.value && new Uint8Array(header.value),
+    })),
+    timestampMs,
+  };
+}

@@ -1,0 +1,324 @@
+import {
+  Deque,
+  limits,
+  ProglogError,
+  type WorkRequest,
+  type WorkResponse,
+  type WorkResult,
+} from "#base";
+import type { WorkerSettings } from "./options.ts";
+import { nextTurn, type WorkerPorts } from "./ports.ts";
+import type { Problems } from "./problems.ts";
+import { RepeatedCall } from "./repeated-call.ts";
+
+export interface WorkerIdentity {
+  readonly topic: string;
+  readonly group: string;
+  readonly worker: string;
+  readonly settings: WorkerSettings;
+  readonly follow: boolean;
+}
+
+/** A call that was answered. */
+export interface Answer {
+  readonly results: readonly WorkResult[];
+  readonly response: WorkResponse;
+  readonly sentMs: number;
+  /** Its results may have been applied before, and refused for that reason. */
+  readonly isRepeated: boolean;
+}
+
+export interface ExchangeListener {
+  /** The handlers that have no lease. */
+  freeSlots(): number;
+  runRecords(): number;
+  answered(answer: Answer): void;
+  /** The last poll was given up. */
+  pollEnded(): void;
+  /** No further call can succeed. */
+  failed(error: ProglogError): void;
+}
+
+interface Queued {
+  readonly result: WorkResult;
+  /** Of its outputs or its error, which share the room in a call. */
+  readonly bytes: number;
+}
+
+const ERROR_BYTES_PER_CHAR = 4;
+const NO_RESULTS: readonly WorkResult[] = [];
+
+/**
+ * The calls of one worker: at most one with results, and one poll.
+ *
+ * Results are sent in their order, one call after the other. Each result finishes the earlier records of
+ * its lease, so one that overtook another could drop that one's outputs.
+ */
+export class Exchange {
+  readonly #ports: WorkerPorts;
+  readonly #identity: WorkerIdentity;
+  readonly #problems: Problems;
+  readonly #listener: ExchangeListener;
+  #settings: WorkerSettings;
+  #queue = new Deque<Queued>();
+  #queuedBytes = 0;
+  #report: RepeatedCall | undefined;
+  #poll: RepeatedCall | undefined;
+  /** The leases that running calls have asked for. */
+  #reserved = 0;
+  #requests = 0;
+  #isScheduled = false;
+  #cancelPause: (() => void) | undefined;
+  /** Callbacks of `afterResults`: for the running call, and for the queue. */
+  #afterReport: (() => void)[] = [];
+  #afterQueue: (() => void)[] = [];
+  #state: "leasing" | "draining" | "stopped" = "leasing";
+  #hasAnswer = false;
+  #topicEpoch: number | undefined;
+  #isTopicMissing = false;
+  #failingSinceMs: number | undefined;
+  #isOutageReported = false;
+
+  constructor(
+    ports: WorkerPorts,
+    identity: WorkerIdentity,
+    problems: Problems,
+    listener: ExchangeListener,
+  ) {
+    this.#ports = ports;
+    this.#identity = identity;
+    this.#settings = identity.settings;
+    this.#problems = problems;
+    this.#listener = listener;
+  }
+
+  get hasResults(): boolean {
+    return this.#report !== undefined || this.#queue.length > 0;
+  }
+
+  get isIdle(): boolean {
+    return !this.hasResults && this.#poll === undefined;
+  }
+
+  /** Whether the next call is full of outputs. No handler should start, so that they stay bounded. */
+  get isFull(): boolean {
+    return this.#queuedBytes > limits.workOutputsBytesMax;
+  }
+
+  /** Sends the result together with the others of this turn. */
+  add(result: WorkResult, outputsBytes = 0): void {
+    if (this.#state === "stopped") return;
+    const bytes = outputsBytes + ERROR_BYTES_PER_CHAR * (result.error?.length ?? 0);
+    this.#queue.push({ result, bytes });
+    this.#queuedBytes += bytes;
+    this.schedule();
+  }
+
+  /** Removes the unsent results of a lease. */
+  discard(lease: string): void {
+    const queue = this.#queue;
+    this.#queue = new Deque();
+    for (const queued of queue) {
+      if (queued.result.lease === lease) this.#queuedBytes -= queued.bytes;
+      else this.#queue.push(queued);
+    }
+  }
+
+  /** Calls back when the results so far are committed, or the exchange has stopped. */
+  afterResults(callback: () => void): void {
+    if (this.#queue.length > 0) this.#afterQueue.push(callback);
+    else if (this.#report !== undefined) this.#afterReport.push(callback);
+    else callback();
+  }
+
+  /** Makes the calls that are due, in the next turn. */
+  schedule(): void {
+    if (this.#isScheduled || this.#state === "stopped") return;
+    this.#isScheduled = true;
+    nextTurn(this.#ports, () => {
+      this.#isScheduled = false;
+      if (this.#report === undefined && this.#queue.length > 0) this.#sendResults();
+      if (this.#poll === undefined && this.#cancelPause === undefined) this.#sendPoll();
+    });
+  }
+
+  /** Asks for no more leases. The poll is repeated, which ends it and returns any that it has taken. */
+  drain(): void {
+    if (this.#state !== "leasing") return;
+    this.#state = "draining";
+    this.#cancelPause?.();
+    this.#poll?.send(limits.workLastPollTimeoutMs);
+  }
+
+  /** Ends the calls, and drops the unsent results. */
+  stop(): void {
+    this.#state = "stopped";
+    this.#cancelPause?.();
+    this.#report?.cancel();
+    this.#poll?.cancel();
+    this.#report = this.#poll = undefined;
+    this.#queue.clear();
+    this.#resultsCommitted();
+  }
+
+  #sendResults(): void {
+    const results: WorkResult[] = [];
+    let [outputs, bytes] = [0, 0];
+    while (results.length < limits.workResultsMax) {
+      const next = this.#queue.peek();
+      if (next === undefined) break;
+      outputs += next.result.outputs?.length ?? 0;
+      bytes += next.bytes;
+      if (outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax) break;
+      this.#queue.shift();
+      this.#queuedBytes -= next.bytes;
+      results.push(next.result);
+    }
+    if (this.#queue.length === 0) this.#afterReport.push(...this.#afterQueue.splice(0));
+    this.#report = this.#call(results, 0, () => (this.#report = undefined));
+    this.#report.send();
+  }
+
+  #sendPoll(): void {
+    if (this.#wantedLeases() === 0) return;
+    const { clock } = this.#ports;
+    const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
+      this.#poll = undefined;
+      // A server that answers polls at once must not cause a busy loop.
+      const pauseMs = poll.sentMs + limits.workPollIntervalMsMin - clock.monotonic();
+      if (leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
+      this.#cancelPause = clock.after(pauseMs, () => {
+        this.#cancelPause = undefined;
+        this.schedule();
+      });
+    });
+    this.#poll = poll;
+    poll.send();
+  }
+
+  #pollWaitMs(): number {
+    if (!this.#identity.follow) return this.#hasAnswer ? limits.workPollIntervalMsMin : 0;
+    // The wait counts as a part of the lease's time, because the worker cannot know when that began.
+    const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
+    return Math.min(limits.workPollMs, Math.floor(extensionMs));
+  }
+
+  /** A result keeps its slot until it is sent, so that a worker takes no more than it can report. */
+  #wantedLeases(): number {
+    if (this.#state !== "leasing") return 0;
+    return Math.max(0, this.#listener.freeSlots() - this.#reserved - this.#queue.length);
+  }
+
+  #call(
+    results: readonly WorkResult[],
+    waitMs: number,
+    ended: (response: WorkResponse) => void,
+  ): RepeatedCall {
+    const { topic, group, worker } = this.#identity;
+    const requestId = `${worker}-${(this.#requests += 1).toString(36)}`;
+    const maxLeases = this.#wantedLeases();
+    const runRecords = this.#listener.runRecords();
+    this.#reserved += maxLeases;
+    const call: RepeatedCall = new RepeatedCall(this.#ports, {
+      request: (): WorkRequest => ({
+        topic,
+        topicEpoch: this.#topicEpoch,
+        group,
+        worker,
+        requestId,
+        results,
+        maxLeases: this.#state === "leasing" ? maxLeases : 0,
+        runRecords,
+        // A proxy may have ended the poll because it was quiet. An answer shows that this is no outage.
+        waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
+        settings: this.#settings,
+      }),
+      answered: (response) => {
+        this.#reserved -= maxLeases;
+        ended(response);
+        this.#answered({ results, response, sentMs: call.sentMs, isRepeated: call.failures > 0 });
+      },
+      failed: (error) => this.#failed(call, error),
+    });
+    return call;
+  }
+
+  #answered(answer: Answer): void {
+    this.#hasAnswer = true;
+    this.#topicEpoch ??= answer.response.topicEpoch;
+    this.#failingSinceMs = undefined;
+    this.#isOutageReported = false;
+    this.#listener.answered(answer);
+    if (this.#report === undefined) this.#resultsCommitted();
+    this.schedule();
+  }
+
+  #resultsCommitted(): void {
+    const due = this.#afterReport.splice(0);
+    if (this.#queue.length === 0) due.push(...this.#afterQueue.splice(0));
+    for (const callback of due) callback();
+  }
+
+  /** Returns whether to repeat the call. */
+  #failed(call: RepeatedCall, error: ProglogError): boolean {
+    if (call === this.#poll && this.#state === "draining") {
+      // Leases that it may have taken expire. That is no reason to delay the end of the process.
+      this.#poll = undefined;
+      this.#listener.pollEnded();
+      return false;
+    }
+    if (error.code === "UNKNOWN_LOG" && !this.#hasAnswer && this.#identity.follow) {
+      this.#awaitTopic(error);
+      return true;
+    }
+    // A refused TLS handshake is a mistake in the setup at first, and a passing state later.
+    const isOutage = error.code === "UNAVAILABLE" && this.#hasAnswer;
+    if (!isOutage && !canPass(error, call.failures)) {
+      this.#listener.failed(this.#explained(error));
+      return false;
+    }
+    const nowMs = this.#ports.clock.monotonic();
+    const failingMs = nowMs - (this.#failingSinceMs ??= nowMs);
+    if (failingMs >= limits.workOutageWarningMs && !this.#isOutageReported) {
+      this.#isOutageReported = true;
+      const seconds = Math.round(failingMs / 1000);
+      const message = `calls have failed for ${seconds} s, and the consumer keeps trying: ${error.message}`;
+      this.#problems.ofWorker(reworded(error, message));
+    }
+    return true;
+  }
+
+  #awaitTopic(error: ProglogError): void {
+    if (this.#isTopicMissing) return;
+    this.#isTopicMissing = true;
+    // All records of the topic will be newer than this consumer, also those before its next call.
+    if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
+    const message = `the consumer waits until its topic is created: ${error.message}`;
+    this.#problems.ofWorker(reworded(error, message));
+  }
+
+  #explained(error: ProglogError): ProglogError {
+    const { topic, group } = this.#identity;
+    if (error.code === "UNKNOWN_METHOD") {
+      const message = `the server has no consumers, which need a version of proglog after 0.2.0: upgrade all servers`;
+      return reworded(error, message);
+    }
+    if (error.code !== "UNKNOWN_LOG" || !this.#hasAnswer) return error;
+    return reworded(
+      error,
+      `the topic "${topic}" was deleted, so its consumer "${group}" has ended`,
+    );
+  }
+}
+
+/** Whether the error can end without a change of the program. */
+function canPass(error: ProglogError, failures: number): boolean {
+  // An operator frees a full disk, and another server takes over from a failed or removed one.
+  if (error.retryable || error.code === "STORAGE_FAILED" || error.code === "REMOVED") return true;
+  // Proxies and broken connections cause single ones.
+  return error.code === "INTERNAL" && failures < limits.retryAttemptsMax;
+}
+
+function reworded(cause: ProglogError, message: string): ProglogError {
+  return new ProglogError(cause.code, message, { cause, details: cause.details });
+}

@@ -1,0 +1,145 @@
+import {
+  limits,
+  onAbort,
+  type ProglogError,
+  randomId,
+  readError,
+  rejected,
+  reportIncomplete,
+} from "#base";
+import type {
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerOptions,
+  Delivery,
+  RunOptions,
+} from "./consumer-types.ts";
+import { checkClose, checkConsumer, checkRun, settingsOf } from "./options.ts";
+import type { WorkerPorts } from "./ports.ts";
+import { Problems } from "./problems.ts";
+import { LOOP_LEFT, Worker } from "./worker.ts";
+
+/** A record on its way to the body of a loop, and the end of its handler. */
+interface Turn {
+  readonly record: Delivery;
+  readonly resolve: () => void;
+  readonly reject: (reason: typeof LOOP_LEFT) => void;
+}
+
+interface Started {
+  readonly worker: Worker;
+  /** Like that of the worker, but the consumer is free again. */
+  readonly ended: Promise<ProglogError | undefined>;
+}
+
+/** The `Consumer` of all clients. `run` and the loop are one `Worker` with different defaults. */
+export class GroupConsumer implements Consumer {
+  readonly #ports: WorkerPorts;
+  readonly #topic: string;
+  readonly #group: string;
+  readonly #options: ConsumerOptions;
+  #started: Started | undefined;
+  #isClosed = false;
+  #isInLoopBody = false;
+
+  /** Sends nothing. Throws `INVALID_ARGUMENT`. */
+  constructor(ports: WorkerPorts, topic: string, group: string, options: ConsumerOptions = {}) {
+    checkConsumer(group, options);
+    this.#ports = ports;
+    this.#topic = topic;
+    this.#group = group;
+    this.#options = { ...options };
+  }
+
+  async run(handler: (record: Delivery) => unknown, options: RunOptions = {}): Promise<void> {
+    checkRun(handler, options);
+    const started = this.#start("run", handler, options);
+    if (started !== undefined) await this.#outcomeOf(started);
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Delivery, void, undefined> {
+    // The worker starts a record only after the previous one, so the loop always waits for it by then.
+    let offer: (turn: Turn | undefined) => void;
+    const nextOffer = (): Promise<Turn | undefined> => new Promise((resolve) => (offer = resolve));
+    const handler = (record: Delivery): Promise<void> =>
+      new Promise((resolve, reject) => offer({ record, resolve, reject }));
+    const started = this.#start("loop", handler, { concurrency: 1 });
+    if (started === undefined) return;
+    const { worker, ended } = started;
+    void ended.then(() => offer(undefined));
+    let turn = await nextOffer();
+    try {
+      while (turn !== undefined) {
+        this.#isInLoopBody = true;
+        yield turn.record;
+        this.#isInLoopBody = false;
+        turn.resolve();
+        turn = this.#started === started ? await nextOffer() : undefined;
+      }
+    } finally {
+      if (turn !== undefined) {
+        this.#isInLoopBody = false;
+        worker.close();
+        turn.reject(LOOP_LEFT);
+        await ended;
+      }
+    }
+    await this.#outcomeOf(started);
+  }
+
+  async #outcomeOf({ worker, ended }: Started): Promise<void> {
+    const failure = await ended;
+    if (failure !== undefined) throw readError(failure);
+    const heldBack = worker.heldBack ?? (await this.#ports.heldBack?.(this.#topic)) ?? [];
+    reportIncomplete(this.#topic, heldBack, this.#options, (text) =>
+      this.#ports.warn(`the consumer "${this.#group}": ${text}`),
+    );
+  }
+
+  async close(options: ConsumerCloseOptions = {}): Promise<void> {
+    checkClose(options);
+    this.#isClosed = true;
+    if (this.#started === undefined) return;
+    const { worker, ended } = this.#started;
+    worker.close(options.timeoutMs);
+    // The caller may be the body of the loop, or a handler, which the end would wait for.
+    if (this.#isInLoopBody) await new Promise<void>((resolve) => worker.afterResults(resolve));
+    else if (!worker.isInHandler) await ended;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Undefined if the consumer is closed: a signal to end can come before the start. */
+  #start(
+    kind: "run" | "loop",
+    handler: (record: Delivery) => unknown,
+    options: RunOptions,
+  ): Started | undefined {
+    const { closeSignal, follow = true } = this.#options;
+    if (this.#isClosed || closeSignal?.aborted === true) return undefined;
+    const [ports, topic, group] = [this.#ports, this.#topic, this.#group];
+    const subject = `the consumer "${group}" of "${topic}"`;
+    if (this.#started !== undefined) {
+      throw rejected(`${subject} is already running: call consumer() again for another worker`);
+    }
+    const { concurrency = limits.concurrencyDefault, onError = this.#options.onError } = options;
+    const settings = settingsOf(this.#options, kind);
+    const id = randomId(ports.random).toString(36);
+    const worker = new Worker(
+      ports,
+      { topic, group, worker: id, settings, follow, concurrency, handler },
+      new Problems(ports, subject, onError),
+    );
+    const unsubscribe = onAbort(closeSignal, () => void this.close());
+    const release = ports.started?.(this);
+    const ended = worker.ended.then((failure) => {
+      unsubscribe();
+      this.#started = undefined;
+      release?.();
+      return failure;
+    });
+    return (this.#started = { worker, ended });
+  }
+}

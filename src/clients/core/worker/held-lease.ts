@@ -1,0 +1,42 @@
+import { type Lease, type LeasedRecord, limits } from "#base";
+import type { Handling } from "./delivery.ts";
+
+/** A lease in a worker. It takes one slot, and its records are handled one after the other. */
+export class HeldLease {
+  readonly lease: Lease;
+  /** The index of the first unfinished record. */
+  next = 0;
+  /** The records before this index have a result. */
+  reported = 0;
+  handling: Handling | undefined;
+  /** The server's lease lasts at least until then. */
+  deadlineMs = 0;
+  /** No record starts from then on, until an extension is confirmed. */
+  startUntilMs = 0;
+  /** It waits for that confirmation. */
+  isStalled = false;
+  isExtending = false;
+  /** The server has refused a result. Only a late `done` can still count. */
+  isLost = false;
+  /** The server may have dropped outputs. A later `done` would finish their record without them. */
+  isVoid = false;
+  readonly takenMs: number;
+
+  constructor(lease: Lease, takenMs: number) {
+    this.lease = lease;
+    this.takenMs = takenMs;
+  }
+
+  offsetAt(index: number): number {
+    return (this.lease.records[index] as LeasedRecord).offset;
+  }
+
+  /** The server has given or extended the lease, at some time between `sentMs` and `nowMs`. */
+  confirm(sentMs: number, nowMs: number, leaseMs: number): void {
+    this.isExtending = false;
+    this.deadlineMs = sentMs + leaseMs;
+    // After two missed extensions, a handler that blocks would have too little of the lease left.
+    const freshMs = (2 * leaseMs) / limits.extensionsPerLease;
+    this.startUntilMs = Math.min(this.deadlineMs, nowMs + freshMs);
+  }
+}

@@ -1,0 +1,166 @@
+/** Checks the arguments of a consumer, which JavaScript programs can pass in any shape. */
+import {
+  checkConsumerName,
+  type ConsumerOrder,
+  didYouMean,
+  limits,
+  type ProglogError,
+  rejected,
+  textPrefix,
+  unknownOptions,
+  type WorkSettings,
+} from "#base";
+import type { ConsumerCloseOptions, ConsumerOptions, RunOptions } from "./consumer-types.ts";
+
+const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
+  from: true,
+  order: true,
+  attempts: true,
+  backoff: true,
+  leaseMs: true,
+  follow: true,
+  closeSignal: true,
+  onError: true,
+  onIncomplete: true,
+};
+const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
+const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = { concurrency: true, onError: true };
+const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
+const ORDERS: readonly unknown[] = ["key", "partition", "none"] satisfies ConsumerOrder[];
+/** Attempts are sent in 32 bits. */
+const ATTEMPTS_MAX = 2 ** 31 - 1;
+
+/** The settings with their defaults. */
+export interface WorkerSettings extends WorkSettings {
+  readonly order: ConsumerOrder;
+  readonly attempts: number;
+  readonly leaseMs: number;
+}
+
+export function settingsOf(options: ConsumerOptions, kind: "run" | "loop"): WorkerSettings {
+  const { delayMsMin, delayMsMax } = options.backoff ?? {};
+  return {
+    from: options.from,
+    order: options.order ?? (kind === "run" ? "key" : "partition"),
+    attempts: options.attempts ?? (kind === "run" ? limits.attemptsDefault : Infinity),
+    delayMsMin: delayMsMin ?? Math.min(limits.backoffMsMin, delayMsMax ?? Infinity),
+    delayMsMax: delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin ?? 0),
+    leaseMs: options.leaseMs ?? limits.leaseMsDefault,
+  };
+}
+
+export function checkConsumer(group: string, options: ConsumerOptions): void {
+  checkConsumerName(group);
+  checkNames("consumer()", options, CONSUMER_OPTIONS, { call: "run()", known: RUN_OPTIONS });
+  const { from, order, attempts, backoff, leaseMs, follow, closeSignal, onError } = options;
+  if (from !== undefined && !isStart(from)) {
+    const expected = '"start", "end", a valid Date, or a list with an offset for each partition';
+    throw mustBe("from", expected, from);
+  }
+  if (order !== undefined && !ORDERS.includes(order)) {
+    throw mustBe("order", '"key", "partition" or "none"', order);
+  }
+  if (attempts !== undefined && attempts !== Infinity && !isWhole(attempts, 1, ATTEMPTS_MAX)) {
+    throw mustBe("attempts", `a whole number from 1 to ${ATTEMPTS_MAX}, or Infinity`, attempts);
+  }
+  if (backoff !== undefined) checkBackoff(backoff);
+  checkWhole("leaseMs", leaseMs, limits.leaseMsMin, limits.leaseMsMax);
+  if (follow !== undefined && typeof follow !== "boolean") {
+    throw mustBe("follow", "true or false", follow);
+  }
+  const signal = closeSignal as Partial<AbortSignal> | null | undefined;
+  if (signal !== undefined && typeof signal?.addEventListener !== "function") {
+    throw mustBe("closeSignal", "an AbortSignal, such as controller.signal", signal);
+  }
+  if (onError !== undefined) checkFunction("onError", onError);
+  if (options.onIncomplete !== undefined) checkFunction("onIncomplete", options.onIncomplete);
+}
+
+/** `partition` is the number that the program has passed to `topic()`, if any. */
+export function checkWholeTopic(partition: number | undefined): void {
+  if (partition === undefined) return;
+  throw rejected(
+    `a consumer covers all partitions of its topic: leave out { partition: ${partition} } in topic()`,
+  );
+}
+
+export function checkRun(handler: unknown, options: RunOptions): void {
+  checkFunction("the handler of run()", handler);
+  checkNames("run()", options, RUN_OPTIONS, { call: "consumer()", known: CONSUMER_OPTIONS });
+  checkWhole("concurrency", options.concurrency, 1, limits.workLeasesMax);
+  if (options.onError !== undefined) checkFunction("onError", options.onError);
+}
+
+export function checkClose(options: ConsumerCloseOptions): void {
+  checkNames("close()", options, CLOSE_OPTIONS);
+  const { timeoutMs } = options;
+  if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
+  throw mustBe("timeoutMs", "a number of milliseconds from 0 on", timeoutMs);
+}
+
+function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {
+  checkNames("backoff", backoff, BACKOFF_OPTIONS);
+  const { delayMsMin, delayMsMax } = backoff;
+  checkWhole("backoff.delayMsMin", delayMsMin, 0, limits.laneDelayMsMax);
+  checkWhole("backoff.delayMsMax", delayMsMax, delayMsMin ?? 0, limits.laneDelayMsMax);
+}
+
+type Names = Readonly<Record<string, true>>;
+
+/** `other` is a call to which a misplaced option may belong. */
+export function checkNames(
+  call: string,
+  options: unknown,
+  known: Names,
+  other?: { readonly call: string; readonly known: Names },
+): void {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) {
+    const expected = `an object like { ${Object.keys(known).join(", ")} }`;
+    throw mustBe(`the options of ${call}`, expected, options);
+  }
+  for (const [name, value] of Object.entries(options)) {
+    const problem = unknownOptions(call, { [name]: value as unknown }, known);
+    if (problem === undefined) continue;
+    const hint =
+      other?.known[name] === true
+        ? ` Pass it to ${other.call}.`
+        : didYouMean(name, Object.keys(known));
+    throw rejected(`${problem}.${hint}`);
+  }
+}
+
+export function checkWhole(name: string, value: unknown, min: number, max: number): void {
+  if (value === undefined || isWhole(value, min, max)) return;
+  throw mustBe(name, `a whole number from ${min} to ${max}`, value);
+}
+
+function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== "function") throw mustBe(name, "a function", value);
+}
+
+function isWhole(value: unknown, min: number, max: number): boolean {
+  return Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max;
+}
+
+function isStart(from: unknown): boolean {
+  if (from === "start" || from === "end") return true;
+  if (Array.isArray(from)) {
+    const offsets = Array.from(from as unknown[]);
+    const fits = offsets.length >= 1 && offsets.length <= limits.topicPartitionsMax;
+    return fits && offsets.every((offset) => isWhole(offset, 0, Infinity));
+  }
+  // `instanceof` fails under fake timers, which replace `Date`.
+  const isDate = Object.prototype.toString.call(from) === "[object Date]";
+  return isDate && !Number.isNaN((from as Date).getTime());
+}
+
+export function mustBe(name: string, expected: string, given: unknown): ProglogError {
+  return rejected(`${name} must be ${expected}, not ${shown(given)}`);
+}
+
+function shown(value: unknown): string {
+  if (typeof value === "string") return JSON.stringify(textPrefix(value, limits.topicNameCharsMax));
+  if (typeof value === "function") return "a function";
+  if (typeof value !== "object" || value === null) return String(value);
+  return Array.isArray(value) ? "this list" : "this object";
+}

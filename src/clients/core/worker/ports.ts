@@ -1,0 +1,50 @@
+/** What a worker needs from its client, or from the simulator. */
+import type {
+  Clock,
+  HeldRange,
+  ProducerRecord,
+  Random,
+  RecordInput,
+  WorkRequest,
+  WorkResponse,
+} from "#base";
+import type { Delivery } from "./consumer-types.ts";
+
+export interface WorkerPorts {
+  /** One attempt. The worker repeats calls, and aborts the signal when it has waited long enough. */
+  work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse>;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Calls back after pending I/O. Default: a timer of 0 ms. */
+  readonly nextTurn?: ((callback: () => void) => void) | undefined;
+  warn(text: string): void;
+  /** Asked at the end of the topic if the server has not told what it holds back. */
+  readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
+  /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
+  inBytes(record: ProducerRecord): RecordInput;
+  /** What the protocol adds to each output and each of its headers, beyond their size in a batch. */
+  readonly framingBytes?: number | undefined;
+  /** Called when a consumer starts. The returned function is called when it has ended. */
+  readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
+  /** Starts the span of a handler; undefined if the program does not trace. */
+  readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
+}
+
+export interface RunningConsumer {
+  /** `Consumer.close`. It can resolve before the consumer has ended. */
+  close(): Promise<void>;
+}
+
+export interface HandlerSpan {
+  /** Calls the handler with this span as the active one. */
+  within(call: () => unknown): unknown;
+  /** The output with the headers that continue the trace. */
+  carriedBy(output: RecordInput): RecordInput;
+  /** `failure` is the message of the handler's error. */
+  end(failure: string | undefined): void;
+}
+
+export function nextTurn(ports: WorkerPorts, callback: () => void): void {
+  if (ports.nextTurn === undefined) ports.clock.after(0, callback);
+  else ports.nextTurn(callback);
+}

@@ -1,0 +1,94 @@
+/** Reports the problems after which a worker continues. */
+import { isError, limits, printable, type ProglogError, textPrefix } from "#base";
+import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
+import type { WorkerPorts } from "./ports.ts";
+
+/** Calls the program's `onError`. Without one, it emits a limited number of warnings. */
+export class Problems {
+  readonly #ports: WorkerPorts;
+  readonly #subject: string;
+  readonly #listener: ConsumerErrorListener | undefined;
+  #intervalEndMs = -Infinity;
+  /** The warnings about records in this interval, including omitted ones. */
+  #count = 0;
+
+  constructor(ports: WorkerPorts, subject: string, listener: ConsumerErrorListener | undefined) {
+    this.#ports = ports;
+    this.#subject = subject;
+    this.#listener = listener;
+  }
+
+  /** These are rare, so none is omitted. */
+  ofWorker(error: ProglogError): void {
+    if (this.#listener === undefined) this.#warn(error.message);
+    else void this.#call(this.#listener, error);
+  }
+
+  /** `text` replaces the error's message in a warning. */
+  ofRecord(error: unknown, record: Delivery | undefined, text?: () => string): void {
+    if (this.#listener === undefined) this.#warnLimited(text ?? (() => describeError(error)));
+    else void this.#call(this.#listener, error, record);
+  }
+
+  async #call(listener: ConsumerErrorListener, error: unknown, record?: Delivery): Promise<void> {
+    try {
+      await listener(error, record);
+    } catch (own) {
+      this.#warnLimited(() => `onError threw ${describeError(own)}`);
+    }
+  }
+
+  #warnLimited(text: () => string): void {
+    const nowMs = this.#ports.clock.monotonic();
+    if (nowMs >= this.#intervalEndMs) {
+      this.#intervalEndMs = nowMs + limits.workerWarningsIntervalMs;
+      this.#count = 0;
+    }
+    this.#count += 1;
+    if (this.#count <= limits.workerWarningsMax) this.#warn(text());
+    else if (this.#count === limits.workerWarningsMax + 1) {
+      const seconds = Math.ceil((this.#intervalEndMs - nowMs) / 1000);
+      this.#warn(`further warnings are omitted for ${seconds} s. Pass onError to get all errors`);
+    }
+  }
+
+  #warn(text: string): void {
+    this.#ports.warn(`${this.#subject}: ${printable(text)}`);
+  }
+}
+
+/** Names a record in a message. */
+export function describeRecord({ offset, partition, topic }: Delivery): string {
+  // After a redrive, this is the topic of the dead letters.
+  return `offset ${offset} of partition ${partition} of "${topic}"`;
+}
+
+/** A text for any value that a handler can throw. */
+export function describeError(thrown: unknown): string {
+  try {
+    return textPrefix(textOf(thrown), limits.errorTextCharsMax);
+  } catch {
+    return "a value that cannot be converted to text";
+  }
+}
+
+function textOf(thrown: unknown): string {
+  if (isError(thrown)) {
+    const { name, message } = thrown;
+    return name === "ProglogError" ? message : `${name}: ${message}`;
+  }
+  if (typeof thrown === "object") return JSON.stringify(thrown);
+  // oxlint-disable-next-line typescript/no-base-to-string -- it is no object
+  return String(thrown);
+}
+
+/** The first frame of an error's stack in the program's own code, with a leading space; or nothing. */
+export function describeOrigin(thrown: unknown): string {
+  try {
+    const frames = (thrown as Error).stack?.match(/(?<=^ {4})at .*/gm) ?? [];
+    const frame = frames.find((each) => !/node_modules|node:|<anonymous>\)/.test(each));
+    return frame === undefined ? "" : ` (${textPrefix(frame, limits.errorTextCharsMax)})`;
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,79 @@
+import { backoffMs, below, limits, ProglogError, type WorkRequest, type WorkResponse } from "#base";
+import type { WorkerPorts } from "./ports.ts";
+
+export interface CallListener {
+  /** The request of the next attempt. Its id and its results stay the same. */
+  request(): WorkRequest;
+  answered(response: WorkResponse): void;
+  /** Returns whether to repeat the call. */
+  failed(error: ProglogError): boolean;
+}
+
+/** One call of `Work`, which is repeated with a growing delay. */
+export class RepeatedCall {
+  /** The first attempt can have taken leases, so their time is counted from here. */
+  readonly sentMs: number;
+  readonly #ports: WorkerPorts;
+  readonly #listener: CallListener;
+  #failures = 0;
+  #attempt: AbortController | undefined;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(ports: WorkerPorts, listener: CallListener) {
+    this.sentMs = ports.clock.monotonic();
+    this.#ports = ports;
+    this.#listener = listener;
+  }
+
+  get failures(): number {
+    return this.#failures;
+  }
+
+  /** Starts an attempt now, in place of a running one. `timeoutMs` is added to the request's wait. */
+  send(timeoutMs: number = limits.workTimeoutMs): void {
+    this.cancel();
+    const request = this.#listener.request();
+    const attempt = new AbortController();
+    this.#attempt = attempt;
+    this.#cancelTimer = this.#ports.clock.after(request.waitMs + timeoutMs, () => {
+      this.cancel();
+      const message = `no server has answered within ${timeoutMs / 1000} s`;
+      this.#failed(new ProglogError("DEADLINE_EXCEEDED", message));
+    });
+    const answer = (async () => this.#ports.work(request, attempt.signal))();
+    answer.then(
+      (response) => {
+        if (this.#settles(attempt)) this.#listener.answered(response);
+      },
+      (caught: unknown) => {
+        if (this.#settles(attempt)) this.#failed(ProglogError.from(caught));
+      },
+    );
+  }
+
+  /** The listener is not called after this. */
+  cancel(): void {
+    const attempt = this.#attempt;
+    this.#attempt = undefined;
+    this.#cancelTimer?.();
+    attempt?.abort();
+  }
+
+  #settles(attempt: AbortController): boolean {
+    if (attempt !== this.#attempt) return false;
+    this.#attempt = undefined;
+    this.#cancelTimer?.();
+    return true;
+  }
+
+  #failed(error: ProglogError): void {
+    this.#failures += 1;
+    const { clock, random } = this.#ports;
+    const longestMs =
+      error.code === "NOT_LEADER" ? limits.workElectionDelayMsMax : limits.workRetryDelayMsMax;
+    const delayMs = backoffMs(this.#failures, limits.retryDelayMsMin, longestMs);
+    // Set first: the listener runs the program's `onError`, which can end or restart this call.
+    this.#cancelTimer = clock.after(delayMs - below(random, delayMs / 2), () => this.send());
+    if (!this.#listener.failed(error)) this.cancel();
+  }
+}

@@ -1,0 +1,399 @@
+import {
+  Deque,
+  type HeldRange,
+  isError,
+  limits,
+  ProglogError,
+  textPrefix,
+  type WorkOutcome,
+  type WorkRefusal,
+} from "#base";
+import { isCalledWithin, named } from "./call-stack.ts";
+import type { Delivery } from "./consumer-types.ts";
+import { Handling } from "./delivery.ts";
+import { type Answer, Exchange, type WorkerIdentity } from "./exchange.ts";
+import { HeldLease } from "./held-lease.ts";
+import { nextTurn, type WorkerPorts } from "./ports.ts";
+import { describeError, describeOrigin, describeRecord, type Problems } from "./problems.ts";
+
+export interface WorkerOptions extends WorkerIdentity {
+  readonly concurrency: number;
+  readonly handler: (record: Delivery) => unknown;
+}
+
+/** What the handler of a loop throws after `break` or an exception, which an iterator cannot tell apart. */
+export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
+
+/**
+ * Runs a handler for the records that it leases, until it is closed or fails.
+ *
+ * It holds at most one lease for each handler that may run, starts no record after the deadline of its
+ * lease, and reports no record as done before its handler has returned.
+ */
+export class Worker {
+  /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
+  readonly ended: Promise<ProglogError | undefined>;
+  /** What the group lacked when the worker closed itself at the end; undefined if the server did not tell. */
+  heldBack: readonly HeldRange[] | undefined = [];
+  readonly #ports: WorkerPorts;
+  readonly #options: WorkerOptions;
+  readonly #problems: Problems;
+  readonly #exchange: Exchange;
+  readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
+  readonly #held = new Map<string, HeldLease>();
+  /** Leases whose next record can start. */
+  readonly #ready = new Deque<HeldLease>();
+  #state: "running" | "closing" | "ended" = "running";
+  #failure: ProglogError | undefined;
+  #resolveEnded!: (failure: ProglogError | undefined) => void;
+  #runRecords: number;
+  /** When the event loop was last known to be free. */
+  #turnMs = 0;
+  #isYielding = false;
+  #cancelExtension: (() => void) | undefined;
+  #cancelProgress: (() => void) | undefined;
+  #cancelTimeout: (() => void) | undefined;
+  #timeoutAtMs = Infinity;
+
+  constructor(ports: WorkerPorts, options: WorkerOptions, problems: Problems) {
+    this.#ports = ports;
+    this.#options = options;
+    this.#problems = problems;
+    this.#runRecords = options.settings.order === "partition" ? limits.runRecordsFirst : 1;
+    this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
+    const { handler } = options;
+    this.#handle = named(`handlerOf_${options.worker}`, async (held, handling) => {
+      const { record } = handling;
+      try {
+        const span = (handling.span = ports.trace?.(record, options.group));
+        await (span === undefined ? handler(record) : span.within(() => handler(record)));
+      } catch (thrown) {
+        this.#threw(held, handling, thrown);
+        return;
+      }
+      this.#returned(held, handling);
+    });
+    this.#exchange = new Exchange(ports, options, problems, {
+      freeSlots: () => options.concurrency - this.#held.size,
+      runRecords: () => this.#runRecords,
+      answered: (answer) => this.#answered(answer),
+      pollEnded: () => this.#advance(),
+      failed: (error) => this.#fail(error),
+    });
+    this.#exchange.schedule();
+  }
+
+  /** Whether the running code was called by one of this worker's handlers. */
+  get isInHandler(): boolean {
+    return this.#held.size > 0 && isCalledWithin(this.#handle.name);
+  }
+
+  /** Starts no more records. The earliest timeout of all calls applies. */
+  close(timeoutMs: number = limits.consumerCloseMs): void {
+    if (this.#state === "ended") return;
+    const { clock } = this.#ports;
+    if (clock.monotonic() + timeoutMs < this.#timeoutAtMs) {
+      this.#timeoutAtMs = clock.monotonic() + timeoutMs;
+      this.#cancelTimeout?.();
+      this.#cancelTimeout = clock.after(timeoutMs, () => this.#timedOut(timeoutMs));
+    }
+    this.#state = "closing";
+    this.#exchange.drain();
+    for (const held of this.#held.values()) if (held.handling === undefined) this.#continue(held);
+    this.#advance();
+  }
+
+  /** Calls back when the records that are finished now are committed, or the worker has ended. */
+  afterResults(callback: () => void): void {
+    this.#reportProgress();
+    this.#exchange.afterResults(callback);
+  }
+
+  #answered(answer: Answer): void {
+    const { results, response, sentMs } = answer;
+    const { leaseMs } = this.#options.settings;
+    const nowMs = this.#ports.clock.monotonic();
+    this.#turnMs = nowMs;
+    const taken = response.leases.map((lease) => new HeldLease(lease, nowMs));
+    // First, because a refusal runs code of the program, which can close the worker.
+    for (const held of taken) {
+      held.confirm(sentMs, nowMs, leaseMs);
+      this.#held.set(held.lease.lease, held);
+      this.#continue(held);
+    }
+    for (const refusal of response.refused) this.#refused(refusal, answer);
+    for (const { outcome, lease } of results) {
+      const held = outcome === "extend" ? this.#held.get(lease) : undefined;
+      if (held === undefined || held.isLost) continue;
+      held.confirm(sentMs, nowMs, leaseMs);
+      if (held.isStalled) this.#continue(held);
+    }
+    // After a late answer, a deadline can come before the timer.
+    const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
+    if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
+    if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
+      if (this.#state === "running") this.heldBack = response.heldBack;
+      this.close();
+    }
+    this.#advance();
+  }
+
+  #refused({ lease, error }: WorkRefusal, { results, isRepeated }: Answer): void {
+    const held = this.#held.get(lease);
+    const sent = results.filter((result) => result.lease === lease);
+    const isVoid = error.code !== "LEASE_LOST" || sent.some(({ outputs }) => outputs !== undefined);
+    if (isVoid) this.#exchange.discard(lease);
+    const record = held?.handling?.record;
+    const offset = record?.offset ?? sent[0]?.offset;
+    const message =
+      error.code === "LEASE_LOST"
+        ? `the lease of offset ${offset} was lost, so the record may be handled again. If handlers block the event loop for long, raise leaseMs`
+        : `the record at offset ${offset} has failed: ${error.message}`;
+    const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
+    const isNews = held === undefined ? !isRepeated : !held.isLost;
+    if (held !== undefined) {
+      held.isLost = true;
+      held.isVoid ||= isVoid;
+      if (held.handling === undefined) this.#continue(held);
+      else held.handling.abort(reason);
+    }
+    if (isNews || error.code !== "LEASE_LOST") this.#problems.ofRecord(reason, record);
+  }
+
+  /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
+  #advance(): void {
+    while (this.#state === "running" && !this.#isYielding && !this.#exchange.isFull) {
+      const held = this.#ready.peek();
+      if (held === undefined) return;
+      const nowMs = this.#ports.clock.monotonic();
+      if (nowMs - this.#turnMs >= limits.workerTurnMs) {
+        this.#yield(nowMs - this.#turnMs);
+        return;
+      }
+      this.#ready.shift();
+      if (!held.isLost) this.#start(held, nowMs);
+    }
+    if (this.#state === "closing" && this.#held.size === 0 && this.#exchange.isIdle) this.#end();
+  }
+
+  #start(held: HeldLease, nowMs: number): void {
+    if (held.next > 0 && nowMs - held.takenMs >= limits.runMsMax) {
+      // Records have become slower, and other partitions must not wait for the rest of this run.
+      this.#adaptRuns(held);
+      this.#giveUp(held, "release");
+    } else if (nowMs >= held.startUntilMs) {
+      held.isStalled = true;
+      this.#extend(held);
+    } else {
+      held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
+      void this.#handle(held, held.handling);
+    }
+  }
+
+  /** Lets results and extensions leave, which handlers that never wait for I/O would prevent. */
+  #yield(busyMs: number): void {
+    this.#isYielding = true;
+    const resume = (): void => {
+      this.#isYielding = false;
+      this.#turnMs = this.#ports.clock.monotonic();
+      this.#advance();
+    };
+    // A call needs several turns. If each took this long, results would fall far behind.
+    const isSlow = busyMs >= limits.runProgressMs;
+    nextTurn(this.#ports, isSlow ? () => this.afterResults(resume) : resume);
+  }
+
+  #returned(held: HeldLease, handling: Handling): void {
+    const { record, verdict, outputs, outputsBytes } = handling;
+    if (verdict?.outcome === "reject") {
+      const { reason } = verdict;
+      const error = describeError(reason);
+      this.#leave(held, handling, error);
+      this.#giveUp(held, "reject", undefined, error);
+      const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
+      if (isError(reason)) this.#problems.ofRecord(reason, record, text);
+    } else if (verdict !== undefined) {
+      this.#leave(held, handling, undefined);
+      this.#giveUp(held, "release", verdict.delayMs);
+    } else {
+      this.#leave(held, handling, undefined);
+      const offset = held.offsetAt(held.next);
+      held.next += 1;
+      if (outputs !== undefined && !held.isVoid) {
+        held.reported = held.next;
+        const { lease } = held.lease;
+        this.#exchange.add({ lease, offset, outcome: "done", outputs }, outputsBytes);
+      }
+      this.#continue(held);
+    }
+    this.#advance();
+  }
+
+  #threw(held: HeldLease, handling: Handling, thrown: unknown): void {
+    const { record, verdict } = handling;
+    if (thrown === LOOP_LEFT && verdict !== undefined) {
+      this.#returned(held, handling);
+    } else if (thrown === LOOP_LEFT) {
+      this.#leave(held, handling, undefined);
+      this.#giveUp(held, "fail", 0, "the loop was left by break or an exception");
+    } else if (handling.isInterrupted) {
+      // The abort is the likely cause, and no fault of the record.
+      this.#leave(held, handling, describeError(thrown));
+      this.#giveUp(held, "release");
+    } else {
+      const error = describeError(thrown);
+      this.#leave(held, handling, error);
+      this.#giveUp(held, "fail", undefined, error);
+      this.#problems.ofRecord(thrown, record, () =>
+        this.#describeFailure(record, error + describeOrigin(thrown)),
+      );
+    }
+    this.#advance();
+  }
+
+  #describeFailure(record: Delivery, error: string): string {
+    const { attempts } = this.#options.settings;
+    const next =
+      attempts === Infinity
+        ? "is retried until it succeeds"
+        : `${this.#goesToDeadLetters} at failure ${attempts}`;
+    return `${describeRecord(record)} failed in attempt ${record.attempt} (it ${next}): ${error}`;
+  }
+
+  get #goesToDeadLetters(): string {
+    return `goes to the topic "${this.#options.topic}.${this.#options.group}.dead"`;
+  }
+
+  #leave(held: HeldLease, handling: Handling, failure: string | undefined): void {
+    handling.hasReturned = true;
+    held.handling = undefined;
+    handling.span?.end(failure);
+  }
+
+  /** Decides what follows for a lease without a running handler. */
+  #continue(held: HeldLease): void {
+    const { length } = held.lease.records;
+    held.isStalled = false;
+    if (held.next === length) {
+      if (this.#options.settings.order === "partition") this.#adaptRuns(held);
+      this.#drop(held);
+    } else if (this.#state !== "running" || held.isLost) {
+      this.#giveUp(held, "release");
+    } else {
+      this.#ready.push(held);
+      if (held.reported === held.next) return;
+      this.#cancelProgress ??= this.#ports.clock.after(limits.runProgressMs, () =>
+        this.#reportProgress(),
+      );
+    }
+  }
+
+  /** Ends the lease with an outcome for its first unfinished record. */
+  #giveUp(held: HeldLease, outcome: WorkOutcome, delayMs?: number, text?: string): void {
+    this.#drop(held);
+    if (held.isLost) return;
+    const error = text === undefined ? undefined : textPrefix(text, limits.laneErrorBytesMax);
+    const offset = held.offsetAt(held.next);
+    this.#exchange.add({ lease: held.lease.lease, offset, outcome, delayMs, error });
+  }
+
+  #drop(held: HeldLease): void {
+    this.#reportDone(held);
+    this.#held.delete(held.lease.lease);
+    this.#exchange.schedule();
+  }
+
+  #reportDone(held: HeldLease): void {
+    if (held.reported === held.next || held.isVoid) return;
+    held.reported = held.next;
+    const offset = held.offsetAt(held.next - 1);
+    this.#exchange.add({ lease: held.lease.lease, offset, outcome: "done" });
+  }
+
+  #reportProgress(): void {
+    this.#cancelProgress?.();
+    this.#cancelProgress = undefined;
+    for (const held of this.#held.values()) this.#reportDone(held);
+  }
+
+  /** A short run lets workers take turns at a partition, and a long one needs fewer commits. */
+  #adaptRuns({ next, takenMs }: HeldLease): void {
+    const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
+    const fitting = Math.floor((next * limits.runMs) / tookMs);
+    this.#runRecords = Math.max(1, Math.min(fitting, limits.runRecordsMax));
+  }
+
+  #extend(held: HeldLease): void {
+    if (held.isExtending || held.isLost) return;
+    held.isExtending = true;
+    this.#reportDone(held);
+    const offset = held.offsetAt(held.next);
+    this.#exchange.add({ lease: held.lease.lease, offset, outcome: "extend" });
+  }
+
+  /** One timer serves all leases. It is early if a deadline comes before the next extension. */
+  #scheduleExtension(): void {
+    const { clock } = this.#ports;
+    const nowMs = clock.monotonic();
+    let delayMs = this.#options.settings.leaseMs / limits.extensionsPerLease;
+    for (const { deadlineMs } of this.#held.values()) {
+      if (deadlineMs > nowMs) delayMs = Math.min(delayMs, Math.ceil(deadlineMs - nowMs));
+    }
+    this.#cancelExtension?.();
+    this.#cancelExtension = clock.after(delayMs, () => {
+      this.#cancelExtension = undefined;
+      if (this.#held.size > 0) this.#scheduleExtension();
+      for (const held of this.#held.values()) {
+        this.#extend(held);
+        if (held.handling !== undefined) this.#watch(held, held.handling);
+      }
+    });
+  }
+
+  #watch(held: HeldLease, handling: Handling): void {
+    const { record, startedMs } = handling;
+    const nowMs = this.#ports.clock.monotonic();
+    if (nowMs >= held.deadlineMs) {
+      const message = `the lease of ${describeRecord(record)} could not be extended in time`;
+      handling.abort(new ProglogError("LEASE_LOST", message));
+    }
+    const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
+    if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
+    handling.isReportedAsSlow = true;
+    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, give its work a timeout`;
+    this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record);
+  }
+
+  #fail(error: ProglogError): void {
+    this.#failure = error;
+    this.#state = "closing";
+    this.#exchange.stop();
+    this.close();
+    for (const { handling } of this.#held.values()) handling?.abort(error);
+  }
+
+  #timedOut(timeoutMs: number): void {
+    const running = Array.from(this.#held.values(), ({ handling }) => handling);
+    const left =
+      running.length > 0
+        ? `${running.length} ${running.length === 1 ? "handler" : "handlers"} still running`
+        : "results that no server has confirmed";
+    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records are delivered again when the leases expire`;
+    const error = new ProglogError("DEADLINE_EXCEEDED", message);
+    const hasLeft = running.length > 0 || this.#exchange.hasResults;
+    this.#end();
+    for (const handling of running) handling?.abort(error);
+    if (hasLeft && this.#failure === undefined) this.#problems.ofWorker(error);
+  }
+
+  #end(): void {
+    this.#state = "ended";
+    this.#held.clear();
+    this.#ready.clear();
+    this.#exchange.stop();
+    this.#cancelExtension?.();
+    this.#cancelProgress?.();
+    this.#cancelTimeout?.();
+    this.#resolveEnded(this.#failure);
+  }
+}

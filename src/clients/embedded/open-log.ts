@@ -1,0 +1,328 @@
+import {
+  ALL_PARTITIONS,
+  DEFAULT_TARGET,
+  DEFAULT_TOPIC,
+  ENTRY_TYPE,
+  isUnlimited,
+  membersOf,
+  offsetOutOfRange,
+  ProglogError,
+  stampBatch,
+  systemClock,
+  unknownPartition,
+  zeroKeepsAll,
+} from "#base";
+import type { ProducerRecord, RetentionLimit } from "#base";
+import { Log, openDataDirectory, Partitions } from "#storage/log";
+import type { DataDirectory, LogOptions, SideState } from "#storage/log";
+import { EmbeddedRecords } from "./records.ts";
+import { EmbeddedRetention } from "./retention.ts";
+import { EmbeddedTopics } from "./topics.ts";
+import type { CreateTopicOptions } from "./topics.ts";
+import { warnings } from "./warnings.ts";
+import { EmbeddedWriter } from "./writer.ts";
+
+export interface OpenLogOptions extends Omit<
+  LogOptions,
+  "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages"
+> {
+  /** Delete old segments as long as at least this many bytes remain; `"unlimited"` or 0 keeps everything. */
+  readonly retentionBytes?: RetentionLimit;
+  /** Delete segments whose last record is older than this; `"unlimited"` or 0 keeps everything. */
+  readonly retentionMs?: RetentionLimit;
+}
+
+const OPTIONS: Readonly<Record<keyof OpenLogOptions, true>> = {
+  retentionBytes: true,
+  retentionMs: true,
+  segmentBytesMax: true,
+  fsync: true,
+  onFailure: true,
+  tailCacheBytesMax: true,
+  idleFenceMs: true,
+  freeBytesMin: true,
+  scrubBytesPerSecond: true,
+  reclaimBytesPerSecond: true,
+  disk: true,
+  clock: true,
+  random: true,
+  observer: true,
+};
+
+/**
+ * Opens a log for this process, and creates it if the directory is empty.
+ *
+ * ```ts
+ * import { openLog } from "proglog/log";
+ *
+ * await using log = await openLog("./data");
+ * const { baseOffset } = await log.append([{ value: new TextEncoder().encode("hello") }]);
+ * const record = await log.read(baseOffset);
+ * ```
+ *
+ * The directory has the same format as a server's, so `proglog agent --data-dir` can serve it
+ * later. A log of a cluster, or one with idempotent producers, is refused with `CONFIGURATION`.
+ */
+export async function openLog(
+  directory: string,
+  options: OpenLogOptions = {},
+): Promise<EmbeddedLog> {
+  warnings.ofOptions("openLog()", options, OPTIONS);
+  const data = await openDataDirectory(directory, {
+    ...(options.disk === undefined ? {} : { disk: options.disk }),
+    ...(options.random === undefined ? {} : { random: options.random }),
+    observer: options.observer,
+  });
+  try {
+    const { name, replicaId } = data.meta;
+    const configuration = {
+      voters: [{ replicaId, name }],
+      votersOutgoing: [],
+      learners: [],
+      learnersNext: [],
+      autoLeave: false,
+    };
+    const initial = { configuration, vote: replicaId };
+    const log = await Log.open({
+      ...options,
+      initial,
+      state: noProducers,
+      disk: data.disk,
+      directory: data.logDirectory("default"),
+      ifMissing: data.fresh ? "make" : "refuse",
+    });
+    if (!isOwn(log, replicaId)) {
+      await log.close();
+      const message =
+        "this log belongs to a cluster; only the servers of the cluster can write to it";
+      throw new ProglogError("CONFIGURATION", message);
+    }
+    await data.finishFirstStart();
+    return await EmbeddedLog.start(data, log, options);
+  } catch (error) {
+    await data.close();
+    throw error;
+  }
+}
+
+/**
+ * Whether this replica is the only member. Otherwise an entry written here could have the index and
+ * term of a different entry on another server, and Raft would treat both as equal.
+ */
+function isOwn({ hardState }: Log, replicaId: number): boolean {
+  const [first, ...others] = membersOf(hardState.configuration);
+  return first?.replicaId === replicaId && others.length === 0;
+}
+
+/**
+ * Refuses a log with a producer table. Only the server's code maintains this table; without it, the
+ * table would be lost.
+ */
+const noProducers: SideState = {
+  apply: (entry) => {
+    if (entry.type === ENTRY_TYPE.producerCreated) throw hasProducers();
+  },
+  encode: () => new Uint8Array(0),
+  restore: (bytes) => {
+    if (bytes.length > 0) throw hasProducers();
+  },
+};
+
+/** The limit as the log stores it, where 0 is none. */
+function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"): number {
+  const limit = options[name];
+  if (limit === 0) warnings.once(zeroKeepsAll(`the option ${name} of openLog()`));
+  return limit === undefined || isUnlimited(limit) ? 0 : Number(limit);
+}
+
+function hasProducers(): ProglogError {
+  const message = "this log has idempotent producers; only a server can write to it";
+  return new ProglogError("CONFIGURATION", message);
+}
+
+/**
+ * A log opened by `openLog`. Concurrent appends share an fsync. Its own records are those of the
+ * topic `default`.
+ */
+export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
+  readonly #data: DataDirectory;
+  readonly #log: Log;
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+  readonly #topics: EmbeddedTopics;
+
+  constructor(data: DataDirectory, log: Log, options: OpenLogOptions) {
+    const writer = new EmbeddedWriter(log, options.clock ?? systemClock);
+    const partitions = new Partitions(log);
+    super(writer, () => partitions.default);
+    this.#data = data;
+    this.#log = log;
+    this.#writer = writer;
+    this.#retention = new EmbeddedRetention(writer, {
+      retentionBytes: limitOf(options, "retentionBytes"),
+      retentionMs: limitOf(options, "retentionMs"),
+    });
+    this.#topics = new EmbeddedTopics(writer, this.#retention, partitions);
+    this.#retention.schedule();
+  }
+
+  /** Opens the log of a data directory that this process has locked. See `openLog`. */
+  static async start(data: DataDirectory, log: Log, options: OpenLogOptions): Promise<EmbeddedLog> {
+    const embedded = new EmbeddedLog(data, log, options);
+    try {
+      await embedded.#topics.repeatDeletions();
+    } catch (error) {
+      await log.close();
+      throw error;
+    }
+    log.startReclaiming();
+    return embedded;
+  }
+
+  /** The underlying log, for access to entries, indexes or the recovery report. */
+  get engine(): Log {
+    return this.#log;
+  }
+
+  /**
+   * The records of a topic, each with its own offsets from 0. The first append creates the topic,
+   * with one partition; until then it is empty. `default` is the log itself. Throws
+   * `INVALID_ARGUMENT` for an invalid name. If the topic has no such partition, the calls of the
+   * result throw `UNKNOWN_LOG`.
+   */
+  topic(name: string, options: { readonly partition?: number } = {}): EmbeddedRecords {
+    warnings.ofOptions("topic() of openLog", options, { partition: true });
+    const { partition } = options;
+    if ((partition as unknown) === ALL_PARTITIONS) {
+      const message = 'openLog has no partition "all": name each partition by its number';
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+    if (name !== DEFAULT_TOPIC) return this.#topics.records(name, partition);
+    if (partition !== undefined && partition !== 0)
+      throw unknownPartition({ topic: name, partition }, 1);
+    return this;
+  }
+
+  /** The names of all topics besides `default`, oldest first. */
+  topics(): string[] {
+    return this.#topics.names;
+  }
+
+  /**
+   * Creates a topic and resolves when it is durable. Throws `TOPIC_EXISTS`, `INVALID_ARGUMENT` and
+   * `RESOURCE_EXHAUSTED`.
+   */
+  createTopic(name: string, options: CreateTopicOptions = {}): Promise<void> {
+    return this.#topics.create(name, options);
+  }
+
+  /** Deletes a topic with all its records. Throws `UNKNOWN_LOG` if it does not exist. */
+  deleteTopic(name: string): Promise<void> {
+    return this.#topics.delete(name);
+  }
+
+  append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
+    return this.#writer.append(records, (batch, appendedAt) => {
+      const baseOffset = this.#log.nextOffset;
+      stampBatch(batch, baseOffset, this.#log.hardState.term);
+      this.#writer.put(ENTRY_TYPE.records, batch, { recordCount: records.length, appendedAt });
+      return { baseOffset };
+    });
+  }
+
+  truncateFront(offset: number): Promise<void> {
+    return this.#writer.inTurn(async () => {
+      if (!Number.isSafeInteger(offset) || offset > this.nextOffset) throw this.#outOfRange(offset);
+      if (offset <= this.lowestOffset) return;
+      await this.#retention.startAt(this.#log.logStartAt(offset));
+      if (this.#log.topics.size > 0) await this.#retention.freeSegments();
+    });
+  }
+
+  erase(from: number, to?: number): Promise<void> {
+    return this.#topics.erase(DEFAULT_TARGET, from, to);
+  }
+
+  /**
+   * Removes deleted and erased records from the disk now. This also happens in the background while the
+   * log is open. Rejects with the errors of the disk. Without enough free space, segments stay as they
+   * are: `engine.reclaimStatus.pendingErasures` is 0 only when all erased content is gone.
+   */
+  reclaim(): Promise<void> {
+    return this.#log.reclaim();
+  }
+
+  /**
+   * Returns the log to its state before a record, which must be the first of a batch: removes the
+   * record and everything that was appended after it, in all topics. Topics that were created later
+   * are removed too. What was deleted stays deleted. Throws `CONFIGURATION` for records that a server
+   * has committed, or after which it has changed a transaction or compacted a topic.
+   */
+  truncateBack(offset: number): Promise<void> {
+    return this.#writer.inTurn(async () => {
+      if (offset < this.lowestOffset || offset > this.nextOffset) throw this.#outOfRange(offset);
+      if (offset === this.nextOffset) return;
+      const entry = await this.#log.entryAt(offset);
+      if (entry?.baseOffset !== offset) {
+        const message = `no batch starts at offset ${offset}; only whole batches can be truncated`;
+        throw new ProglogError("INVALID_ARGUMENT", message);
+      }
+      if (entry.index <= this.#log.commitIndex) {
+        const message =
+          "a server has committed these records; committed records cannot be truncated";
+        throw new ProglogError("CONFIGURATION", message);
+      }
+      await this.#writer.whileAppendsWait(() => this.#topics.truncateBack(entry.index));
+    });
+  }
+
+  /** Removes all records and all topics. Offsets start at 0 again. */
+  reset(): Promise<void> {
+    return this.#writer.inTurn(async () => {
+      const { control } = this.#log;
+      await this.#writer.whileAppendsWait(() =>
+        this.#log.reset({
+          ...control,
+          logStart: { ...control.logStart, index: 1, offset: 0 },
+          configurationIndex: 0,
+          featureLevel: 0,
+          firstIndex: 1,
+          // As in every new log. Other servers compare this term if the log later becomes part of a
+          // cluster.
+          previousTerm: 0,
+          nextOffset: 0,
+          appendedAt: 0,
+          commitIndex: 0,
+          topicBytes: 0,
+          state: new Uint8Array(0),
+        }),
+      );
+    });
+  }
+
+  /** Closes the log and deletes the data directory's content. */
+  async remove(): Promise<void> {
+    await this.#closeLog();
+    await this.#data.remove();
+  }
+
+  /** Completes running appends. Later ones are refused with `CLOSED`. */
+  async close(): Promise<void> {
+    await this.#closeLog();
+    await this.#data.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #closeLog(): Promise<void> {
+    this.#retention.stop();
+    await this.#writer.close();
+  }
+
+  #outOfRange(offset: number): ProglogError {
+    const { lowestOffset, nextOffset: highWatermark } = this;
+    return offsetOutOfRange(offset, { lowestOffset, highWatermark });
+  }
+}

@@ -1,0 +1,186 @@
+import { Readable } from "node:stream";
+import {
+  assert,
+  batchEndOffset,
+  DEFAULT_TARGET,
+  heldRange,
+  invalid,
+  isCompressed,
+  offsetOutOfRange,
+  partitionEnds,
+  reportIncomplete,
+} from "#base";
+import type { IncompleteOptions, ProducerRecord, TopicPartition } from "#base";
+import { cursorIn, openBatch } from "#storage/compression";
+import type { PartitionReads, ReadBatchesOptions } from "#storage/log";
+import * as limits from "./limits.ts";
+import { type EmbeddedRecord, plainRecord, sharedRecord } from "./read-record.ts";
+import { warn, warnings } from "./warnings.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+export interface BatchesOptions extends IncompleteOptions {
+  /** An offset, or a time as a `Date`. Default: the start of the log. */
+  readonly from?: number | Date;
+  /** The approximate size of one read. */
+  readonly maxBytes?: number;
+  readonly signal?: AbortSignal;
+}
+
+const BATCHES_OPTIONS: Readonly<Record<keyof BatchesOptions, true>> = {
+  from: true,
+  maxBytes: true,
+  signal: true,
+  onIncomplete: true,
+};
+
+/** The first records of a loop are plain objects, for strict comparisons in tests. */
+const PLAIN_RECORDS = 10_000;
+
+/** The durable records of a partition. */
+export interface DurableRecords extends PartitionReads {
+  /** The offset after the last one. */
+  readonly highWatermark: number;
+  /** Reads end here. It is lower if a server has left a transaction open. */
+  readonly stableOffset: number;
+  /** As in `PartitionEnds`. */
+  readonly visibleEnd?: number;
+}
+
+/** The records of a topic, or of `default`, in a log opened by `openLog`. */
+export abstract class EmbeddedRecords {
+  readonly #writer: EmbeddedWriter;
+  readonly #find: () => DurableRecords;
+  readonly #of: TopicPartition;
+
+  /** `find` returns the present records. It may throw `UNKNOWN_LOG`. */
+  constructor(
+    writer: EmbeddedWriter,
+    find: () => DurableRecords,
+    of: TopicPartition = DEFAULT_TARGET,
+  ) {
+    this.#of = of;
+    this.#writer = writer;
+    this.#find = find;
+  }
+
+  /** The first readable offset. */
+  get lowestOffset(): number {
+    return this.#find().lowestOffset;
+  }
+
+  /** The offset after the last durable record. */
+  get nextOffset(): number {
+    return this.#find().highWatermark;
+  }
+
+  /**
+   * Appends records as one batch and resolves when they are durable. If it rejects, none is
+   * appended. Throws `INVALID_ARGUMENT` (also for an empty array), `RECORD_TOO_LARGE`,
+   * `BATCH_TOO_LARGE`, `RESOURCE_EXHAUSTED` (disk full) and `STORAGE_FAILED`.
+   */
+  abstract append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }>;
+
+  /** Hides the records below an offset, and deletes the segments that are completely below it. */
+  abstract truncateFront(offset: number): Promise<void>;
+
+  /**
+   * Erases the content of the records from `from` up to but not including `to`, for good. They keep
+   * their offsets and times, and have neither key nor value nor headers. Without `to`, erases one
+   * record. When it resolves, no reader gets the content any more. It leaves the disk in the background
+   * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that were
+   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges. A
+   * batch that cannot be decoded is erased only as a whole.
+   */
+  abstract erase(from: number, to?: number): Promise<void>;
+
+  /** Returns the record at an offset. Throws `OFFSET_OUT_OF_RANGE` if it does not exist. */
+  async read(offset: number): Promise<EmbeddedRecord> {
+    if (!Number.isSafeInteger(offset) || offset < 0) {
+      throw invalid(`an offset must be an integer from 0, not ${offset}`);
+    }
+    const found = this.#find();
+    const { lowestOffset, highWatermark, stableOffset } = found;
+    const options = { maxBytes: 1, limitOffset: stableOffset };
+    const [batch] = offset < stableOffset ? await this.#read(found, offset, options) : [];
+    const cursor = batch && (await openBatch(batch));
+    cursor?.skipTo(offset);
+    // The offsets of markers and aborted records have no record.
+    if (cursor?.next() === true && cursor.offset === offset) return plainRecord(cursor, this.#of);
+    throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+  }
+
+  /** Returns RecordBatches from an offset or a time up to the current end. */
+  async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
+    warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
+    const { maxBytes = limits.readChunkBytes, signal } = options;
+    const found = this.#find();
+    const ends = partitionEnds(found);
+    const limitOffset = found.stableOffset;
+    const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
+      offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : undefined;
+    const from = await this.#offsetOf(found, options.from);
+    let page = pageFrom(from);
+    try {
+      while (page !== undefined) {
+        signal?.throwIfAborted();
+        const batches: Uint8Array[] = await page;
+        // The next page is read while this one is used. Its error is thrown when it is needed.
+        page = pageFrom(endOf(batches));
+        page?.catch(() => undefined);
+        yield* batches;
+      }
+    } finally {
+      // If the caller stops early, wait for the pending read.
+      await page?.catch(() => undefined);
+    }
+    reportIncomplete(this.#of.topic, heldRange(this.#of.partition, ends, from), options, warn);
+  }
+
+  /** Returns records from an offset or a time up to the current end. */
+  async *records(options: BatchesOptions = {}): AsyncGenerator<EmbeddedRecord, void, undefined> {
+    let count = 0;
+    const from = await this.#offsetOf(this.#find(), options.from);
+    for await (const batch of this.batches({ ...options, from })) {
+      const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
+      cursor.skipTo(from);
+      while (cursor.next())
+        yield (count++ < PLAIN_RECORDS ? plainRecord : sharedRecord)(cursor, this.#of);
+    }
+  }
+
+  /** A stream with the bytes of all batches. */
+  reader(): Readable {
+    return Readable.from(this.batches(), { objectMode: false });
+  }
+
+  /** Copies cached batches, so that a caller that modifies them does not affect other readers. */
+  async #read(
+    found: DurableRecords,
+    offset: number,
+    options: ReadBatchesOptions,
+  ): Promise<Uint8Array[]> {
+    this.#writer.refuseClosed();
+    const { lowestOffset, highWatermark } = found;
+    if (offset < lowestOffset) throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+    const isCached = found.readCached(offset, options) !== undefined;
+    const batches = await found.readBatches(offset, options);
+    return isCached ? batches.map((batch) => new Uint8Array(batch)) : batches;
+  }
+
+  async #offsetOf(found: DurableRecords, from: number | Date | undefined): Promise<number> {
+    this.#writer.refuseClosed();
+    if (from === undefined) return found.lowestOffset;
+    if (typeof from === "number") return from;
+    if (Number.isNaN(from.getTime())) {
+      throw invalid('"from" is an invalid Date');
+    }
+    return (await found.offsetAtTime(from.getTime())) ?? found.highWatermark;
+  }
+}
+
+/** The offset after the last record of a page. */
+function endOf(batches: readonly Uint8Array[]): number {
+  const last = batches.at(-1);
+  assert(last !== undefined, "an offset inside the log has a batch");
+  return batchEndOffset(last);
+}

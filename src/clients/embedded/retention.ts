@@ -1,0 +1,115 @@
+import { ENTRY_TYPE } from "#base";
+import {
+  emptiedTopics,
+  encodeLogStart,
+  encodeRemovals,
+  encodeTopicChange,
+  isEmptied,
+} from "#storage/log";
+import type { LogStart, Removal } from "#storage/log";
+import * as limits from "./limits.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+/** Deletes old records of an embedded log, by its options and by the settings of its topics. */
+export class EmbeddedRetention {
+  readonly #writer: EmbeddedWriter;
+  readonly #rule: Pick<LogStart, "retentionBytes" | "retentionMs">;
+  #cancel: (() => void) | undefined;
+
+  /** The rule is that of `default`. */
+  constructor(writer: EmbeddedWriter, rule: Pick<LogStart, "retentionBytes" | "retentionMs">) {
+    this.#writer = writer;
+    this.#rule = rule;
+  }
+
+  /** Plans the next pass, unless there is no rule and no topic. */
+  schedule(): void {
+    const { log, clock, isClosed } = this.#writer;
+    // During a truncation, the table of topics can be empty for a moment.
+    const isNeeded = this.#hasRule || log.topics.size > 0 || log.isTruncating;
+    if (isClosed || !isNeeded || this.#cancel !== undefined) return;
+    this.#cancel = clock.after(limits.retentionIntervalMs, () => {
+      void this.#writer
+        .inTurn(() => this.#pass())
+        // A failure of the log is reported by the next append.
+        .catch(() => undefined)
+        .finally(() => {
+          this.#cancel = undefined;
+          this.schedule();
+        });
+    });
+  }
+
+  stop(): void {
+    this.#cancel?.();
+  }
+
+  /** Stores a new start of the log, and deletes the segments before it. Call it in turn. */
+  async startAt(start: LogStart): Promise<void> {
+    const { log } = this.#writer;
+    this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+    await this.#writer.sync();
+    while ((await log.startAt(start)) > 0);
+  }
+
+  /** Deletes the segments without a record that can still be read. Call it in turn. */
+  async freeSegments(): Promise<void> {
+    const { log, clock } = this.#writer;
+    for (;;) {
+      // This finds the first segment that topics need, a few segments at a time.
+      await log.planTopicRemovals(clock.now());
+      const start = log.logStartAt(log.lowestOffset);
+      if (start.index <= log.control.logStart.index) return;
+      await this.startAt(start);
+    }
+  }
+
+  get #hasRule(): boolean {
+    return this.#rule.retentionBytes > 0 || this.#rule.retentionMs > 0;
+  }
+
+  async #pass(): Promise<void> {
+    const { log, clock } = this.#writer;
+    await this.#removeFromTopics();
+    if (this.#hasRule) {
+      const { logStart } = log.control;
+      const { retentionBytes, retentionMs } = this.#rule;
+      if (logStart.retentionBytes !== retentionBytes || logStart.retentionMs !== retentionMs) {
+        await this.startAt({ ...logStart, ...this.#rule });
+      }
+      const start = log.planRetention(clock.now(), log.syncedIndex);
+      if (start !== undefined) await this.startAt(start);
+      await this.#expire();
+    }
+    if (log.topics.size > 0) await this.freeSegments();
+  }
+
+  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  async #expire(): Promise<void> {
+    const { log, clock } = this.#writer;
+    if (log.planRetention(clock.now(), log.syncedIndex) !== undefined) return;
+    const offset = await log.planExpiry(clock.now(), log.syncedIndex);
+    if (offset !== undefined) await this.startAt(log.logStartAt(offset));
+  }
+
+  async #remove(removals: readonly Removal[]): Promise<void> {
+    if (removals.length === 0) return;
+    this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+    await this.#writer.sync();
+  }
+
+  /** Removes the records of topics that their settings do not keep, and then empty topics. */
+  async #removeFromTopics(): Promise<void> {
+    const { log, clock } = this.#writer;
+    if (log.topics.size === 0) return;
+    await this.#remove(await log.planTopicRemovals(clock.now()));
+    await this.#remove(await log.planBatchRemovals(clock.now(), () => !this.#writer.isClosed));
+    for (const topic of await emptiedTopics(log.topics)) {
+      // Records may have been appended meanwhile.
+      if (log.topics.withId(topic.id) !== topic || !isEmptied(topic)) continue;
+      const topicId = topic.id;
+      this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId }));
+    }
+    await this.#writer.sync();
+  }
+}

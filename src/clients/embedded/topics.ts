@@ -1,0 +1,340 @@
+import {
+  assert,
+  checkTopicName,
+  DEFAULT_TOPIC_ID,
+  ENTRY_TYPE,
+  hasAppendTimes,
+  offsetOutOfRange,
+  ProglogError,
+  putU32,
+  stampAppendTime,
+  stampBatch,
+  TOPICS_LEVEL,
+  topicSettingNotices,
+  TRANSACTIONS_LEVEL,
+  unknownOptions,
+} from "#base";
+import type { ProducerRecord, TopicPartition, TopicSettings } from "#base";
+import {
+  checkErasure,
+  encodeParts,
+  encodeRemovals,
+  encodeTopicChange,
+  findPartition,
+  Partitions,
+  planChange,
+  REMOVALS_MAX,
+  topicsIn,
+  TopicTable,
+  tryErasure,
+} from "#storage/log";
+import type { Log, Partition, Removal, TopicChange } from "#storage/log";
+import * as limits from "./limits.ts";
+import { EmbeddedRecords } from "./records.ts";
+import type { DurableRecords } from "./records.ts";
+import type { EmbeddedRetention } from "./retention.ts";
+import { warnings } from "./warnings.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+export interface CreateTopicOptions {
+  /** Default: 1. */
+  readonly partitions?: number | undefined;
+  /** Settings with Kafka's names, such as `retention.ms`. Without any, all records are kept. */
+  readonly settings?: TopicSettings | undefined;
+}
+
+const CREATE_OPTIONS = { partitions: true, settings: true } as const;
+
+/** The topics of an embedded log besides `default`. */
+export class EmbeddedTopics {
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+  readonly #partitions: Partitions;
+
+  constructor(writer: EmbeddedWriter, retention: EmbeddedRetention, partitions: Partitions) {
+    this.#partitions = partitions;
+    this.#writer = writer;
+    this.#retention = retention;
+  }
+
+  get names(): string[] {
+    return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
+  }
+
+  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for others. */
+  durable(of: TopicPartition): DurableRecords {
+    const { table } = this.#writer.log.committedTopics;
+    const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
+    return isMissing ? NO_RECORDS : this.#partitions.find(of);
+  }
+
+  /** Without a partition: partition 0, with a warning at its use if the topic has more. */
+  records(topic: string, partition: number | undefined): EmbeddedRecords {
+    checkTopicName(topic);
+    const used = (): void => {
+      if (partition === undefined) this.#warnIfSeveral(topic);
+    };
+    return new TopicRecords(
+      this.#writer,
+      this.#retention,
+      this,
+      { topic, partition: partition ?? 0 },
+      used,
+    );
+  }
+
+  #warnIfSeveral(topic: string): void {
+    const count = this.#writer.log.committedTopics.table.named(topic)?.partitions.length ?? 1;
+    if (count === 1) return;
+    warnings.once(
+      `the topic "${topic}" has ${count} partitions, and this program uses only partition 0. ` +
+        `Name each partition by log.topic("${topic}", { partition }); with { partition: 0 } there is no warning.`,
+      `partitions of ${topic}`,
+    );
+  }
+
+  async create(name: string, options: CreateTopicOptions): Promise<void> {
+    const problem = unknownOptions("createTopic()", options, CREATE_OPTIONS);
+    if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
+    await this.#writer.write(() => this.#putTopic(name, options));
+    for (const notice of topicSettingNotices(options.settings ?? {}, name)) warnings.once(notice);
+  }
+
+  /** Deletes also work on a full disk, because they free space. */
+  async delete(name: string): Promise<void> {
+    await this.#writer.inTurn(async () => {
+      this.#put(planChange({ kind: "delete", name }, this.#table));
+      await this.#writer.sync();
+      await this.#retention.freeSegments();
+    });
+  }
+
+  /** Erases the content of records, also of `default`. See `EmbeddedRecords.erase`. */
+  async erase(of: TopicPartition, from: number, to: number = from + 1): Promise<void> {
+    const { log } = this.#writer;
+    await this.#writer.inTurn(async () => {
+      const records = this.#partitions.find(of);
+      const { topicId, partition } = records;
+      const erasure = { topicId, partition, from, to };
+      checkErasure(records, erasure, log.topics.erasures);
+      await tryErasure(records, erasure).catch((error: unknown) => {
+        // Parts of damaged records may still be on the disk.
+        if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
+      });
+      this.#raiseLevel();
+      const payload = encodeRemovals([], [erasure]);
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+      await this.#writer.sync();
+    });
+  }
+
+  /** The partition for an append, which creates a missing topic. */
+  partitionFor({ topic: name, partition }: TopicPartition): Partition {
+    if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
+    return rowOf(this.#table, { topic: name, partition });
+  }
+
+  /**
+   * Truncates the end of the log, and repeats the later deletions: what was deleted can be gone from
+   * the disk already. After a crash, the next start repeats them.
+   */
+  async truncateBack(fromIndex: number): Promise<void> {
+    const { log } = this.#writer;
+    await checkTruncation(log, fromIndex);
+    await log.saveDeletions();
+    await log.truncateBack(fromIndex);
+    try {
+      await this.repeatDeletions();
+    } catch (error) {
+      // Nothing may be appended before the deletions are repeated, which the next start does.
+      await log.close();
+      throw error;
+    }
+  }
+
+  /** Repeats the deletions that a truncation has removed from the log. */
+  async repeatDeletions(): Promise<void> {
+    const { log } = this.#writer;
+    const before = await log.formerState();
+    if (before === undefined) return;
+    const former = new TopicTable();
+    former.restore(topicsIn(before.state));
+    for (const topic of [...this.#table.all]) {
+      if (former.withId(topic.id) === undefined) this.#put({ kind: "delete", topicId: topic.id });
+    }
+    this.#putRemovals(former);
+    const { logStart } = log.control;
+    if (before.logStart.offset > logStart.offset) await this.#retention.startAt(before.logStart);
+    else await this.#writer.sync();
+    await log.forgetDeletions();
+  }
+
+  /** The topics after the last appended entry, durable or not. */
+  get #table(): TopicTable {
+    return this.#writer.log.topics;
+  }
+
+  /** Before the first entry about topics, so that older versions refuse the log. */
+  #raiseLevel(): void {
+    if (this.#writer.log.control.featureLevel >= TOPICS_LEVEL) return;
+    const level = new Uint8Array(4);
+    putU32(level, 0, TOPICS_LEVEL);
+    this.#writer.put(ENTRY_TYPE.featureLevel, level);
+  }
+
+  #putTopic(name: string, options: CreateTopicOptions = {}): void {
+    const change = planChange({ kind: "create", name, ...options }, this.#table);
+    this.#raiseLevel();
+    this.#put(change);
+    this.#retention.schedule();
+  }
+
+  #put(change: TopicChange | undefined): void {
+    if (change !== undefined) this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange(change));
+  }
+
+  /** Raises the lowest offsets to the former ones, and erases again what was erased. */
+  #putRemovals(former: TopicTable): void {
+    let removals: Removal[] = [];
+    const put = (): void => {
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+      removals = [];
+    };
+    for (const { partitions } of this.#table.all) {
+      for (const partition of partitions) {
+        const before = former.partition(partition);
+        const { lowestOffset = 0, removedBytes = 0 } = before?.copy ?? before ?? {};
+        const offset = Math.min(lowestOffset, partition.nextOffset);
+        if (offset <= partition.lowestOffset) continue;
+        const { topicId, partition: number, appendedBytes } = partition;
+        const bytes = Math.min(removedBytes, appendedBytes);
+        removals.push({ topicId, partition: number, offset, removedBytes: bytes });
+        if (removals.length === REMOVALS_MAX) put();
+      }
+    }
+    if (removals.length > 0) put();
+    const erasures = former.erasures.all.flatMap((erasure) => {
+      const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
+      const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
+      // The content of a deleted topic can still be on the disk.
+      const end = nextOffset ?? erasure.to;
+      return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
+    });
+    // The truncation can have removed the entry that raised it.
+    if (erasures.length > 0) this.#raiseLevel();
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+    }
+  }
+}
+
+/**
+ * What a server has done in entries that are never truncated here. Nothing would end a transaction
+ * again, and the records that a round has replaced may have left the disk.
+ */
+const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
+  [ENTRY_TYPE.transaction, "changed a transaction"],
+  [ENTRY_TYPE.compaction, "compacted a topic"],
+]);
+
+async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
+  if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
+  // Only servers write such entries, so appends that are not durable yet have none.
+  for (let index = fromIndex; index <= log.syncedIndex;) {
+    const entries = await log.readEntries(index, { maxBytes: limits.readChunkBytes });
+    for (const { type } of entries) {
+      const what = FINAL_ENTRIES.get(type);
+      if (what === undefined) continue;
+      const message = `a server has ${what} after these records; they cannot be truncated`;
+      throw new ProglogError("CONFIGURATION", message);
+    }
+    index = (entries.at(-1)?.index ?? log.syncedIndex) + 1;
+  }
+}
+
+/** One partition of a topic. The topic is looked up at each call, because it may be created later. */
+class TopicRecords extends EmbeddedRecords {
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+  readonly #topics: EmbeddedTopics;
+  readonly #of: TopicPartition;
+  readonly #used: () => void;
+
+  constructor(
+    writer: EmbeddedWriter,
+    retention: EmbeddedRetention,
+    topics: EmbeddedTopics,
+    of: TopicPartition,
+    used: () => void,
+  ) {
+    const find = (): DurableRecords => {
+      used();
+      return topics.durable(of);
+    };
+    super(writer, find, of);
+    this.#used = used;
+    this.#writer = writer;
+    this.#retention = retention;
+    this.#topics = topics;
+    this.#of = of;
+  }
+
+  append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
+    this.#used();
+    return this.#writer.append(records, (batch, appendedAt) => {
+      const {
+        topic,
+        topicId,
+        partition,
+        nextOffset: baseOffset,
+      } = this.#topics.partitionFor(this.#of);
+      if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
+      stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
+      const payload = encodeParts([{ topicId, partition, batch }]);
+      this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });
+      return { baseOffset };
+    });
+  }
+
+  erase(from: number, to?: number): Promise<void> {
+    this.#used();
+    return this.#topics.erase(this.#of, from, to);
+  }
+
+  truncateFront(offset: number): Promise<void> {
+    return this.#writer.inTurn(async () => {
+      const { lowestOffset, nextOffset: highWatermark } = this;
+      if (!Number.isSafeInteger(offset) || offset > highWatermark) {
+        throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+      }
+      if (offset <= lowestOffset) return;
+      const { log } = this.#writer;
+      const removal = await log.removalBefore(rowOf(log.topics, this.#of), offset);
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals([removal]));
+      await this.#writer.sync();
+      await this.#retention.freeSegments();
+    });
+  }
+}
+
+const NO_RECORDS: DurableRecords = {
+  lowestOffset: 0,
+  highWatermark: 0,
+  stableOffset: 0,
+  readCached: () => [],
+  readBatches: () => Promise.resolve([]),
+  offsetAtTime: () => Promise.resolve(undefined),
+};
+
+/** The durable records of a partition, also of `default`. Throws `UNKNOWN_LOG`. */
+export function durableRecords(log: Log, of: TopicPartition): DurableRecords {
+  return new Partitions(log).find(of);
+}
+
+/** Throws `UNKNOWN_LOG`. */
+function rowOf(table: TopicTable, of: TopicPartition): Partition {
+  const row = table.partition(findPartition(table, of));
+  assert(row !== undefined, "only the partition of default has no row");
+  return row;
+}

@@ -1,0 +1,131 @@
+import { encodeBatch, encodeTexts, ProglogError } from "#base";
+import type { Clock, EntryType, ProducerRecord } from "#base";
+import { diskFull, nextAppendedAt } from "#storage/log";
+import type { Log } from "#storage/log";
+import { fieldWarnings } from "./warnings.ts";
+
+const utf8 = (text: string): Uint8Array => Buffer.from(text);
+
+/**
+ * Orders the changes of an embedded log. Appends run concurrently and share an fsync. Changes of the
+ * log's start or end run one after another, and appends wait while the end is truncated.
+ */
+export class EmbeddedWriter {
+  readonly log: Log;
+  readonly clock: Clock;
+  /** The last change of the log's start or end. */
+  #changed: Promise<unknown> = Promise.resolve();
+  /** A running truncation; appends wait for it. */
+  #cutting: Promise<unknown> | undefined;
+  #isClosed = false;
+
+  constructor(log: Log, clock: Clock) {
+    this.log = log;
+    this.clock = clock;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  refuseClosed(): void {
+    if (!this.#isClosed) return;
+    throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
+  }
+
+  /** Passes the records as one batch to `place`, which puts them into an entry, and syncs it. */
+  async append<T>(
+    records: readonly ProducerRecord[],
+    place: (batch: Uint8Array, nowMs: number) => T,
+  ): Promise<T> {
+    if (records.length === 0) {
+      throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
+    }
+    const encoded = records.map((record) => {
+      fieldWarnings.ofFields(record, "log.topic");
+      return encodeTexts(record, utf8);
+    });
+    return this.write(() => {
+      const nowMs = this.#nextTime();
+      return place(encodeBatch(encoded, { nowMs }), nowMs);
+    });
+  }
+
+  /** Runs `work`, which puts entries, when appends are possible, and resolves when they are durable. */
+  async write<T>(work: () => T): Promise<T> {
+    while (this.#cutting !== undefined) await this.#cutting;
+    this.refuseClosed();
+    // `work` would look at incomplete topics, and could report one as unknown.
+    if (this.log.isTruncating) throw diskFull("appended");
+    const full = this.log.admission();
+    if (full !== undefined) throw full;
+    const result = work();
+    await this.sync();
+    return result;
+  }
+
+  /** Adds an entry, which is durable after the next `sync`. */
+  put(
+    type: EntryType,
+    payload: Uint8Array,
+    options: { readonly recordCount?: number; readonly appendedAt?: number } = {},
+  ): void {
+    const { recordCount = 0, appendedAt = this.#nextTime() } = options;
+    this.log.append({
+      index: this.log.lastIndex + 1,
+      term: this.log.hardState.term,
+      type,
+      baseOffset: this.log.nextOffset,
+      appendedAt,
+      recordCount,
+      payload,
+    });
+  }
+
+  /**
+   * Everything durable can be read. The commit index of the log is not changed: it belongs to
+   * servers, which never truncate what they have committed.
+   */
+  async sync(): Promise<void> {
+    await this.log.sync();
+    this.log.committedTopics.commit(this.log.syncedIndex);
+  }
+
+  /**
+   * Runs a change of the log's start or end after the previous one, so that its checks remain
+   * valid.
+   */
+  inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#changed.then(async () => {
+      // After a full disk, the topics are incomplete until the failed appends are rejected.
+      if (this.log.isTruncating) await this.log.sync().catch(() => undefined);
+      this.refuseClosed();
+      return work();
+    });
+    this.#changed = done.catch(() => undefined);
+    return done;
+  }
+
+  async whileAppendsWait(work: () => Promise<void>): Promise<void> {
+    const cut = work();
+    this.#cutting = cut.catch(() => undefined);
+    try {
+      await cut;
+    } finally {
+      this.#cutting = undefined;
+    }
+  }
+
+  /** Resolves when the running changes are complete. Later ones are refused with `CLOSED`. */
+  async close(): Promise<void> {
+    // Set before waiting: the log closes when it has nothing to write, and new appends would
+    // prevent that.
+    this.#isClosed = true;
+    await this.#changed;
+    await this.log.close();
+  }
+
+  #nextTime(): number {
+    return nextAppendedAt(this.clock.now(), this.log.lastAppendedAt);
+  }
+}

@@ -1,0 +1,79 @@
+import type { RequestedTarget } from "#protocols/api";
+import {
+  checkRecord,
+  checkTopicName,
+  encodeTexts,
+  invalid,
+  type ProducerRecord,
+  type RecordInput,
+} from "#base";
+import { notSent } from "./not-sent.ts";
+import type { ConnectOptions, RecordsOptions } from "./options.ts";
+import { warnOfIgnoredFields } from "./warnings.ts";
+
+/** The record to append, as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
+export function checkAppend(
+  input: ProducerRecord,
+  expectedOffset: number | undefined,
+): RecordInput {
+  const record = inBytes(input);
+  try {
+    checkRecord(record);
+    if (expectedOffset !== undefined) checkOffset(expectedOffset, "expectedOffset");
+  } catch (error) {
+    throw notSent(error);
+  }
+  return record;
+}
+
+const utf8 = (text: string): Uint8Array => Buffer.from(text);
+
+/** The record with bytes in place of its strings. Throws `INVALID_ARGUMENT`. */
+export function inBytes(record: ProducerRecord): RecordInput {
+  warnOfIgnoredFields(record);
+  return encodeTexts(record, utf8);
+}
+
+/** Throws `INVALID_ARGUMENT` unless the value is a safe integer from 0 on. */
+export function checkOffset(offset: number, name = "an offset"): void {
+  if (Number.isSafeInteger(offset) && offset >= 0) return;
+  const given: unknown = offset;
+  const shown = typeof given === "string" ? `the string ${JSON.stringify(given)}` : String(given);
+  throw invalid(`${name} must be a whole number from 0 on, not ${shown}`);
+}
+
+/** Returns a valid target. Throws `INVALID_ARGUMENT`. */
+export function checkTarget<T extends RequestedTarget>(target: T): T {
+  const { log, partition } = target;
+  if (typeof log !== "string") throw notSent(invalid("the name of a topic must be a string"));
+  checkTopicName(log);
+  if (partition !== undefined) checkOffset(partition, "partition");
+  return target;
+}
+
+/** The topic of a client's own methods; empty: `default`. Throws `INVALID_ARGUMENT`. */
+export function ownTopic({ topic, log }: ConnectOptions): string {
+  if (topic === undefined || log === undefined || topic === log) return topic ?? log ?? "";
+  throw invalid(
+    `the options "topic" and "log" name different topics, "${topic}" and "${log}": set only "topic"`,
+  );
+}
+
+/** Throws `INVALID_ARGUMENT` for invalid options of a range. */
+export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOptions): void {
+  if (onIncomplete !== undefined && typeof onIncomplete !== "function")
+    throw invalid('"onIncomplete" must be a function');
+  if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
+  if (limit !== undefined && !(limit >= 0))
+    throw invalid(`"limit" must be a number from 0 on, not ${limit}`);
+  if (typeof from === "number") checkOffset(from, "from");
+  else if (from instanceof Date && Number.isNaN(from.getTime()))
+    throw invalid('"from" is an invalid Date');
+  else if (typeof from === "string" && !WORDS.includes(from)) {
+    throw invalid(
+      `"from" must be "start", "end", an offset or a Date, not ${JSON.stringify(from)}`,
+    );
+  }
+}
+
+const WORDS: readonly string[] = ["start", "end"];

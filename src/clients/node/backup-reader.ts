@@ -1,0 +1,131 @@
+import type { ClientDuplexStream } from "@grpc/grpc-js";
+import { decodeBackupResponse, encodeBackupRequest } from "#protocols/api";
+import type { BackupCursor, BackupRequest, BackupResponse, BackupState } from "#protocols/api";
+import { abortError, misconfigured, onAbort, ProglogError, Semaphore } from "#base";
+import { type Connection, decodeAnswer, serverOf } from "./connection/connection.ts";
+
+interface Session {
+  readonly call: ClientDuplexStream<Buffer, Buffer>;
+  readonly messages: AsyncIterator<Buffer>;
+  readonly release: () => void;
+}
+
+/**
+ * Reads the committed entries of a cluster for `proglog backup`. All requests go to one server, one
+ * after the other. After a failure, the next request can reach another server of the same cluster.
+ */
+export class BackupReader {
+  readonly #connection: Connection;
+  readonly #timeoutMs: number;
+  readonly #turns = new Semaphore(1);
+  #session: Session | undefined;
+  #clusterId: string | undefined;
+
+  /** `timeoutMs` limits the wait for each message. */
+  constructor(connection: Connection, timeoutMs: number) {
+    this.#connection = connection;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** The server's log, once it has everything that was acknowledged before this call. */
+  barrier(signal?: AbortSignal): Promise<BackupState> {
+    return this.#turns.run(() => this.#barrier(signal));
+  }
+
+  /** The position before an entry; undefined if the server does not have it. */
+  cursorAt(index: number, signal?: AbortSignal): Promise<BackupCursor | undefined> {
+    return this.#turns.run(async () => {
+      await this.#send({ kind: "cursor", index }, signal);
+      return (await this.#receive(["cursor"], signal)).cursor;
+    });
+  }
+
+  /** The content of the pack from `fromIndex` to the end of its segment, or to `lastIndex`. */
+  async *stream(
+    fromIndex: number,
+    lastIndex: number,
+    signal?: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    await this.#turns.acquire();
+    let isComplete = false;
+    try {
+      await this.#send({ kind: "pack", fromIndex, lastIndex }, signal);
+      while (!isComplete) {
+        const response = await this.#receive(["chunk", "packEnd"], signal);
+        if (response.kind === "chunk") yield response.bytes;
+        else isComplete = true;
+      }
+    } finally {
+      // The rest of the pack would look like the answer to the next request.
+      if (!isComplete) this.close();
+      this.#turns.release();
+    }
+  }
+
+  /** Frees the place of this backup on the server. */
+  close(): void {
+    this.#session?.release();
+    this.#session = undefined;
+  }
+
+  async #barrier(signal: AbortSignal | undefined): Promise<BackupState> {
+    await this.#send({ kind: "barrier" }, signal);
+    const { state } = await this.#receive(["state"], signal);
+    this.#clusterId ??= state.clusterId;
+    if (state.clusterId === this.#clusterId) return state;
+    this.close();
+    throw misconfigured(
+      "the address led to another cluster during the backup. Give the servers of one cluster",
+    );
+  }
+
+  async #send(request: BackupRequest, signal: AbortSignal | undefined): Promise<void> {
+    if (signal?.aborted === true) throw abortError(signal);
+    // Another server may be behind the one that named the indexes.
+    if (this.#session === undefined && request.kind !== "barrier") await this.#barrier(signal);
+    if (this.#session === undefined) {
+      const { call, release } = this.#connection.duplex("Backup");
+      this.#session = { call, release, messages: call[Symbol.asyncIterator]() };
+    }
+    this.#session.call.write(encodeBackupRequest(request));
+  }
+
+  async #receive<Kind extends BackupResponse["kind"]>(
+    kinds: readonly Kind[],
+    signal: AbortSignal | undefined,
+  ): Promise<BackupResponse & { kind: Kind }> {
+    const session = this.#session;
+    if (session === undefined) throw new ProglogError("CLOSED", "the backup is closed");
+    let silence: ProglogError | undefined;
+    const timer = setTimeout(() => {
+      const message = `${serverOf(session.call)} has not answered within ${this.#timeoutMs / 1000} s`;
+      silence = new ProglogError("UNAVAILABLE", message);
+      session.release();
+    }, this.#timeoutMs);
+    const unsubscribe = onAbort(signal, session.release);
+    try {
+      if (signal?.aborted === true) throw abortError(signal);
+      const next = await session.messages.next();
+      if (next.done === true) throw new ProglogError("UNAVAILABLE", "the server ended the backup");
+      const response = decodeAnswer(decodeBackupResponse, next.value);
+      if (kinds.includes(response.kind as Kind)) return response as BackupResponse & { kind: Kind };
+      throw new ProglogError("INTERNAL", `the server sent ${response.kind} out of turn`);
+    } catch (caught) {
+      this.close();
+      throw silence ?? explained(this.#connection.errorOf(caught, signal));
+    } finally {
+      clearTimeout(timer);
+      unsubscribe();
+    }
+  }
+}
+
+function explained(error: ProglogError): ProglogError {
+  if (error.code !== "UNKNOWN_METHOD") return error;
+  return new ProglogError(
+    error.code,
+    "the server cannot send backups, because it has proglog 0.2.0 or earlier. Upgrade one server " +
+      "and give its address, or copy the records with `proglog log export --all-topics`",
+    { cause: error },
+  );
+}

@@ -1,0 +1,43 @@
+import { ProglogError, type Semaphore, unlessAborted } from "#base";
+import { notSent } from "./not-sent.ts";
+
+/**
+ * Runs a call when `semaphore` allows it. Rejects like the call, or if the signal is aborted. With tens
+ * of thousands of calls started together, the event loop would not read responses in time, and the
+ * connection would fail its keepalive.
+ */
+export function withinLimit<T>(
+  semaphore: Semaphore,
+  signal: AbortSignal | undefined,
+  call: () => Promise<T>,
+): Promise<T> {
+  const slot = slotOf(semaphore, signal);
+  if (slot === undefined) return releasing(semaphore, call);
+  return slot.then(() => releasing(semaphore, call));
+}
+
+/** Like `Semaphore.acquire`. If the signal is aborted first, it rejects, and there is no slot to release. */
+export function slotOf(
+  semaphore: Semaphore,
+  signal: AbortSignal | undefined,
+): Promise<void> | undefined {
+  const slot = semaphore.acquire();
+  if (slot === undefined) return undefined;
+  return unlessAborted(slot, signal).catch((error: unknown) => {
+    void slot.then(() => semaphore.release());
+    throw notSent(error);
+  });
+}
+
+export function timedOutInQueue(): ProglogError {
+  const message = "the time limit passed while earlier calls of this client were running";
+  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
+}
+
+async function releasing<T>(semaphore: Semaphore, call: () => Promise<T>): Promise<T> {
+  try {
+    return await call();
+  } finally {
+    semaphore.release();
+  }
+}

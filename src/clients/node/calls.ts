@@ -1,0 +1,145 @@
+import {
+  type BatchAnswer,
+  type LogMethodName,
+  partitionKey,
+  type RequestedTopic,
+} from "#protocols/api";
+import { checkSignal, ProglogError, Semaphore } from "#base";
+import { laterEnd, type OwnEnd } from "#clients/core";
+import { timedOutInQueue, withinLimit } from "./call-limit.ts";
+import { type CallOptions, Connection } from "./connection/connection.ts";
+import { Consumers } from "./consume/consumers.ts";
+import * as limits from "./limits.ts";
+import type { ConnectOptions } from "./options.ts";
+import { ProduceGroups } from "./produce/produce-groups.ts";
+import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
+import { PartitionCounts } from "./topics/partition-counts.ts";
+import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
+
+interface AttemptOptions extends CallOptions {
+  readonly isRepeatable: (error: ProglogError) => boolean;
+  /** Limits how many calls run at once. */
+  readonly turns: Semaphore;
+  /** For all attempts together. Default: `timeoutMs` of the client. */
+  readonly timeoutMs?: number;
+}
+
+/** What all topics of a client share. */
+export class Calls {
+  readonly connection: Connection;
+  readonly timeoutMs: number;
+  /** For a call that can read a whole topic. */
+  readonly slowTimeoutMs: number;
+  readonly retry: RetryPolicy;
+  readonly followRetry: RetryPolicy;
+  readonly groups: ProduceGroups;
+  readonly consumers: Consumers;
+  readonly counts: PartitionCounts;
+  readonly unnamed: UnnamedPartitions;
+  /** Separate limits, so that unanswered appends do not delay reads. */
+  readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
+  readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
+  readonly budget: RetryBudget = new RetryBudget();
+  /** The ends of the partitions that this client has written to. */
+  readonly #ownEnds = new Map<string, OwnEnd>();
+  /** The last of them. */
+  #newest: (RequestedTopic & { readonly key: string }) | undefined;
+
+  constructor(address: string, options: ConnectOptions) {
+    checkTimeout(options.timeoutMs);
+    this.connection = new Connection(address, options);
+    this.consumers = new Consumers(this.connection);
+    this.groups = new ProduceGroups(this);
+    this.counts = new PartitionCounts(this);
+    this.unnamed = new UnnamedPartitions(this.connection, this.counts);
+    this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
+    this.slowTimeoutMs = options.timeoutMs === undefined ? limits.erasureTimeoutMs : this.timeoutMs;
+    this.retry = options.retry ?? DEFAULT_RETRY;
+    this.followRetry = options.retry ?? FOLLOW_RETRY;
+  }
+
+  /** A call that only reads. */
+  read<T>(
+    name: LogMethodName,
+    request: Buffer,
+    decode: (bytes: Uint8Array) => T,
+    { signal }: CallOptions,
+  ): Promise<T> {
+    return this.reading(signal, (timeoutMs) =>
+      this.connection.unary(name, request, decode, { signal, timeoutMs }),
+    );
+  }
+
+  /** Repeats a call that only reads. */
+  reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T> {
+    return this.attempts({ signal, isRepeatable: isRetryable, turns: this.reads }, call);
+  }
+
+  attempts<T>(
+    { signal, isRepeatable, turns, timeoutMs: totalMs = this.timeoutMs }: AttemptOptions,
+    call: (timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    checkSignal(signal);
+    const deadlineMs = performance.now() + totalMs;
+    const [policy, budget] = [this.retry, this.budget];
+    // A call that may be repeated has a shorter time limit for each attempt, so that an
+    // unresponsive server does not use up the whole time.
+    const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
+    const attempt = (): Promise<T> => {
+      const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);
+      if (timeoutMs <= 0) throw timedOutInQueue();
+      return call(timeoutMs);
+    };
+    return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
+      withinLimit(turns, signal, attempt),
+    );
+  }
+
+  acknowledged(
+    target: RequestedTopic,
+    {
+      baseOffset,
+      recordCount,
+      topicEpoch,
+    }: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+  ): void {
+    this.counts.sawEpoch(target.log, topicEpoch);
+    const key = this.#use(target);
+    const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
+    this.#ownEnds.set(key, laterEnd(known, { next: baseOffset + recordCount, topicEpoch }));
+  }
+
+  /**
+   * Makes a partition the last one to be forgotten, and returns its key. The last used ones matter for
+   * reading what was just written.
+   */
+  #use({ log, partition }: RequestedTopic): string {
+    const newest = this.#newest;
+    if (newest?.log === log && newest.partition === partition) return newest.key;
+    const key = partitionKey({ log, partition });
+    const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
+    this.#ownEnds.delete(key);
+    this.#ownEnds.set(key, known);
+    this.#newest = { log, partition, key };
+    if (this.#ownEnds.size > limits.clientPartitionsMax) {
+      this.#ownEnds.delete(this.#ownEnds.keys().next().value as string);
+    }
+    return key;
+  }
+
+  ownEnd(target: RequestedTopic): OwnEnd {
+    return this.#ownEnds.get(partitionKey(target)) ?? NOTHING_WRITTEN;
+  }
+}
+
+const NOTHING_WRITTEN: OwnEnd = { next: 0 };
+
+function checkTimeout(timeoutMs: number | undefined): void {
+  if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
+  const message = `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`;
+  throw new ProglogError("INVALID_ARGUMENT", message);
+}
+
+function isRetryable(error: ProglogError): boolean {
+  return error.retryable;
+}

@@ -1,0 +1,81 @@
+import { CONTROL_METHODS } from "#protocols/api";
+import { ProglogError, reading, unknownOptions, withFields } from "#base";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
+import { ownTopic } from "./arguments.ts";
+import { BackupReader } from "./backup-reader.ts";
+import { Connection } from "./connection/connection.ts";
+import type { CallOptions } from "./connection/connection.ts";
+import * as limits from "./limits.ts";
+import type { ConnectOptions } from "./options.ts";
+
+/** The methods that erase, with their fields. */
+const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>>> = {
+  EraseRecords: { from: true, to: true, partition: true, log: true },
+  EraseKey: { key: true, log: true },
+};
+
+/**
+ * The operator's calls to a cluster, named as in `cluster/v1/cluster.proto`. They are never
+ * retried.
+ */
+export class ClusterClient implements AsyncDisposable {
+  readonly #connection: Connection;
+  readonly #log: string;
+  readonly #timeoutMs: number;
+  /** An erasure can read a whole topic. */
+  readonly #erasureTimeoutMs: number;
+
+  /** Connects at the first call. The address may be that of any server of the cluster. */
+  constructor(address: string, options: ConnectOptions = {}) {
+    this.#log = ownTopic(options);
+    this.#connection = new Connection(address, options);
+    this.#timeoutMs = options.timeoutMs ?? limits.callTimeoutMs;
+    this.#erasureTimeoutMs = options.timeoutMs ?? limits.erasureTimeoutMs;
+  }
+
+  /** Without `partitions`, a new topic gets one, and an existing one keeps its number. */
+  ask(
+    name: "CreateTopic" | "SetTopic",
+    request: Partial<ControlRequest<"SetTopic">> & { readonly name: string },
+    options?: CallOptions,
+  ): Promise<ControlResponse<"SetTopic">>;
+  /**
+   * `log` in the request names the topic of retention and records; default: the option `topic`, else
+   * `default`. Throws `INVALID_ARGUMENT` if an erasure has an unknown field, because it could mean
+   * another topic.
+   */
+  ask<Name extends ControlMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    options?: CallOptions,
+  ): Promise<ControlResponse<Name>>;
+  ask<Name extends ControlMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    { signal }: CallOptions = {},
+  ): Promise<ControlResponse<Name>> {
+    const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
+    const fields = ERASURES[name];
+    const problem = fields && unknownOptions(name, request, fields);
+    if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
+    const bytes = encodeRequest(withFields(request, { log: request.log ?? this.#log }));
+    const timeoutMs = fields === undefined ? this.#timeoutMs : this.#erasureTimeoutMs;
+    return reading(() =>
+      this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs }),
+    );
+  }
+
+  /** The source of `proglog backup`. It needs the permission `backup`, and ends with this client. */
+  backupReader(): BackupReader {
+    return new BackupReader(this.#connection, Math.min(this.#timeoutMs, limits.timerMsMax));
+  }
+
+  close(): void {
+    this.#connection.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.close();
+    return Promise.resolve();
+  }
+}

@@ -1,0 +1,332 @@
+import { isIP } from "node:net";
+import {
+  type ChannelCredentials,
+  type ChannelOptions,
+  Client as GrpcClient,
+  type ClientDuplexStream,
+  type ClientReadableStream,
+  credentials as grpcCredentials,
+} from "@grpc/grpc-js";
+import {
+  fromServiceError,
+  GRPC_STATUS,
+  LOG_METHODS,
+  type LogMethodName,
+  METHODS,
+} from "#protocols/api";
+import { abortError, onAbort, ProglogError } from "#base";
+import type { ControlMethodName } from "#protocols/methods";
+import * as limits from "../limits.ts";
+import { notSent } from "../not-sent.ts";
+import { targetOf } from "./addresses.ts";
+import { TLS_NAMES_OPTION } from "./balancer.ts";
+import { callMetadata, streamMetadata } from "./call-metadata.ts";
+import {
+  type ClientTls,
+  ownCredentials,
+  secureCredentials,
+  type TlsMaterial,
+} from "./credentials.ts";
+import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
+import { type Route, type Routing, setRouting } from "./route.ts";
+import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
+import { TlsFiles } from "./tls-files.ts";
+import { tlsNameOf } from "./tls-name.ts";
+
+const CHANNEL_OPTIONS: ChannelOptions = {
+  "grpc.max_send_message_length": limits.grpcMessageBytesMax,
+  "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
+  "grpc-node.flow_control_window": limits.clientWindowBytes,
+  "grpc.initial_reconnect_backoff_ms": limits.retryDelayMsMin,
+  "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,
+  "grpc.keepalive_time_ms": limits.clientKeepaliveIntervalMs,
+  "grpc.keepalive_timeout_ms": limits.clientKeepaliveTimeoutMs,
+  // This client decides what may be retried, and has its own buffers.
+  "grpc.enable_retries": 0,
+  "grpc.enable_channelz": 0,
+  // Clients do not share connections, so closing a client closes its connections.
+  "grpc.use_local_subchannel_pool": 1,
+};
+
+export interface CallOptions {
+  readonly signal?: AbortSignal | undefined;
+}
+
+interface UnaryOptions extends CallOptions {
+  readonly timeoutMs: number;
+  /** The client's own call, which `endCalls` does not affect. */
+  readonly isBackground?: boolean;
+  /** Replaces the route of the method. */
+  readonly route?: Route;
+}
+
+/** These calls change nothing and have short answers, so they need not wait for a server that hangs. */
+const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
+
+/** Set at most one of them. Without either, the connection is plaintext. */
+export interface SecurityOptions {
+  readonly tls?: ClientTls | undefined;
+  readonly credentials?: ChannelCredentials | undefined;
+}
+
+/** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
+export class Connection {
+  #grpc: GrpcClient;
+  readonly #files: TlsFiles | undefined;
+  readonly #cancels = new Set<() => void>();
+  readonly #backgroundCancels = new Set<() => void>();
+  #closed = false;
+  #isChannelClosed = false;
+
+  /**
+   * Throws `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS material that
+   * cannot be used.
+   */
+  constructor(address: string, { tls, credentials }: SecurityOptions = {}) {
+    if (tls === undefined || credentials !== undefined) {
+      const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
+      const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
+      this.#grpc = openChannel(address, known, plaintextOptions);
+      return;
+    }
+    const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
+      openChannel(
+        address,
+        secureCredentials(material, tls),
+        tlsOptions(address, tls),
+        material.cert === undefined ? {} : { [CERTIFICATE_OPTION]: 1 },
+        more,
+      );
+    const first = TlsFiles.read(tls);
+    this.#grpc = open(first);
+    this.#files = new TlsFiles(tls, first, (material) => {
+      const before = this.#grpc;
+      this.#grpc = open(material, { [RENEWED_OPTION]: 1 });
+      // `close` rejects new calls and calls without a connection. Running calls continue on their
+      // connections.
+      before.close();
+    });
+  }
+
+  /** A call with one response, which fails after `timeoutMs`. */
+  unary<T>(
+    name: LogMethodName | ControlMethodName,
+    request: Buffer,
+    decode: (bytes: Uint8Array) => T,
+    options: UnaryOptions,
+  ): Promise<T> {
+    return new Promise<T>((resolve, reject) => {
+      const cancels = options.isBackground === true ? this.#backgroundCancels : this.#cancels;
+      if (options.isBackground !== true || this.#isChannelClosed) this.#assertOpen(options.signal);
+      const { path, requestSerialize, responseDeserialize } = METHODS[name];
+      const leave = (): void => {
+        reject(new ProglogError("UNAVAILABLE", `${serverOf(call)} is not ready`));
+        call.cancel();
+      };
+      const onUnready = LEAVE_UNREADY_SERVERS.has(name) ? leave : undefined;
+      const call = this.#grpc.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        request,
+        setRouting(callMetadata(), { route: options.route, onUnready }),
+        { deadline: Date.now() + options.timeoutMs },
+        (error, response) => {
+          release();
+          try {
+            if (response === undefined) throw this.errorOf(error, options.signal);
+            resolve(decodeAnswer(decode, response));
+          } catch (failure) {
+            // grpc-js does not catch errors of this callback: they would end the process.
+            reject(ProglogError.from(failure));
+          }
+        },
+      );
+      const release = this.#track(() => call.cancel(), options.signal, cancels);
+    });
+  }
+
+  /**
+   * A call with a stream of responses. The caller must call `release`, which cancels the call if it
+   * is still running.
+   */
+  readStream(
+    name: LogMethodName,
+    request: Buffer,
+    options: CallOptions = {},
+    routing?: Routing,
+  ): { call: ClientReadableStream<Buffer>; release: () => void } {
+    this.#assertOpen(options.signal);
+    const { path, requestSerialize, responseDeserialize } = LOG_METHODS[name];
+    const call = this.#grpc.makeServerStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      request,
+      setRouting(streamMetadata(), routing),
+    );
+    return { call, release: this.#trackStream(call, options.signal) };
+  }
+
+  /**
+   * A call with streams in both directions. The caller must call `release`, which cancels the call
+   * if it is still running.
+   */
+  duplex(name: LogMethodName | "Backup"): {
+    call: ClientDuplexStream<Buffer, Buffer>;
+    release: () => void;
+  } {
+    this.#assertOpen();
+    const { path, requestSerialize, responseDeserialize } = METHODS[name];
+    const call = this.#grpc.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      streamMetadata(),
+    );
+    return { call, release: this.#trackStream(call) };
+  }
+
+  /** Cancels the running calls and rejects new ones, with `CLOSED`. Background calls continue. */
+  endCalls(): void {
+    this.#closed = true;
+    for (const cancel of this.#cancels) cancel();
+    this.#cancels.clear();
+  }
+
+  /** Cancels all calls, which fail with `CLOSED`, and closes the connections. */
+  close(): void {
+    this.endCalls();
+    this.#isChannelClosed = true;
+    for (const cancel of this.#backgroundCancels) cancel();
+    this.#files?.close();
+    this.#grpc.close();
+  }
+
+  /**
+   * Converts the error of a call. The caller's signal and `close` take precedence over the received
+   * status.
+   */
+  errorOf(caught: unknown, signal?: AbortSignal): ProglogError {
+    if (caught instanceof ProglogError) return caught;
+    if (signal?.aborted) return abortError(signal);
+    if (this.#closed) return closedError(caught);
+    const error = fromServiceError(caught);
+    if (error.code === "UNKNOWN_METHOD") {
+      const message = `${error.message}: it may have an earlier version of proglog`;
+      return new ProglogError(error.code, message, { cause: caught, details: error.details });
+    }
+    if (error.code === "DEADLINE_EXCEEDED" && NEVER_SENT.test(error.message)) {
+      const message = `no server was reached in time: ${error.message}`;
+      return new ProglogError(error.code, message, { cause: caught, notAppended: true });
+    }
+    const [, seconds, address] = NOT_ANSWERED.exec(error.message) ?? [];
+    if (error.code === "DEADLINE_EXCEEDED" && address !== undefined) {
+      const message = `${address} has not answered within ${seconds} s`;
+      return new ProglogError(error.code, message, { cause: caught });
+    }
+    const neverBegan = NEVER_BEGAN.test(error.message);
+    if (!neverBegan && !isBrokenOff(error)) return error;
+    const { message, details } = error;
+    const notAppended = neverBegan || error.notAppended;
+    return new ProglogError("UNAVAILABLE", message, { cause: caught, details, notAppended });
+  }
+
+  #assertOpen(signal?: AbortSignal): void {
+    if (this.#closed) throw notSent(closedError());
+    if (signal?.aborted) throw notSent(abortError(signal));
+  }
+
+  #trackStream(call: { on: EmitsErrors; cancel(): void }, signal?: AbortSignal): () => void {
+    // Cancelling emits an error, which would be uncaught if the caller has removed its listener.
+    call.on("error", () => undefined);
+    const forget = this.#track(() => call.cancel(), signal);
+    return () => {
+      forget();
+      call.cancel();
+    };
+  }
+
+  #track(cancel: () => void, signal?: AbortSignal, cancels = this.#cancels): () => void {
+    cancels.add(cancel);
+    const unsubscribe = onAbort(signal, cancel);
+    return () => {
+      cancels.delete(cancel);
+      unsubscribe();
+    };
+  }
+}
+
+type EmitsErrors = (event: "error", listener: () => void) => unknown;
+
+/**
+ * Whether the server stopped in the middle of the call. The gRPC status alone does not tell: a
+ * server that shuts down returns `CLOSED`, and after a lost connection grpc-js reports a reset
+ * stream.
+ */
+function isBrokenOff(error: ProglogError): boolean {
+  if (error.code === "CLOSED") return true;
+  const status = (error.cause as { code?: number } | undefined)?.code;
+  const fromLibrary = Object.keys(error.details).length === 0;
+  if (!fromLibrary) return false;
+  if (error.code === "CANCELLED") return true;
+  return status === GRPC_STATUS.INTERNAL && error.message.includes("RST_STREAM");
+}
+
+function closedError(cause?: unknown): ProglogError {
+  return new ProglogError("CLOSED", "the client is closed", { cause });
+}
+
+/**
+ * grpc-js's messages for calls that certainly did not begin: there was no connection, the name
+ * could not be resolved (`dns:` and the like), or the server rejected the stream before any
+ * processing (REFUSED_STREAM, RFC 9113 section 8.7).
+ */
+const NEVER_BEGAN =
+  /^(Channel closed before call started|Failed to start HTTP\/2 stream|(?:Write error: )?Stream (?:refused by server|closed with error code NGHTTP2_REFUSED_STREAM)|No connection established|Name resolution failed)/;
+
+/** grpc-js's messages for calls that timed out before there was a connection. */
+const NEVER_SENT = /^Deadline exceeded.*,(waiting for [a-z ]+|Waiting for LB pick)$/;
+
+/** grpc-js's message for calls that timed out after they were sent. */
+const NOT_ANSWERED = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
+
+function openChannel(
+  address: string,
+  credentials: ChannelCredentials,
+  ...options: readonly ChannelOptions[]
+): GrpcClient {
+  registerSchemeWithLoaded();
+  const { target, isCluster } = targetOf(address);
+  // Behind one proxy, the client could not choose among the servers.
+  const proxy = isCluster ? { "grpc.enable_http_proxy": 0 } : {};
+  const all: ChannelOptions = {};
+  Object.assign(all, CHANNEL_OPTIONS, proxy, ...options);
+  return new GrpcClient(target, credentials, all);
+}
+
+function tlsOptions(address: string, { serverName }: ClientTls): ChannelOptions {
+  const { isCluster } = targetOf(address);
+  if (serverName !== undefined) return { "grpc.ssl_target_name_override": serverName };
+  if (isCluster) return { [TLS_NAMES_OPTION]: 1 };
+  const host = /^[^:]+:\/*\[?(.+?)\]?(?::\d+)?$/.exec(address)?.[1] ?? "";
+  return isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": tlsNameOf(host) };
+}
+
+/** The address that a call goes to, for messages; before there is a connection, "the server". */
+export function serverOf(call: { getPeer(): string } | undefined): string {
+  const peer = call?.getPeer() ?? "unknown";
+  return peer === "unknown" ? "the server" : peer;
+}
+
+/**
+ * A response that cannot be decoded is the server's fault: the error is `INTERNAL`, whatever the
+ * decoder throws.
+ */
+export function decodeAnswer<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Array): T {
+  try {
+    return decode(bytes);
+  } catch (cause) {
+    throw new ProglogError("INTERNAL", "the server's response cannot be decoded", { cause });
+  }
+}

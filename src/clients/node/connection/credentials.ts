@@ -1,0 +1,89 @@
+import { createSecureContext } from "node:tls";
+import { ChannelCredentials, credentials as grpcCredentials } from "@grpc/grpc-js";
+import { readAuthorities, readPair, type PemSource } from "#server/auth";
+import { ProglogError } from "#base";
+import { formatHostPort, parseSeeds, SCHEME } from "./addresses.ts";
+import { checkIdentity } from "./tls-name.ts";
+
+type Pem = string | Uint8Array;
+
+/** TLS settings of a client. All certificates and keys are PEM. */
+export interface ClientTls {
+  /**
+   * Certificates of the authorities that sign the servers' certificates. Default: the authorities
+   * that Node trusts.
+   */
+  readonly ca?: Pem | undefined;
+  /** The client's certificate, for servers that require one. */
+  readonly cert?: Pem | undefined;
+  readonly key?: Pem | undefined;
+  /**
+   * The same as file paths. The client checks the files every second. New connections use the
+   * changed files, and running calls continue on their connections.
+   */
+  readonly caFile?: string | undefined;
+  readonly certFile?: string | undefined;
+  readonly keyFile?: string | undefined;
+  /** The name that a server's certificate must have. Default: the host in the server's address. */
+  readonly serverName?: string | undefined;
+}
+
+/** The contents that a TLS context is made of. */
+export type TlsMaterial = Pick<ClientTls, "ca" | "cert" | "key">;
+
+/**
+ * Validates the certificates and makes credentials of them. Throws `CONFIGURATION` with the file or
+ * the option that cannot be used. Server names are expected as `tlsNameOf` writes them.
+ */
+export function secureCredentials(
+  { ca, cert, key }: TlsMaterial,
+  files: Pick<ClientTls, "caFile" | "certFile" | "keyFile"> = {},
+): ChannelCredentials {
+  if ((cert === undefined) !== (key === undefined)) {
+    const [given, missing] = cert === undefined ? ["key", "certificate"] : ["certificate", "key"];
+    const message = `the client has a ${given} without its ${missing}: give both (certFile and keyFile)`;
+    throw new ProglogError("CONFIGURATION", message);
+  }
+  const authorities =
+    ca === undefined
+      ? undefined
+      : readAuthorities(source(files.caFile, "tls.ca", ca), { allowsSelfSigned: true });
+  const pair =
+    cert === undefined || key === undefined
+      ? undefined
+      : readPair(source(files.certFile, "tls.cert", cert), source(files.keyFile, "tls.key", key));
+  const context = createSecureContext({
+    minVersion: "TLSv1.3",
+    ...pair?.pem,
+    // One certificate per element: if several are in one string, Node silently stops at the first
+    // that it cannot parse.
+    ...(authorities === undefined ? {} : { ca: authorities.map((one) => one.toString()) }),
+  });
+  return grpcCredentials.createFromSecureContext(context, { checkServerIdentity: checkIdentity });
+}
+
+function source(file: string | undefined, option: string, pem: Pem): PemSource {
+  return { name: file ?? option, bytes: Buffer.from(pem) };
+}
+
+type CreateConnector = ChannelCredentials["_createSecureConnector"];
+
+/**
+ * Adapts credentials that the application made, perhaps with another copy of grpc-js. grpc-js
+ * checks credentials with `instanceof`, and the other copy does not support the scheme of our
+ * addresses.
+ */
+export function ownCredentials(credentials: ChannelCredentials): ChannelCredentials {
+  const isOwn: boolean = credentials instanceof ChannelCredentials;
+  if (isOwn) return credentials;
+  const createConnector: CreateConnector = (target, ...rest) => {
+    const [first] = target.scheme === SCHEME ? parseSeeds(target.path) : [];
+    const known = first === undefined ? target : { scheme: "dns", path: formatHostPort(first) };
+    return credentials._createSecureConnector(known, ...rest);
+  };
+  return new Proxy<ChannelCredentials>(credentials, {
+    getPrototypeOf: () => ChannelCredentials.prototype,
+    get: (own, name): unknown =>
+      name === "_createSecureConnector" ? createConnector : Reflect.get(own, name),
+  });
+}

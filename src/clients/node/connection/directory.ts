@@ -1,0 +1,56 @@
+import type { ServerListings } from "#protocols/api";
+import * as limits from "../limits.ts";
+import { withFields } from "#base";
+import { formatHostPort, type HostPort, parseHostPort } from "./addresses.ts";
+
+/** A server as the cluster lists it. */
+export interface ListedServer extends HostPort {
+  readonly address: string;
+  readonly role: "voter" | "learner";
+}
+
+/**
+ * The known servers of a cluster, and its leader. Responses may be outdated or wrong: one with a
+ * lower term is ignored while the known leader is connected and has not denied its role.
+ */
+export class Directory {
+  #servers: ReadonlyMap<string, ListedServer> = new Map();
+  #leader: string | undefined;
+  #term = 0;
+
+  /** Servers by address. Empty until the first response. */
+  get servers(): ReadonlyMap<string, ListedServer> {
+    return this.#servers;
+  }
+
+  /** The leader's address. */
+  get leader(): string | undefined {
+    return this.#leader;
+  }
+
+  /** Processes a response of `GetServers`. */
+  learn({ term, servers }: ServerListings, isLeaderReached: boolean): void {
+    if (this.#leader !== undefined && isLeaderReached && term < this.#term) return;
+    const listed = new Map<string, ListedServer>();
+    const leaders: string[] = [];
+    for (const { rpcAddress, role, isLeader } of servers.slice(0, limits.clientServersMax)) {
+      const where = parseHostPort(rpcAddress);
+      if (where === undefined) continue;
+      const address = formatHostPort(where);
+      listed.set(address, withFields(where, { address, role }));
+      if (isLeader) leaders.push(address);
+    }
+    // A term has at most one leader: a list with two is wrong.
+    this.#leader = leaders.length === 1 ? leaders[0] : undefined;
+    this.#term = term;
+    if (listed.size > 0) this.#servers = listed;
+  }
+
+  /** The server said that it is not the leader. Returns true if it was believed to be. */
+  refute(address: string): boolean {
+    if (address !== this.#leader) return false;
+    this.#leader = undefined;
+    this.#term = 0;
+    return true;
+  }
+}

@@ -1,0 +1,137 @@
+import type { ServerListings } from "#protocols/api";
+import * as limits from "../limits.ts";
+import { backoffMs } from "#base";
+import type { ServerConnection } from "./server-connection.ts";
+import { queryServers } from "./server-query.ts";
+
+/** The connections, as `Discovery` needs them. */
+export interface DiscoveryHost {
+  /** Connected servers, in no order. */
+  readonly ready: () => readonly ServerConnection[];
+  /** Whether the known leader is connected. */
+  readonly hasLeader: () => boolean;
+  /** The interval between requests while there is a leader. */
+  readonly intervalMs: () => number;
+  /** A server has answered. */
+  readonly answered: (listings: ServerListings) => void;
+  /** A round of requests has ended, with or without an answer. */
+  readonly asked: () => void;
+}
+
+/**
+ * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until
+ * one answers. It repeats that at an interval, soon after a sign that the list is wrong, and often
+ * while no leader is connected. Only one request runs at a time.
+ */
+export class Discovery {
+  readonly #host: DiscoveryHost;
+  /**
+   * Addresses in the order of their last request, so that the next request goes to another server.
+   */
+  readonly #askedLast: string[] = [];
+  #timer: NodeJS.Timeout | undefined;
+  #dueMs = 0;
+  #isAsking = false;
+  #isDoubted = false;
+  #isClosed = false;
+  /** At least one round of requests has ended. */
+  #isInformed = false;
+  #failedRounds = 0;
+
+  constructor(host: DiscoveryHost) {
+    this.#host = host;
+  }
+
+  get isInformed(): boolean {
+    return this.#isInformed;
+  }
+
+  /**
+   * A server is connected: starts a request if there was none yet, or if no leader is connected.
+   */
+  connected(): void {
+    if (!this.#isInformed || !this.#host.hasLeader()) void this.#ask();
+  }
+
+  /** The list may be wrong: schedules a request soon. */
+  doubt(): void {
+    if (this.#isAsking) this.#isDoubted = true;
+    else this.#schedule(limits.serversRetryMsMin);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+  }
+
+  async #ask(): Promise<void> {
+    if (this.#isAsking || this.#isClosed) return;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    const candidates = this.#inTurn();
+    // `connected` starts the next request.
+    if (candidates.length === 0) return;
+    this.#isAsking = true;
+    this.#isDoubted = false;
+    await this.#askOneOf(candidates);
+    this.#isAsking = false;
+    if (this.#isDisposed()) return;
+    this.#isInformed = true;
+    this.#host.asked();
+    this.#schedule(this.#pauseMs());
+  }
+
+  #isDisposed(): boolean {
+    return this.#isClosed;
+  }
+
+  async #askOneOf(candidates: readonly ServerConnection[]): Promise<void> {
+    for (const server of candidates) {
+      if (this.#isClosed) return;
+      this.#remember(server.address);
+      try {
+        this.#host.answered(await queryServers(server));
+        return;
+      } catch {
+        // The server may be unreachable, deny the request, or be too old for this method: try the
+        // next one.
+      }
+    }
+  }
+
+  #pauseMs(): number {
+    const isSettled = this.#host.hasLeader() && !this.#isDoubted;
+    this.#failedRounds = isSettled ? 0 : this.#failedRounds + 1;
+    if (isSettled) return this.#host.intervalMs();
+    return backoffMs(this.#failedRounds, limits.serversRetryMsMin, limits.serversRetryMsMax);
+  }
+
+  /**
+   * Adds jitter, so that clients which lost the same server do not retry together. An earlier
+   * scheduled time is kept.
+   */
+  #schedule(ms: number): void {
+    if (this.#isClosed) return;
+    const atMs = performance.now() + ms * (1 - Math.random() / 2);
+    if (this.#timer !== undefined && this.#dueMs <= atMs) return;
+    clearTimeout(this.#timer);
+    this.#dueMs = atMs;
+    this.#timer = setTimeout(() => {
+      this.#timer = undefined;
+      void this.#ask();
+    }, atMs - performance.now());
+    this.#timer.unref();
+  }
+
+  #inTurn(): ServerConnection[] {
+    const rank = ({ address }: ServerConnection): number => this.#askedLast.indexOf(address);
+    return this.#host.ready().toSorted((a, b) => rank(a) - rank(b));
+  }
+
+  #remember(address: string): void {
+    const at = this.#askedLast.indexOf(address);
+    if (at >= 0) this.#askedLast.splice(at, 1);
+    this.#askedLast.push(address);
+    if (this.#askedLast.length > 2 * limits.clientServersMax) this.#askedLast.shift();
+  }
+}

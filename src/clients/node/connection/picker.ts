@@ -1,0 +1,173 @@
+import { experimental, type Metadata } from "@grpc/grpc-js";
+import { fromServiceError, GRPC_STATUS } from "#protocols/api";
+import { isRoute, type Route, ROUTE_KEY, routingOf } from "./route.ts";
+import type { ServerConnection } from "./server-connection.ts";
+import type { ServerHealth } from "./server-health.ts";
+import { unavailableStatus } from "./unavailable.ts";
+
+type PickResult = ReturnType<experimental.Picker["pick"]>;
+type Subchannel = ServerConnection["subchannel"];
+
+/** The state of all connections at one moment. */
+export interface Servers {
+  /** No list of servers has arrived yet, and a request for it is possible. */
+  readonly isAsking: boolean;
+  readonly leader: ServerConnection | undefined;
+  /** Voters that do not lead. */
+  readonly followers: readonly ServerConnection[];
+  readonly all: readonly ServerConnection[];
+  readonly health: Pick<ServerHealth, "stateOf" | "track">;
+}
+
+/**
+ * The number of calls so far. All pickers of a channel share it, so that a new picker continues the
+ * rotation.
+ */
+export interface Rotation {
+  next: number;
+}
+
+/** What a call reveals about its server. */
+export type Doubt = "not-leader" | "silent" | "leaving";
+export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
+
+/**
+ * Chooses a server for each call:
+ *
+ * - An append goes to the leader. If the leader is unknown or not connected, it goes to any server,
+ *   which forwards the append or rejects it.
+ * - A read goes to the followers that pass their health check, in turn. Without such followers it goes
+ *   to the leader, and otherwise to any server.
+ * - Other calls go to all servers in turn.
+ *
+ * A server that has refused a call or failed its health check is skipped if there is another one. A
+ * call waits for connections that are being opened. If no server is left, it fails at once.
+ */
+export class ClusterPicker implements experimental.Picker {
+  readonly #servers: Servers;
+  readonly #rotation: Rotation;
+  readonly #onDoubt: OnDoubt;
+
+  constructor(servers: Servers, rotation: Rotation, onDoubt: OnDoubt) {
+    this.#servers = servers;
+    this.#rotation = rotation;
+    this.#onDoubt = onDoubt;
+  }
+
+  pick({ metadata, extraPickInfo }: experimental.PickArgs): PickResult {
+    const routing = routingOf(metadata);
+    const word = routing?.route ?? extraPickInfo[ROUTE_KEY];
+    const route = isRoute(word) ? word : "any";
+    const choice = this.#choose(route);
+    if (choice === "wait") return queued();
+    if (choice === "none") return unavailable(this.#servers.all);
+    if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
+    let untrack: (() => void) | undefined;
+    const onStarted = (): void => {
+      if (route !== "leader") untrack = this.#servers.health.track(choice, routing?.onUnready);
+    };
+    return complete(choice.subchannel, onStarted, (code, _details, trailers) => {
+      untrack?.();
+      const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
+      if (doubt !== undefined) this.#onDoubt(choice, doubt);
+    });
+  }
+
+  #choose(route: Route): ServerConnection | "wait" | "none" {
+    const { isAsking, leader, followers, all } = this.#servers;
+    if (route !== "any" && isAsking) return all.some(isReadyOrPending) ? "wait" : this.#any();
+    // A leader that shuts down without a transfer of its leadership still receives appends that the
+    // other servers forward.
+    if (route === "leader" && leader?.isLeaving === false) {
+      if (leader.isReady) return leader;
+      if (leader.isPending) return "wait";
+    }
+    if (route === "follower") {
+      const staying = followers.filter(({ isReady, isLeaving }) => isReady && !isLeaving);
+      const states = staying.map((server) => this.#servers.health.stateOf(server));
+      const serving = staying.filter((_, at) => states[at] === "serving");
+      if (serving.length > 0) return this.#next(serving);
+      if (states.includes("unknown") || followers.some(({ isPending }) => isPending)) return "wait";
+      if (leader?.isReady === true && this.#isPreferred(leader)) return leader;
+    }
+    return this.#any();
+  }
+
+  #any(): ServerConnection | "wait" | "none" {
+    const { all } = this.#servers;
+    const ready = all.filter(({ isReady }) => isReady);
+    if (ready.length === 0) return all.some(({ isPending }) => isPending) ? "wait" : "none";
+    const preferred = ready.filter((server) => this.#isPreferred(server));
+    if (preferred.length > 0) return this.#next(preferred);
+    // Without a leader no server is ready, but those that have records still answer reads.
+    const staying = ready.filter(({ isLeaving }) => !isLeaving);
+    return this.#next(staying.length > 0 ? staying : ready);
+  }
+
+  #isPreferred(server: ServerConnection): boolean {
+    const { all, health } = this.#servers;
+    return !server.isLeaving && (all.length === 1 || health.stateOf(server) !== "not-serving");
+  }
+
+  #next(ready: readonly ServerConnection[]): ServerConnection {
+    const turn = this.#rotation.next;
+    this.#rotation.next = (turn + 1) % Number.MAX_SAFE_INTEGER;
+    return ready[turn % ready.length] as ServerConnection;
+  }
+}
+
+function isReadyOrPending({ isReady, isPending }: ServerConnection): boolean {
+  return isReady || isPending;
+}
+
+/** What the status of a call reveals about its server. */
+function doubtOf(
+  code: number,
+  metadata: Metadata,
+  route: Route,
+  isLeader: boolean,
+): Doubt | undefined {
+  if (code === GRPC_STATUS.CANCELLED || code === GRPC_STATUS.DEADLINE_EXCEEDED) {
+    return route === "leader" ? "silent" : undefined;
+  }
+  if (code !== GRPC_STATUS.UNAVAILABLE) return undefined;
+  const error = fromServiceError({ code, details: "", metadata });
+  if (error.code === "NOT_LEADER") return route === "leader" ? "not-leader" : undefined;
+  if (!error.notAppended) return undefined;
+  // A follower also returns this for an append that it cannot forward to a leader.
+  return route === "leader" && !isLeader ? "not-leader" : "leaving";
+}
+
+function queued(): PickResult {
+  return {
+    pickResultType: experimental.PickResultType.QUEUE,
+    subchannel: null,
+    status: null,
+    onCallStarted: null,
+    onCallEnded: null,
+  };
+}
+
+function complete(
+  subchannel: Subchannel,
+  onCallStarted: () => void,
+  onCallEnded: PickResult["onCallEnded"],
+): PickResult {
+  return {
+    pickResultType: experimental.PickResultType.COMPLETE,
+    subchannel,
+    status: null,
+    onCallStarted,
+    onCallEnded,
+  };
+}
+
+function unavailable(servers: readonly ServerConnection[]): PickResult {
+  return {
+    pickResultType: experimental.PickResultType.TRANSIENT_FAILURE,
+    subchannel: null,
+    status: unavailableStatus(servers),
+    onCallStarted: null,
+    onCallEnded: null,
+  };
+}

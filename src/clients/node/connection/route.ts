@@ -1,0 +1,48 @@
+import type { Metadata } from "@grpc/grpc-js";
+import { LOG_SERVICE } from "#protocols/api";
+
+/** The servers that a call may go to. */
+export type Route = "leader" | "follower" | "any";
+
+/**
+ * The key for the route in a call's pick information. grpc-js does not pass the method to a picker.
+ */
+export const ROUTE_KEY = "proglog.route";
+
+/**
+ * Appends and the calls of consumers go to the leader, and reads to followers. `GetOffsets` also goes to followers: on a
+ * learner that is still copying the log, the log would seem too short. Other calls go to any
+ * server.
+ */
+export function routeOf(path: string): Route {
+  const [, service, method = ""] = path.split("/");
+  if (service !== LOG_SERVICE) return "any";
+  if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work"))
+    return "leader";
+  const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
+  return reads ? "follower" : "any";
+}
+
+/** What one call and the picker tell each other. Without a cluster address, there is no picker. */
+export interface Routing {
+  /** Replaces the route of the method. */
+  readonly route?: Route | undefined;
+  /** Called repeatedly while the server of the call is not ready, and another one is. */
+  readonly onUnready?: (() => void) | undefined;
+  /** Set by the picker: the next calls avoid the server of this one. */
+  avoidServer?: () => void;
+}
+
+/** Pickers get copies of a call's metadata, which share only their options. These are not sent. */
+export function setRouting(metadata: Metadata, routing: Routing | undefined): Metadata {
+  if (routing !== undefined) metadata.setOptions({ routing } as object);
+  return metadata;
+}
+
+export function routingOf(metadata: Metadata): Routing | undefined {
+  return (metadata.getOptions() as { routing?: Routing }).routing;
+}
+
+export function isRoute(word: string | undefined): word is Route {
+  return word === "leader" || word === "follower" || word === "any";
+}

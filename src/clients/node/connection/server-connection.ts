@@ -1,0 +1,248 @@
+import { type ChannelOptions, connectivityState, type experimental } from "@grpc/grpc-js";
+import * as limits from "../limits.ts";
+import { withFields } from "#base";
+import { formatHostPort, type HostPort } from "./addresses.ts";
+import {
+  CERTIFICATE_REFUSED,
+  connectProblem,
+  type ConnectProblem,
+  NEEDS_TLS,
+  type TlsProblem,
+} from "./connect-problem.ts";
+import { requiresTls } from "./tls-probe.ts";
+
+/**
+ * A channel option: the time limit of the first connection attempt. Default:
+ * `limits.clientConnectTimeoutMs`.
+ */
+export const CONNECT_TIMEOUT_OPTION = "proglog.connect_timeout_ms";
+/** A channel option: 1 if the connection is known to be plaintext. */
+export const PLAINTEXT_OPTION = "proglog.plaintext";
+/** A channel option: 1 if the client has a certificate. */
+export const CERTIFICATE_OPTION = "proglog.has_certificate";
+/**
+ * A channel option: 1 if the client used other certificates before. Servers that reject the new
+ * ones may not have reloaded their authorities yet, so the client continues to retry.
+ */
+export const RENEWED_OPTION = "proglog.renewed";
+/**
+ * Makes the options of each subchannel different: grpc-js reuses a subchannel if all options are
+ * the same.
+ */
+const SUBCHANNEL_OPTION = "proglog.subchannel";
+let subchannels = 0;
+
+type Subchannel = ReturnType<experimental.ChannelControlHelper["createSubchannel"]>;
+
+/** Events of a connection, for the balancer. */
+export interface ServerConnectionEvents {
+  /** The connection became usable or unusable, or an attempt failed again. */
+  readonly changed: (server: ServerConnection) => void;
+  /** A usable connection broke. */
+  readonly lost: (server: ServerConnection) => void;
+}
+
+/**
+ * The connection to one server. It is reopened after a failure, with grpc-js's growing delays, and
+ * the host name is resolved at each attempt. An attempt that takes too long is replaced by another:
+ * grpc-js has no time limit of its own, and the kernel's is minutes, while the name may already
+ * have a new address.
+ */
+export class ServerConnection {
+  readonly address: string;
+  readonly #create: () => Subchannel;
+  readonly #events: ServerConnectionEvents;
+  readonly #firstTimeoutMs: number;
+  readonly #where: HostPort;
+  readonly #isPlaintext: boolean;
+  readonly #hasCertificate: boolean;
+  #timeoutMs: number;
+  /**
+   * For the current or the next attempt. A socket listens to its signal for its whole life, so each
+   * attempt has its own.
+   */
+  #abort = new AbortController();
+  #subchannel: Subchannel;
+  #problem: ConnectProblem | undefined;
+  /**
+   * The connection, or an earlier one with other certificates, has worked: a TLS problem may be
+   * temporary.
+   */
+  #isProven: boolean;
+  /** Consecutive connections that the server closed after the handshake without a reason. */
+  #hangUps = 0;
+  #overdue: NodeJS.Timeout | undefined;
+  #isClosed = false;
+  readonly #closing = new AbortController();
+  #leavesUntilMs = 0;
+
+  constructor(
+    helper: experimental.ChannelControlHelper,
+    where: HostPort,
+    options: ChannelOptions,
+    events: ServerConnectionEvents,
+  ) {
+    this.address = formatHostPort(where);
+    this.#create = () => {
+      this.#abort = new AbortController();
+      const signal = (): AbortSignal => this.#abort.signal;
+      // grpc-js passes this object to `net.connect`, which reads `signal` at that time.
+      const address = {
+        host: where.host,
+        port: where.port,
+        get signal() {
+          return signal();
+        },
+      };
+      return helper.createSubchannel(
+        address,
+        withFields(options, { [SUBCHANNEL_OPTION]: subchannels++ }),
+      );
+    };
+    this.#events = events;
+    this.#where = where;
+    this.#isPlaintext = options[PLAINTEXT_OPTION] === 1;
+    this.#hasCertificate = options[CERTIFICATE_OPTION] === 1;
+    this.#isProven = options[RENEWED_OPTION] === 1;
+    this.#firstTimeoutMs = Number(options[CONNECT_TIMEOUT_OPTION] ?? limits.clientConnectTimeoutMs);
+    this.#timeoutMs = this.#firstTimeoutMs;
+    this.#subchannel = this.#create();
+    this.#begin();
+  }
+
+  /** Replaced when an attempt to connect takes too long. */
+  get subchannel(): Subchannel {
+    return this.#subchannel;
+  }
+
+  get isReady(): boolean {
+    return !this.#isClosed && this.subchannel.getConnectivityState() === connectivityState.READY;
+  }
+
+  /** The first attempt, or the first one after a lost connection, is running and has not failed. */
+  get isPending(): boolean {
+    return !this.#isClosed && !this.isReady && this.#problem === undefined;
+  }
+
+  /** The server has recently refused a call, for example because it is shutting down. */
+  get isLeaving(): boolean {
+    return this.#leavesUntilMs > 0 && performance.now() < this.#leavesUntilMs;
+  }
+
+  /**
+   * Marks the server as one to avoid, for a limited time. A restarted server has a new connection.
+   */
+  markLeaving(): void {
+    this.#leavesUntilMs = performance.now() + limits.leavingPassedOverMs;
+  }
+
+  /** Why the connection cannot be used. */
+  get problem(): string {
+    return this.#problem?.text ?? "not connected yet";
+  }
+
+  /** What must be changed before the connection can work; undefined if a retry may help. */
+  get tlsProblem(): TlsProblem | undefined {
+    return this.#isProven ? undefined : this.#problem?.tls;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#closing.abort();
+    this.#end();
+  }
+
+  #begin(): void {
+    this.#subchannel.ref();
+    this.#subchannel.addConnectivityStateListener(this.#onState);
+    const state = this.#subchannel.getConnectivityState();
+    if (state === connectivityState.CONNECTING) this.#limit();
+    else if (state !== connectivityState.READY) this.#subchannel.startConnecting();
+  }
+
+  /**
+   * Running calls of an open connection continue. An unfinished attempt is aborted, because it
+   * would keep the process alive.
+   */
+  #end(): void {
+    const isThere = this.#subchannel.getConnectivityState() === connectivityState.READY;
+    this.#leave();
+    if (!isThere) this.#abort.abort();
+  }
+
+  #leave(): void {
+    clearTimeout(this.#overdue);
+    this.#subchannel.removeConnectivityStateListener(this.#onState);
+    this.#subchannel.unref();
+  }
+
+  #limit(): void {
+    this.#overdue = setTimeout(() => {
+      this.#problem ??= { text: `not connected after ${this.#timeoutMs} ms` };
+      // A slow or distant server gets more time at each attempt.
+      this.#timeoutMs = Math.min(2 * this.#timeoutMs, limits.clientConnectTimeoutMsMax);
+      this.#end();
+      this.#subchannel = this.#create();
+      this.#begin();
+      this.#events.changed(this);
+    }, this.#timeoutMs);
+    this.#overdue.unref();
+  }
+
+  readonly #onState: experimental.ConnectivityStateListener = (
+    subchannel,
+    before,
+    state,
+    _keepaliveMs,
+    errorMessage,
+  ) => {
+    clearTimeout(this.#overdue);
+    if (state === connectivityState.CONNECTING) this.#limit();
+    if (state === connectivityState.READY) {
+      this.#problem = undefined;
+      this.#isProven = true;
+      this.#leavesUntilMs = 0;
+      this.#timeoutMs = this.#firstTimeoutMs;
+    }
+    if (state === connectivityState.TRANSIENT_FAILURE) {
+      this.#problem = this.#problemOf(errorMessage);
+      this.#abort = new AbortController();
+    }
+    if (before === connectivityState.READY) {
+      // Running calls may continue on the old connection. Aborting an attempt with the same signal
+      // would end them.
+      this.#leave();
+      this.#subchannel = this.#create();
+      this.#begin();
+      this.#events.lost(this);
+    } else if (state === connectivityState.IDLE) subchannel.startConnecting();
+    this.#events.changed(this);
+  };
+
+  /**
+   * When the server closes a connection without a reason for the first time, the cause is still
+   * unknown. Another connection shows whether the server requires TLS, or rejects the client's
+   * certificate.
+   */
+  #problemOf(errorMessage: string | undefined): ConnectProblem | undefined {
+    const [isPlaintext, hasCertificate] = [this.#isPlaintext, this.#hasCertificate];
+    const { hungUp = false, ...problem } = connectProblem(errorMessage, {
+      isPlaintext,
+      hasCertificate,
+    });
+    this.#hangUps = hungUp ? this.#hangUps + 1 : 0;
+    if (!hungUp || this.#isProven || !(isPlaintext || hasCertificate)) return problem;
+    if (hasCertificate) {
+      return this.#hangUps >= limits.tlsHangUpsMin ? CERTIFICATE_REFUSED : this.#problem;
+    }
+    if (this.#hangUps === 1 && this.#problem === undefined) void this.#probe(problem);
+    return this.#problem;
+  }
+
+  async #probe(problem: ConnectProblem): Promise<void> {
+    const isTls = await requiresTls(this.#where, this.#closing.signal);
+    if (this.#isClosed || this.#isProven) return;
+    this.#problem = isTls ? NEEDS_TLS : problem;
+    this.#events.changed(this);
+  }
+}

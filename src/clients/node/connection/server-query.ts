@@ -1,0 +1,87 @@
+import { Metadata, status as STATUS } from "@grpc/grpc-js";
+import {
+  decodeGetServersResponse,
+  decodeIsServing,
+  encodeGetServersRequest,
+  fromServiceError,
+  HEALTH_METHODS,
+  LOG_METHODS,
+  type ServerListings,
+} from "#protocols/api";
+import { ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { ServerConnection } from "./server-connection.ts";
+
+/**
+ * A gRPC frame begins with a byte for compression, which this client never requests, and a length
+ * of four bytes.
+ */
+const FRAME_HEAD_BYTES = 5;
+
+export async function queryServers(server: ServerConnection): Promise<ServerListings> {
+  const { path } = LOG_METHODS.GetServers;
+  const answer = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
+  return decodeGetServersResponse(answer);
+}
+
+/** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
+export async function isServing(server: ServerConnection): Promise<boolean> {
+  try {
+    const { path } = HEALTH_METHODS.Check;
+    return decodeIsServing(await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs));
+  } catch (caught) {
+    return !ProglogError.from(caught).retryable && server.isReady;
+  }
+}
+
+/**
+ * Makes a call on an existing connection with that connection's credentials. It uses the
+ * subchannel directly, because the channel needs the result of this call to choose a server.
+ */
+async function query(
+  { address, subchannel }: ServerConnection,
+  path: string,
+  request: Buffer,
+  timeoutMs: number,
+): Promise<Buffer> {
+  const [, service, method] = path.split("/");
+  const callCredentials = await subchannel
+    .getCallCredentials()
+    .generateMetadata({ method_name: path, service_url: `https://${address}/${service}` });
+  const metadata = new Metadata();
+  metadata.merge(callCredentials);
+  return new Promise((resolve, reject) => {
+    let body: Buffer | undefined;
+    // Must run in the same turn as the check that the connection is open: `createCall` throws
+    // otherwise.
+    const call = subchannel.getRealSubchannel().createCall(
+      metadata,
+      address,
+      path,
+      {
+        onReceiveMetadata: () => undefined,
+        onReceiveMessage: (frame: Buffer) => {
+          body = frame.subarray(FRAME_HEAD_BYTES);
+        },
+        onReceiveStatus: (status) => {
+          clearTimeout(timer);
+          if (status.code !== STATUS.OK || body === undefined) reject(fromServiceError(status));
+          else resolve(body);
+        },
+      },
+      0,
+    );
+    const timer = setTimeout(() => {
+      const message = `${address} has not answered ${method} within ${timeoutMs} ms`;
+      reject(new ProglogError("DEADLINE_EXCEEDED", message));
+      call.cancelWithStatus(STATUS.CANCELLED, message);
+    }, timeoutMs);
+    timer.unref();
+    const frame = Buffer.alloc(FRAME_HEAD_BYTES + request.length);
+    frame.writeUInt32BE(request.length, 1);
+    frame.set(request, FRAME_HEAD_BYTES);
+    call.startRead();
+    call.sendMessageWithContext({}, frame);
+    call.halfClose();
+  });
+}

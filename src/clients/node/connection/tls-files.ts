@@ -1,0 +1,113 @@
+import { readFileSync } from "node:fs";
+import { readFile, stat } from "node:fs/promises";
+import { isShortage, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { ClientTls, TlsMaterial } from "./credentials.ts";
+
+/**
+ * Watches the files of a client's TLS material. A change is used after two checks with the same
+ * result, so that files that are replaced one after the other are read together. If the new files
+ * are invalid, the old material stays in use.
+ */
+export class TlsFiles implements Disposable {
+  readonly #tls: ClientTls;
+  readonly #onChange: (material: TlsMaterial) => void;
+  readonly #paths: readonly string[];
+  #seen: string | undefined;
+  #inUse: string;
+  #changed: string | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  /** `material` is what was read before. If `onChange` throws, the old material stays in use. */
+  constructor(tls: ClientTls, material: TlsMaterial, onChange: (material: TlsMaterial) => void) {
+    this.#tls = tls;
+    this.#inUse = contentOf(material);
+    this.#onChange = onChange;
+    this.#paths = [tls.caFile, tls.certFile, tls.keyFile].filter((path) => path !== undefined);
+    if (this.#paths.length > 0) this.#wait();
+  }
+
+  /** Reads the files. Throws `CONFIGURATION`. */
+  static read(tls: ClientTls): TlsMaterial {
+    const one = (pem: ClientTls["ca"], path: string | undefined): ClientTls["ca"] => {
+      if (path === undefined) return pem;
+      try {
+        return readFileSync(path);
+      } catch (cause) {
+        const message = `${path} cannot be read: ${ProglogError.from(cause).message}`;
+        throw new ProglogError("CONFIGURATION", message, { cause });
+      }
+    };
+    return {
+      ca: one(tls.ca, tls.caFile),
+      cert: one(tls.cert, tls.certFile),
+      key: one(tls.key, tls.keyFile),
+    };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  #wait(): void {
+    if (this.#isClosed) return;
+    this.#timer = setTimeout(() => {
+      void this.#look().then(() => this.#wait());
+    }, limits.clientFileCheckIntervalMs);
+    this.#timer.unref();
+  }
+
+  async #look(): Promise<void> {
+    const signature = (await Promise.all(this.#paths.map(signatureOf))).join(" ");
+    // The files may have been in the middle of a change when they were first read, so the first
+    // check never counts as settled.
+    const isSettled = signature === this.#changed;
+    this.#changed = signature;
+    if (!isSettled || signature === this.#seen) return;
+    try {
+      const material = await this.#readAll();
+      if (this.#isClosed) return;
+      const content = contentOf(material);
+      if (content !== this.#inUse) this.#onChange(material);
+      this.#inUse = content;
+    } catch (error) {
+      // Too few file descriptors or too little memory: the next check reads the files again.
+      if (isShortage(error)) return;
+      // A partly written file, or a key without its certificate: wait for the next change.
+    }
+    this.#seen = signature;
+  }
+
+  async #readAll(): Promise<TlsMaterial> {
+    const { ca, cert, key, caFile, certFile, keyFile } = this.#tls;
+    const one = (pem: ClientTls["ca"], path: string | undefined) =>
+      path === undefined ? pem : readFile(path);
+    return {
+      ca: await one(ca, caFile),
+      cert: await one(cert, certFile),
+      key: await one(key, keyFile),
+    };
+  }
+}
+
+function contentOf({ ca, cert, key }: TlsMaterial): string {
+  return [ca, cert, key]
+    .map((pem) => (pem === undefined ? "" : Buffer.from(pem).toString()))
+    .join();
+}
+
+/** Changes when the file is modified, replaced, deleted or created. */
+async function signatureOf(path: string): Promise<string> {
+  try {
+    const { dev, ino, size, mtimeNs, ctimeNs } = await stat(path, { bigint: true });
+    return `${dev}:${ino}:${size}:${mtimeNs}:${ctimeNs}`;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code ?? "unreadable";
+  }
+}

@@ -1,0 +1,110 @@
+import { context, ROOT_CONTEXT } from "@opentelemetry/api";
+import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "#protocols/api";
+import {
+  DEFAULT_TOPIC,
+  keepAlive,
+  systemClock,
+  systemRandom,
+  type WorkRequest,
+  type WorkResponse,
+} from "#base";
+import {
+  checkWholeTopic,
+  type Consumer,
+  type ConsumerOptions,
+  GroupConsumer,
+  type RunningConsumer,
+  type WorkerPorts,
+} from "#clients/core";
+import { inBytes } from "../arguments.ts";
+import { type Connection, decodeAnswer } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { warn } from "../warnings.ts";
+import { startHandlerSpan } from "./handler-span.ts";
+import { heldByOldServer } from "./held-by-old-server.ts";
+import { WorkStreams } from "./work-streams.ts";
+
+/** The consumers of a client. Their calls take no turns with its other calls. */
+export class Consumers {
+  readonly #connection: Connection;
+  readonly #ports: WorkerPorts;
+  readonly #running = new Set<RunningConsumer>();
+  readonly #streams: WorkStreams;
+  #resultsSentAtMs = -Infinity;
+  #isClosing = false;
+  #afterLast: (() => void) | undefined;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+    this.#streams = new WorkStreams(connection);
+    this.#ports = {
+      work: (request, signal) => this.#work(request, signal),
+      clock: systemClock,
+      random: systemRandom,
+      nextTurn: (callback) => void setImmediate(callback),
+      warn,
+      heldBack: (topic) => heldByOldServer(connection, topic),
+      inBytes,
+      started: (consumer) => this.#started(consumer),
+      trace: startHandlerSpan,
+    };
+  }
+
+  get areRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
+  open({ log, partition }: RequestedTarget, group: string, options: ConsumerOptions): Consumer {
+    checkWholeTopic(partition);
+    return new GroupConsumer(this.#ports, log || DEFAULT_TOPIC, group, options);
+  }
+
+  /**
+   * Closes the running consumers, and then calls `disconnect`. Like `Consumer.close`, it does not wait for
+   * a handler that may be its caller. `disconnect` then follows later, because the result must be sent.
+   */
+  async close(disconnect: () => Promise<void>): Promise<void> {
+    const last = (): Promise<void> => {
+      this.#isClosing = false;
+      this.#afterLast = undefined;
+      return disconnect();
+    };
+    this.#isClosing = true;
+    await Promise.all(Array.from(this.#running, (consumer) => consumer.close()));
+    if (this.areRunning) this.#afterLast = () => void last();
+    else await last();
+  }
+
+  #started(consumer: RunningConsumer): () => void {
+    const release = keepAlive();
+    this.#running.add(consumer);
+    // The consumer can be closed only when it has completed its start.
+    if (this.#isClosing) queueMicrotask(() => void consumer.close());
+    return () => {
+      release();
+      this.#running.delete(consumer);
+      if (this.areRunning) return;
+      this.#streams.endIdle();
+      this.#afterLast?.();
+    };
+  }
+
+  #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
+    const bytes = encodeWorkRequest(request);
+    // A call serves many records, so it is no part of the trace of the handler that finished last.
+    return context.with(ROOT_CONTEXT, async () => {
+      if (request.results.length > 0 && this.#followsClosely()) {
+        return decodeAnswer(decodeWorkResponse, await this.#streams.call(bytes, signal));
+      }
+      const options = { signal, timeoutMs: request.waitMs + limits.workTimeoutMs };
+      return this.#connection.unary("Work", bytes, decodeWorkResponse, options);
+    });
+  }
+
+  /** Notes a call with results. For a single one, a stream would cost more than it saves. */
+  #followsClosely(): boolean {
+    const beforeMs = this.#resultsSentAtMs;
+    this.#resultsSentAtMs = systemClock.monotonic();
+    return this.#resultsSentAtMs - beforeMs < limits.workStreamIdleMs;
+  }
+}

@@ -1,0 +1,61 @@
+import {
+  context,
+  propagation,
+  ROOT_CONTEXT,
+  SpanKind,
+  SpanStatusCode,
+  type TextMapGetter,
+  type TextMapSetter,
+  trace,
+} from "@opentelemetry/api";
+import type { RecordHeader } from "#base";
+import type { Delivery, HandlerSpan } from "#clients/core";
+
+const getter: TextMapGetter<readonly RecordHeader[]> = {
+  keys: (headers) => headers.map(({ key }) => key),
+  get: (headers, name) => {
+    const value = headers.findLast(({ key }) => key === name)?.value;
+    return value ? Buffer.from(value).toString() : undefined;
+  },
+};
+
+const setter: TextMapSetter<RecordHeader[]> = {
+  set: (headers, key, value) => void headers.push({ key, value: Buffer.from(value) }),
+};
+
+/**
+ * The span of a handler, which continues the trace in the record's headers. Undefined unless the program
+ * uses OpenTelemetry with a propagator. Names follow OpenTelemetry's conventions for messaging.
+ */
+export function startHandlerSpan(record: Delivery, group: string): HandlerSpan | undefined {
+  if (propagation.fields().length === 0) return undefined;
+  const parent = propagation.extract(ROOT_CONTEXT, record.headers, getter);
+  const attributes = {
+    "messaging.system": "proglog",
+    "messaging.operation.type": "process",
+    "messaging.operation.name": "process",
+    "messaging.destination.name": record.topic,
+    "messaging.destination.partition.id": String(record.partition),
+    "messaging.consumer.group.name": group,
+    "proglog.offset": record.offset,
+    "proglog.attempt": record.attempt,
+  };
+  const span = trace
+    .getTracer("proglog")
+    .startSpan(`process ${record.topic}`, { kind: SpanKind.CONSUMER, attributes }, parent);
+  const own = trace.setSpan(parent, span);
+  return {
+    within: (call) => context.with(own, call),
+    carriedBy: ({ value, key, headers = [], timestampMs }) => {
+      const added: RecordHeader[] = [];
+      propagation.inject(own, added, setter);
+      // A handler that passes on the headers of its record would otherwise leave out its own span.
+      const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
+      return { value, key, headers: [...kept, ...added], timestampMs };
+    },
+    end: (failure) => {
+      if (failure !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: failure });
+      span.end();
+    },
+  };
+}

@@ -1,0 +1,207 @@
+import {
+  decodeConsumeResponse,
+  decodeGetOffsetsResponse,
+  decodeLinearizableOffsets,
+  encodeConsumeRequest,
+  encodeGetOffsetsRequest,
+  type Offsets,
+  type RequestedTopic,
+  type TopicOffsets,
+} from "#protocols/api";
+import {
+  DEFAULT_TOPIC,
+  endByError,
+  type HeldRange,
+  heldRange,
+  type IncompleteOptions,
+  located,
+  offsetOutOfRange,
+  type PartitionEnds,
+  readable,
+  readBatchHeader,
+  reading,
+  reportIncomplete,
+  type TopicPartition,
+  withFields,
+} from "#base";
+import type { OwnEnd } from "#clients/core";
+import { checkOffset, checkRecords } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import type { OffsetsOptions, ReadOptions, RecordsOptions } from "../options.ts";
+import { warn } from "../warnings.ts";
+import { type BatchSource, type LastBatch, readBatches, type ReadRange } from "./read-batches.ts";
+import type { ReadRecord } from "./read-record.ts";
+
+/** A range, and the committed records that it leaves out. */
+export interface ResolvedRange extends ReadRange, IncompleteOptions {
+  readonly heldBack: readonly HeldRange[];
+}
+
+/** The calls that read one partition. `Topic` describes them. */
+export class PartitionReader implements TopicPartition {
+  readonly topic: string;
+  readonly partition: number;
+  readonly #calls: Calls;
+  readonly #target: RequestedTopic;
+
+  constructor(calls: Calls, target: RequestedTopic) {
+    this.topic = target.log || DEFAULT_TOPIC;
+    this.partition = target.partition ?? 0;
+    this.#calls = calls;
+    this.#target = target;
+  }
+
+  read(offset: number, options: ReadOptions): Promise<ReadRecord> {
+    return reading(async () => {
+      checkOffset(offset);
+      if (options.minOffset !== undefined) checkOffset(options.minOffset, "minOffset");
+      const range = this.#range(options, offset, offset + 1, undefined);
+      const request = encodeConsumeRequest(
+        withFields(range, { offset, maxRecords: 0, maxBytes: 0 }),
+      );
+      const record = await this.#calls.read("Consume", request, decodeConsumeResponse, options);
+      return located(readable(record), this);
+    });
+  }
+
+  async offsets(options: OffsetsOptions): Promise<Offsets> {
+    const known = await this.offsetsOfOneServer(options);
+    const isLinearizable = options.consistency === "linearizable";
+    const { next: end, stable } = isLinearizable ? await this.#linearizableEnd(options) : known;
+    const next = Math.max(known.next, end);
+    // The server cannot tell the time of records that it does not have: the first of them is the
+    // answer.
+    const isAsked = options.timestampMs !== undefined && next > known.next;
+    const atTimestamp = known.atTimestamp ?? (isAsked ? known.next : undefined);
+    return { lowest: known.lowest, next, atTimestamp, ...(stable !== undefined && { stable }) };
+  }
+
+  /** The offsets of one server's copy. */
+  offsetsOfOneServer(options: OffsetsOptions, linearizable = false): Promise<TopicOffsets> {
+    const { topicEpoch: topicEpochMin } = this.#ownEnd;
+    const { timestampMs } = options;
+    const request = encodeGetOffsetsRequest(
+      withFields(this.#target, {
+        topicEpochMin,
+        timestampMs,
+        linearizable,
+      }),
+    );
+    return reading(() =>
+      this.#calls.read("GetOffsets", request, decodeGetOffsetsResponse, options),
+    );
+  }
+
+  /** A whole read, which reports at its end what it has left out. */
+  batches(range: ResolvedRange): BatchSource {
+    const batches = this.part(range);
+    return range.heldBack.length === 0 ? batches : this.#reporting(batches, range);
+  }
+
+  async *#reporting(source: BatchSource, range: ResolvedRange): BatchSource {
+    let left = range.limit ?? Infinity;
+    for await (const batches of source) {
+      for (const batch of batches) {
+        const { baseOffset, recordCount } = readBatchHeader(batch);
+        left -= Math.max(0, recordCount - Math.max(0, range.from - baseOffset));
+      }
+      yield batches;
+    }
+    if (left > 0) reportIncomplete(this.topic, range.heldBack, range, warn);
+  }
+
+  /** A part of a read. */
+  part(range: ReadRange, last?: LastBatch): BatchSource {
+    const { connection, timeoutMs, followRetry, retry } = this.#calls;
+    return readBatches(connection, range, range.follow ? followRetry : retry, timeoutMs, last);
+  }
+
+  /** Converts a position to offsets. Calls the server only if necessary. */
+  async resolve(options: RecordsOptions): Promise<ResolvedRange> {
+    checkRecords(options);
+    const { from = "start", follow = false, onIncomplete } = options;
+    if (typeof from === "number" && follow) {
+      return withFields(this.#range(options, from, Infinity, undefined), { heldBack: [] });
+    }
+    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
+    const { lowest, next, stable, atTimestamp, topicEpoch } = offsets;
+    let latest: PartitionEnds = offsets;
+    // The server may not have the records yet that another server acknowledged to this client.
+    const own = this.#ownEnd;
+    const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
+    // A read ends before an open transaction, unless it needs records behind it.
+    let readEnd = Math.max(stable ?? next, ownNext, (options.minOffset ?? -1) + 1);
+    let logEnd = Math.max(next, readEnd);
+    // Records acknowledged to other clients matter only in these two cases, which need a
+    // linearizable read.
+    const isShort = typeof from === "number" && from > logEnd;
+    const isLinearizable = options.consistency === "linearizable";
+    if (isShort || isLinearizable) {
+      latest = await this.#linearizableEnd(options);
+      logEnd = Math.max(logEnd, latest.next);
+      readEnd = isLinearizable ? logEnd : Math.max(readEnd, latest.stable ?? latest.next);
+    }
+    let start: number;
+    if (typeof from === "number") start = from;
+    else if (from === "start") start = lowest;
+    else if (from === "end") start = readEnd;
+    // If the server has no record since then, the first record that it lacks may be the one.
+    else start = atTimestamp ?? next;
+    if (start > logEnd || start < lowest) {
+      throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
+    }
+    const range = this.#range(options, start, follow ? Infinity : readEnd, topicEpoch);
+    // A read from the end asks for no record that exists.
+    const position = from === "end" ? Infinity : Math.max(start, range.end);
+    const heldBack = heldRange(this.partition, latest, position);
+    return withFields(range, { heldBack, onIncomplete });
+  }
+
+  /** `next` is one past the last record that was acknowledged to any client before this call. */
+  async #linearizableEnd({ signal }: CallOptions): Promise<PartitionEnds> {
+    const request = encodeGetOffsetsRequest(
+      withFields(this.#target, {
+        timestampMs: undefined,
+        linearizable: true,
+      }),
+    );
+    const offsets = await reading(() =>
+      this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
+    );
+    return offsets ?? { next: await this.#endByError(signal) };
+  }
+
+  /** The same for a server of version 0.1.0, which has no linearizable `GetOffsets`. */
+  #endByError(signal: AbortSignal | undefined): Promise<number> {
+    return endByError((offset) => this.read(offset, { signal }));
+  }
+
+  get #ownEnd(): OwnEnd {
+    return this.#calls.ownEnd(this.#target);
+  }
+
+  #range(
+    options: RecordsOptions,
+    from: number,
+    end: number,
+    topicEpoch: number | undefined,
+  ): ReadRange {
+    const { minOffset } = options;
+    const own = minOffset === undefined && this.#ownEnd.next > 0 ? this.#ownEnd : undefined;
+    return {
+      topicEpoch: topicEpoch ?? this.#target.topicEpoch,
+      topicEpochMin: own?.topicEpoch,
+      from,
+      end,
+      limit: options.limit ?? Infinity,
+      follow: options.follow ?? false,
+      log: this.#target.log,
+      partition: this.#target.partition,
+      linearizable: options.consistency === "linearizable",
+      minOffset: own === undefined ? minOffset : own.next - 1,
+      signal: options.signal,
+    };
+  }
+}

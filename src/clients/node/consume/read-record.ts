@@ -1,0 +1,145 @@
+import {
+  located,
+  readable,
+  type RecordCursor,
+  type RecordHeader,
+  type TopicPartition,
+  type ValueReader,
+} from "#base";
+
+/**
+ * The data of a record in the log. `client.read` and `client.records` return a `ReadRecord`, which
+ * also has `text()` and `json()`.
+ */
+export interface LogRecord {
+  readonly offset: number;
+  /** The term of the leader that accepted the record. */
+  readonly term: number;
+  /** Milliseconds since 1970. */
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+}
+
+/**
+ * A record that was read. `record.text()` returns its value as text, `record.json<Order>()` as
+ * JSON. The byte arrays are views of the received message: copy them if you keep them for long.
+ * `topic` and `partition` are enumerable only in the records of a whole topic.
+ */
+export interface ReadRecord extends LogRecord, TopicPartition, ValueReader {}
+
+/** Makes the record at a cursor. */
+export type RecordAt = (cursor: RecordCursor, term: number, of: TopicPartition) => ReadRecord;
+
+/**
+ * `plain` makes object literals. `shared` costs a tenth: the methods are on a prototype, which strict
+ * comparisons detect.
+ */
+export interface RecordMakers {
+  readonly plain: RecordAt;
+  readonly shared: RecordAt;
+}
+
+/** Released programs compare and print these records, so their enumerable fields stay the same. */
+export const PARTITION_RECORDS: RecordMakers = {
+  plain: (cursor, term, of) => located(readable(dataAt(cursor, term)), of),
+  shared: (cursor, term, of) => new SharedRecord(cursor, term, of),
+};
+
+export const TOPIC_RECORDS: RecordMakers = {
+  plain: (cursor, term, { topic, partition }) => {
+    const { offset, timestampMs, key, value, headers } = dataAt(cursor, term);
+    return readable({ topic, partition, offset, term, timestampMs, key, value, headers });
+  },
+  shared: (cursor, term, of) => new SharedTopicRecord(cursor, term, of),
+};
+
+function dataAt(cursor: RecordCursor, term: number): LogRecord {
+  return {
+    offset: cursor.offset,
+    term,
+    timestampMs: cursor.timestampMs,
+    key: cursor.key(),
+    value: cursor.value(),
+    headers: cursor.headers(),
+  };
+}
+
+class SharedRecord implements ReadRecord {
+  readonly offset: number;
+  readonly term: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+  readonly #of: TopicPartition;
+  declare readonly text: ReadRecord["text"];
+  declare readonly json: ReadRecord["json"];
+
+  constructor(cursor: RecordCursor, term: number, of: TopicPartition) {
+    this.offset = cursor.offset;
+    this.term = term;
+    this.timestampMs = cursor.timestampMs;
+    this.key = cursor.key();
+    this.value = cursor.value();
+    this.headers = cursor.headers();
+    this.#of = of;
+  }
+
+  get topic(): string {
+    return this.#of.topic;
+  }
+
+  set topic(value: string) {
+    setOwn(this, "topic", value);
+  }
+
+  get partition(): number {
+    return this.#of.partition;
+  }
+
+  set partition(value: number) {
+    setOwn(this, "partition", value);
+  }
+}
+
+/** Released programs may add fields of these names to a record. */
+function setOwn(record: object, name: string, value: unknown): void {
+  Object.defineProperty(record, name, {
+    value,
+    writable: true,
+    enumerable: true,
+    configurable: true,
+  });
+}
+
+class SharedTopicRecord implements ReadRecord {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly term: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+  declare readonly text: ReadRecord["text"];
+  declare readonly json: ReadRecord["json"];
+
+  constructor(cursor: RecordCursor, term: number, of: TopicPartition) {
+    this.topic = of.topic;
+    this.partition = of.partition;
+    this.offset = cursor.offset;
+    this.term = term;
+    this.timestampMs = cursor.timestampMs;
+    this.key = cursor.key();
+    this.value = cursor.value();
+    this.headers = cursor.headers();
+  }
+}
+
+for (const { prototype } of [SharedRecord, SharedTopicRecord]) {
+  readable(prototype);
+  // With this constructor, most test frameworks print and compare it like an object literal.
+  Object.defineProperty(prototype, "constructor", { value: Object });
+}

@@ -1,0 +1,228 @@
+import {
+  abortError,
+  checkBatchChecksum,
+  isCompressed,
+  onAbort,
+  readBatchHeader,
+  readError,
+  RecordCursor,
+  type TopicPartition,
+} from "#base";
+import { inflateBatch } from "#storage/compression";
+import type { RecordsOptions } from "../options.ts";
+import { PARTITION_RECORDS, type ReadRecord, type RecordMakers } from "./read-record.ts";
+
+/** How far a stream has returned the records of a partition. */
+export interface PartitionProgress extends TopicPartition {
+  /** The offset after the last returned record, at first the start. The stream updates it. */
+  position: number;
+  /** Records from this offset on are not returned. */
+  readonly end: number;
+}
+
+/** The batches of one message of a server. */
+export interface Message {
+  readonly progress: PartitionProgress;
+  readonly batches: readonly Uint8Array[];
+}
+
+export type MessageSource = AsyncGenerator<Message, void, undefined>;
+
+type Signals = Pick<RecordsOptions, "signal" | "closeSignal">;
+
+/**
+ * The first records of a stream are plain objects, for strict comparisons in tests. Creating their
+ * methods costs 0.3 µs per record, more than everything else, so later records share a prototype.
+ */
+const PLAIN_RECORDS = 10_000;
+const DONE: IteratorReturnResult<undefined> = { done: true, value: undefined };
+
+/**
+ * The records of a range. It is not a generator because a record that has already arrived should
+ * cost only one promise.
+ */
+export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDisposable {
+  readonly #open: (signal: AbortSignal) => MessageSource;
+  readonly #signals: Signals;
+  readonly #makers: RecordMakers;
+  readonly #limit: number;
+  /** Aborted by the caller's signals, and by `return`. */
+  readonly #stop = new AbortController();
+  #isReturned = false;
+  /** Removes the listeners from the caller's signals, which may live as long as the program. */
+  #forget: () => void = () => undefined;
+  readonly #cursor = new RecordCursor({ inflate: () => this.#inflated as Uint8Array });
+  /** The records of the next batch if it is compressed. They are decompressed before it is opened. */
+  #inflated: Uint8Array | undefined;
+  #messages: MessageSource | undefined;
+  #progress: PartitionProgress = { topic: "", partition: 0, position: 0, end: 0 };
+  #batches: readonly Uint8Array[] = [];
+  #nextBatch = 0;
+  #term = 0;
+  #returnedCount = 0;
+  #isOpen = false;
+  /** Calls of `next` that wait for a message, in order. */
+  #queued = 0;
+  #tail: Promise<unknown> = Promise.resolve();
+
+  /** @private Made by `Client.records`. `open` is called when the first record is requested. */
+  constructor(
+    open: (signal: AbortSignal) => MessageSource,
+    signals: Signals,
+    makers: RecordMakers = PARTITION_RECORDS,
+    limit: number = Infinity,
+  ) {
+    this.#open = open;
+    this.#signals = signals;
+    this.#makers = makers;
+    this.#limit = limit;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<IteratorResult<ReadRecord, undefined>> {
+    if (this.#queued === 0) {
+      try {
+        const record = this.#take();
+        if (record !== undefined) return Promise.resolve({ done: false, value: record });
+      } catch (error) {
+        return this.#failWith(error);
+      }
+    }
+    this.#queued += 1;
+    const answer = this.#tail.then(() => this.#receive());
+    this.#tail = answer.then(ignore, ignore);
+    return answer;
+  }
+
+  async return(): Promise<IteratorReturnResult<undefined>> {
+    this.#isReturned = true;
+    this.#stopNow();
+    await this.#messages?.return();
+    return DONE;
+  }
+
+  /**
+   * Ends the stream. A loop over it ends without an exception, even while it waits for the next
+   * record.
+   */
+  async close(): Promise<void> {
+    await this.return();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
+  async #receive(): Promise<IteratorResult<ReadRecord, undefined>> {
+    try {
+      for (;;) {
+        this.#assertGoesOn();
+        const record = this.#take();
+        if (record !== undefined) return { done: false, value: record };
+        if (await this.#inflateNext()) continue;
+        this.#messages ??= this.#begin();
+        const message = await this.#messages.next();
+        if (message.done === true) {
+          this.#forget();
+          return DONE;
+        }
+        this.#progress = message.value.progress;
+        this.#batches = message.value.batches;
+        this.#nextBatch = 0;
+      }
+    } catch (error) {
+      if (this.#isReturned) return DONE;
+      return await this.#failWith(error);
+    } finally {
+      // Before the caller continues, so that its next call does not have to wait.
+      this.#queued -= 1;
+    }
+  }
+
+  #begin(): MessageSource {
+    const { signal, closeSignal } = this.#signals;
+    const forget = onAbort(signal, (error) => this.#stopNow(error));
+    const forgetClose = onAbort(closeSignal, () => void this.close().catch(ignore));
+    this.#forget = (): void => {
+      forget();
+      forgetClose();
+    };
+    this.#assertGoesOn();
+    return this.#open(this.#stop.signal);
+  }
+
+  async #failWith(error: unknown): Promise<never> {
+    await this.return();
+    throw readError(error);
+  }
+
+  #assertGoesOn(): void {
+    if (this.#stop.signal.aborted) throw abortError(this.#stop.signal);
+  }
+
+  /** Stops reading, and drops the records that have not been returned. */
+  #stopNow(reason?: Error): void {
+    this.#forget();
+    this.#dropBatches();
+    this.#stop.abort(reason);
+  }
+
+  #dropBatches(): void {
+    this.#batches = [];
+    this.#inflated = undefined;
+    this.#isOpen = false;
+  }
+
+  /** The next record of the received batches. */
+  #take(): ReadRecord | undefined {
+    const cursor = this.#cursor;
+    while (!this.#isOpen || !cursor.next()) {
+      const batch = this.#batches[this.#nextBatch];
+      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined))
+        return undefined;
+      this.#nextBatch += 1;
+      this.#openBatch(batch);
+    }
+    const progress = this.#progress;
+    if (cursor.offset >= progress.end) {
+      this.#dropBatches();
+      return undefined;
+    }
+    const makers = this.#makers;
+    const record =
+      this.#returnedCount < PLAIN_RECORDS
+        ? makers.plain(cursor, this.#term, progress)
+        : makers.shared(cursor, this.#term, progress);
+    progress.position = record.offset + 1;
+    this.#returnedCount += 1;
+    if (this.#returnedCount >= this.#limit) void this.close().catch(ignore);
+    return record;
+  }
+
+  /** Decompresses the next batch. Returns false if there is no such batch. */
+  async #inflateNext(): Promise<boolean> {
+    const batch = this.#batches[this.#nextBatch];
+    if (batch === undefined) return false;
+    checkBatchChecksum(batch, readBatchHeader(batch));
+    this.#inflated = (await inflateBatch(batch)).records;
+    return true;
+  }
+
+  #openBatch(batch: Uint8Array): void {
+    this.#isOpen = false;
+    const header = this.#cursor.open(batch);
+    this.#inflated = undefined;
+    // The producer made this checksum, so it covers the whole way of the record.
+    if (!isCompressed(batch)) checkBatchChecksum(batch, header);
+    this.#term = header.leaderEpoch;
+    this.#cursor.skipTo(this.#progress.position);
+    this.#isOpen = true;
+  }
+}
+
+function ignore(): void {
+  // The caller of `next` handles the outcome. Later calls only wait for the end of this one.
+}

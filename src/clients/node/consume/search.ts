@@ -1,0 +1,49 @@
+import { decodeSearchResponse, encodeSearchRequest } from "#protocols/api";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, pause, readable, reading, withFields } from "#base";
+import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "#base";
+import { searchPages } from "#clients/core";
+import type { Calls } from "../calls.ts";
+import * as limits from "../limits.ts";
+import { retrying } from "../retry.ts";
+import { warn } from "../warnings.ts";
+import { heldByOldServer } from "./held-by-old-server.ts";
+import type { ReadRecord } from "./read-record.ts";
+
+/** A record that a search has found. */
+export interface FoundRecord extends ReadRecord, FoundFacts {}
+
+export type SearchPages = AsyncGenerator<SearchPage<FoundRecord>, void, undefined>;
+
+export function search(
+  calls: Calls,
+  target: Pick<SearchRequest, "log" | "partition">,
+  options: SearchOptions,
+): SearchPages {
+  const { signal, follow = false } = options;
+  const topic = target.log || DEFAULT_TOPIC;
+  const call = (request: Buffer): Promise<SearchPage> => {
+    if (!follow) return calls.read("Search", request, decodeSearchResponse, { signal });
+    // Like a stream that follows the log, it outlasts the restart of a server.
+    const { followRetry: policy, budget, connection } = calls;
+    const timeoutMs = limits.attemptTimeoutMs;
+    return retrying(
+      { policy, budget, deadlineMs: Infinity, signal, isRepeatable: (error) => error.retryable },
+      () => connection.unary("Search", request, decodeSearchResponse, { signal, timeoutMs }),
+    );
+  };
+  const heldBehind = async ({ end }: SearchPage, { from, to }: SearchRequest) => {
+    if (follow || from === "end" || to !== "end") return [];
+    const held = await heldByOldServer(calls.connection, topic, signal);
+    return held.filter(({ partition, to: last }) => {
+      if (target.partition === ALL_PARTITIONS) return (end[partition] ?? 0) < last;
+      return partition === target.partition && (end[0] ?? 0) < last;
+    });
+  };
+  const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
+    const page = await reading(() => call(encodeSearchRequest(request)));
+    const records = page.records.map((record) => readable({ topic, ...record }));
+    const { heldBack = await heldBehind(page, request), ...rest } = page;
+    return withFields(rest, { records, ...(heldBack.length > 0 && { heldBack }) });
+  };
+  return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
+}

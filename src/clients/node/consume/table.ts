@@ -1,0 +1,50 @@
+import type { RequestedTarget } from "#protocols/api";
+import { DEFAULT_TOPIC, systemClock } from "#base";
+import {
+  checkTablePartition,
+  openTable,
+  type Table,
+  type TableOptions,
+  type TableSource,
+  type TopicEnds,
+  topicEndsOf,
+} from "#clients/core";
+import type { Calls } from "../calls.ts";
+import { describeTopic } from "../topics/administration.ts";
+import { warn } from "../warnings.ts";
+import { PartitionReader } from "./partition-reader.ts";
+import { TopicStream } from "./topic-stream.ts";
+
+/** `Topic.table` over gRPC. */
+export async function tableOf(
+  calls: Calls,
+  { log, partition }: RequestedTarget,
+  options: TableOptions,
+): Promise<Table<unknown>> {
+  checkTablePartition(partition);
+  const topic = log || DEFAULT_TOPIC;
+  const source: TableSource = {
+    topic,
+    clock: systemClock,
+    warn,
+    ends: (signal) => endsOf(calls, topic, signal),
+    records: ({ from, follow, signal }, topicEpoch) => {
+      const consistency = follow ? "stale" : "linearizable";
+      return new TopicStream(calls, topic, { from, follow, consistency, signal }, topicEpoch);
+    },
+  };
+  return openTable(source, options);
+}
+
+async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<TopicEnds> {
+  const [length, topic] = await Promise.all([
+    calls.counts.forRead(log, { signal, consistency: "linearizable" }),
+    log === DEFAULT_TOPIC ? undefined : describeTopic(calls, log, { signal }),
+  ]);
+  const offsets = await Promise.all(
+    Array.from({ length }, (_, partition) =>
+      new PartitionReader(calls, { log, partition }).offsetsOfOneServer({ signal }, true),
+    ),
+  );
+  return topicEndsOf(offsets, offsets[0]?.topicEpoch, topic);
+}

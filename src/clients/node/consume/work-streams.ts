@@ -1,0 +1,91 @@
+import { onAbort, ProglogError } from "#base";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+
+interface Waiter {
+  readonly resolve: (answer: Buffer) => void;
+  readonly reject: (caught: unknown) => void;
+}
+
+/**
+ * Streams for the calls of busy workers. A unary call takes more processor time than 64 records. A
+ * stream carries one call at a time, and ends after an error or a short pause.
+ */
+export class WorkStreams {
+  readonly #connection: Connection;
+  readonly #idle = new Set<WorkStream>();
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  /** It has no timeout: the caller aborts the signal. */
+  async call(request: Buffer, signal: AbortSignal): Promise<Buffer> {
+    const [idle] = this.#idle;
+    const stream = idle ?? new WorkStream(this.#connection, this.#idle);
+    const unsubscribe = onAbort(signal, () => stream.cancel());
+    try {
+      return await stream.send(request);
+    } catch (caught) {
+      throw this.#connection.errorOf(caught, signal);
+    } finally {
+      unsubscribe();
+    }
+  }
+
+  endIdle(): void {
+    for (const stream of this.#idle) stream.end();
+  }
+}
+
+class WorkStream {
+  readonly cancel: () => void;
+  readonly #call: ReturnType<Connection["duplex"]>["call"];
+  /** Has this stream while it can take a call. */
+  readonly #idle: Set<WorkStream>;
+  readonly #timer: NodeJS.Timeout;
+  #waiter: Waiter | undefined;
+
+  constructor(connection: Connection, idle: Set<WorkStream>) {
+    const { call, release } = connection.duplex("WorkStream");
+    this.#call = call;
+    this.#idle = idle;
+    this.cancel = release;
+    this.#timer = setTimeout(() => this.end(), limits.workStreamIdleMs).unref();
+    call.on("data", (answer: Buffer) => this.#answered(answer));
+    call.on("error", (error) => this.#ended(error));
+    call.on("end", () => {
+      this.#ended(new ProglogError("UNAVAILABLE", "the server has ended the stream of a worker"));
+    });
+  }
+
+  send(request: Buffer): Promise<Buffer> {
+    this.#idle.delete(this);
+    return new Promise((resolve, reject) => {
+      this.#waiter = { resolve, reject };
+      this.#call.write(request);
+    });
+  }
+
+  /** Has no effect during a call. */
+  end(): void {
+    if (this.#idle.delete(this)) this.#call.end();
+  }
+
+  #answered(answer: Buffer): void {
+    const waiter = this.#waiter;
+    if (waiter === undefined) return;
+    this.#waiter = undefined;
+    this.#idle.add(this);
+    this.#timer.refresh();
+    waiter.resolve(answer);
+  }
+
+  #ended(caught: unknown): void {
+    this.#idle.delete(this);
+    clearTimeout(this.#timer);
+    this.cancel();
+    this.#waiter?.reject(caught);
+    this.#waiter = undefined;
+  }
+}

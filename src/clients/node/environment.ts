@@ -1,0 +1,54 @@
+import { existsSync } from "node:fs";
+import { homedir } from "node:os";
+import { asMeant, pathAsMeant, ProglogError, withFields } from "#base";
+import { targetOf } from "./connection/addresses.ts";
+import type { ClientTls } from "./connection/credentials.ts";
+
+const DEFAULT_ADDRESS = "127.0.0.1:8400";
+
+/**
+ * `PROGLOG_ADDRESS`, by default the address of a server on this machine. An empty variable counts
+ * as unset.
+ */
+export function defaultAddress(): string {
+  const address = variable("PROGLOG_ADDRESS");
+  if (address === undefined) return DEFAULT_ADDRESS;
+  return named("PROGLOG_ADDRESS", () => {
+    targetOf(address);
+    return address;
+  });
+}
+
+/**
+ * The TLS files in `PROGLOG_TLS_CA_FILE` and the like, as for the command line. Undefined:
+ * plaintext.
+ */
+export function defaultTls(): ClientTls | undefined {
+  const file = (name: string): string | undefined => {
+    if (variable(name) === undefined) return undefined;
+    const places = { home: homedir, exists: existsSync };
+    return named(name, () => pathAsMeant(process.env[name] ?? "", places));
+  };
+  const files = {
+    caFile: file("PROGLOG_TLS_CA_FILE"),
+    certFile: file("PROGLOG_TLS_CERT_FILE"),
+    keyFile: file("PROGLOG_TLS_KEY_FILE"),
+  };
+  if (Object.values(files).every((path) => path === undefined)) return undefined;
+  return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
+}
+
+function variable(name: string): string | undefined {
+  const value = asMeant(process.env[name] ?? "");
+  return value === "" ? undefined : value;
+}
+
+/** Prefixes errors of a variable's value with the variable's name. */
+function named<T>(name: string, read: () => T): T {
+  try {
+    return read();
+  } catch (cause) {
+    const { code, message } = ProglogError.from(cause);
+    throw new ProglogError(code, `${name}: ${message}`, { cause });
+  }
+}

@@ -1,0 +1,29 @@
+import { BatchBuilder } from "#base";
+import * as limits from "../limits.ts";
+
+/** Builders are reused, because each has a buffer. */
+export class Builders {
+  readonly #bytesMax: number;
+  readonly #spare: BatchBuilder[] = [];
+  #spareBytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  take(): BatchBuilder {
+    const builder = this.#spare.pop();
+    if (builder === undefined) return new BatchBuilder({ bytesMax: this.#bytesMax });
+    this.#spareBytes -= builder.capacityBytes;
+    return builder;
+  }
+
+  /** Takes back a builder without records. */
+  release(builder: BatchBuilder): void {
+    const { capacityBytes } = builder;
+    if (capacityBytes === 0 || this.#spareBytes + capacityBytes > limits.producerSpareBytesMax)
+      return;
+    this.#spareBytes += capacityBytes;
+    this.#spare.push(builder);
+  }
+}

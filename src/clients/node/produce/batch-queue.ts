@@ -1,0 +1,561 @@
+import { type BatchAnswer, encodeProduceBatchHead, type RequestedTarget } from "#protocols/api";
+import {
+  assert,
+  type BatchBuilder,
+  decodeBatch,
+  DEFAULT_TOPIC,
+  Deque,
+  partitionCountIn,
+  partitionOfKey,
+  type ProducerIdentity,
+  type ProducerStamp,
+  ProglogError,
+  type RecordInput,
+  recordSize,
+  withFields,
+} from "#base";
+import * as limits from "../limits.ts";
+import type { Compressor } from "./compressor.ts";
+import { Builders } from "./batch-builders.ts";
+import { Destination, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
+
+const SEQUENCES = 2 ** 31;
+
+export interface BatchQueueOptions {
+  /** Where records without a target of their own go. */
+  readonly target: RequestedTarget;
+  /** A batch is sealed when it reaches this size. */
+  readonly batchBytesMax: number;
+  /** Bytes of the batches that are not acknowledged yet. */
+  readonly bufferBytesMax: number;
+  /** Records without a target of their own go to all partitions of `target`'s topic. */
+  readonly isWholeTopic: boolean;
+  readonly compressor: Compressor | undefined;
+  /** Called when a compressed batch can be sent. */
+  readonly compressed: () => void;
+  /** Called for the first record of each batch that names no partition. */
+  readonly unnamed: (target: RequestedTarget) => void;
+}
+
+/** A request, and its size without compression. */
+export interface Outgoing {
+  readonly message: Buffer;
+  readonly bufferBytes: number;
+}
+
+/** A record that leaves its position in a batch. */
+interface Moving {
+  readonly from: PendingBatch;
+  readonly at: number;
+  readonly record: RecordInput;
+  readonly target: RequestedTarget | undefined;
+}
+
+/**
+ * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open
+ * batch of each partition, which takes records.
+ *
+ * - Batches are kept until they are answered, so that all of them can be sent again.
+ * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
+ * - The batches of a whole topic state its number of partitions. If the server refuses one for that, the
+ *   records of all of them are placed again, in their order.
+ * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
+ */
+export class BatchQueue {
+  readonly #options: BatchQueueOptions;
+  readonly #own: Destination;
+  /** The partitions that this producer has written to, by number and topic. Most have the number 0. */
+  readonly #destinations: (Map<string, Destination> | undefined)[] = [];
+  /** Their number, without its own. */
+  #othersCount = 0;
+  /** The destinations of a whole topic, by partition. Empty while their number is unknown. */
+  #partitions: Destination[] = [];
+  /** Until then, its open batch has all records, and `#unplacedTargets` has their targets. */
+  #unplaced: Destination | undefined;
+  readonly #unplacedTargets: (RequestedTarget | undefined)[] = [];
+  /** Records without a key fill one batch, then one of the next partition. */
+  #keyless: PendingBatch | undefined;
+  #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
+  /** The records that were placed in the whole topic so far. */
+  #placedCount = 0;
+  readonly #builders: Builders;
+  readonly #sealed = new Deque<PendingBatch>();
+  #sealedBytes = 0;
+  #sealedRecords = 0;
+  /** All batches sealed so far, in whole buffers. It is the clock by which open batches wait. */
+  #turnover = 0;
+  /** The partitions with an open batch, in the order in which the batches were opened. */
+  readonly #open = new Set<Destination>();
+  #openBytes = 0;
+  #openRecords = 0;
+  readonly #recordsMax: number;
+  /** The number of sealed batches, from the first, that are sent and not answered. */
+  #sentCount = 0;
+  #stamping: "unknown" | "none" | ProducerIdentity = "unknown";
+  /**
+   * Message buffers for reuse. Allocating thousands of new ones per second makes garbage collection
+   * the largest cost.
+   */
+  readonly #spare: Buffer[] = [];
+  readonly #spareBytes: number;
+  /** The time read in this turn of the event loop; 0: not read yet. */
+  #turnMs = 0;
+  /** The bytes that were added to open batches since `steps` has changed. */
+  #stepBytes = 0;
+  /**
+   * Changes when the sender should let the event loop run: after each sealed batch. Batches of many
+   * partitions never get full, so also after as many bytes, once they are large enough to be sent.
+   */
+  steps = 0;
+  /** Changes when accepted records have moved to other batches. */
+  moves = 0;
+
+  constructor(options: BatchQueueOptions) {
+    this.#options = options;
+    this.#own = new Destination(options.target, options.isWholeTopic);
+    if (options.isWholeTopic) this.#unplaced = new Destination(options.target, true);
+    this.#enter(this.#own);
+    this.#builders = new Builders(options.batchBytesMax);
+    const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
+    this.#recordsMax =
+      producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
+    const { target, batchBytesMax } = options;
+    const longest = withFields(target, { partitionCount: limits.topicPartitionsMax });
+    const head = encodeProduceBatchHead(longest, batchBytesMax, Number.MAX_SAFE_INTEGER);
+    this.#spareBytes = head.length + batchBytesMax;
+  }
+
+  /**
+   * Sets the producer's identity. No batch can be sealed before this call, because the stamp is
+   * part of the batch.
+   */
+  stampWith(identity: ProducerIdentity | undefined): void {
+    this.#stamping = identity ?? "none";
+  }
+
+  /** Sets the number of partitions of a whole topic, for records that are not in a partition yet. */
+  setPartitionsCount(count: number): void {
+    if (count === this.#partitions.length) return;
+    // A batch states one number for all its records.
+    for (const destination of this.#open)
+      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
+    const { log, create } = this.#options.target;
+    this.#partitions = Array.from({ length: count }, (_, partition) =>
+      this.#destinationOf({ log, partition, create }),
+    );
+    this.#keyless = undefined;
+    const unplaced = this.#unplaced;
+    this.#unplaced = undefined;
+    if (unplaced?.open === undefined || unplaced.builder === undefined) return;
+    this.#open.delete(unplaced);
+    this.#openBytes -= unplaced.builder.size;
+    this.#openRecords -= unplaced.builder.count;
+    const targets = this.#unplacedTargets.splice(0);
+    const from = unplaced.open;
+    const records = decodeBatch(unplaced.builder.finish());
+    this.#move(records.map((record, at) => ({ from, at, record, target: targets[at] })));
+  }
+
+  /** The present number of partitions, if the oldest batch was refused because it states another one. */
+  correctedCount(error: ProglogError): number | undefined {
+    if (this.#sentCount === 0 || this.#sealed.peek()?.placed === undefined) return undefined;
+    return partitionCountIn(error, this.#options.target.log);
+  }
+
+  /**
+   * Places all records of the whole topic again, after the oldest batch was refused and `rewind` was
+   * called. Returns false, and changes nothing, if that could append a record twice.
+   *
+   * The server recognises a repeated batch before it checks the number, and a stream has no gaps. So no
+   * batch with the refused number is in the topic. One with another number can be, if its answer was
+   * lost and the oldest batch went to a topic that was deleted since.
+   */
+  placeAgain(count: number): boolean {
+    assert(this.#sentCount === 0, "no batch is in flight");
+    const refused = this.#sealed.peek()?.placed?.count;
+    const mayBeAppended = ({ placed, openAttempts }: PendingBatch): boolean =>
+      placed !== undefined && placed.count !== refused && openAttempts > 0;
+    if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
+    if (this.#othersCount + count > limits.partitionsMax) return false;
+    for (const destination of this.#open)
+      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
+    const batches = this.#forget(this.#sealed.length);
+    for (const batch of batches) if (batch.placed === undefined) this.#enqueue(batch);
+    for (const { placed, destination, sequence } of batches.toReversed()) {
+      if (placed !== undefined) destination.sequence = sequence;
+    }
+    this.setPartitionsCount(count);
+    const moving = batches.flatMap((from) =>
+      from.placed === undefined
+        ? []
+        : decodeBatch(from.placed.plain).map((record, at) => ({
+            from,
+            at,
+            record,
+            target: from.chosen?.has(at) ? from.destination.target : undefined,
+            serial: from.serials?.[at] as number,
+          })),
+    );
+    this.#move(moving.sort((a, b) => a.serial - b.serial));
+    return true;
+  }
+
+  #isOfWholeTopic(destination: Destination): boolean {
+    return this.#partitions.length > 0 && destination.target.log === this.#options.target.log;
+  }
+
+  /** Places all records of some batches, whose acknowledgements then follow them. */
+  #move(records: readonly Moving[]): void {
+    const answers = new Map<PendingBatch, Sent[]>();
+    for (const { from, at, record, target } of records) {
+      const sent = this.#place(record, target, 0);
+      assert(sent !== undefined, "batches can be sealed when the partitions are known");
+      const answer = answers.get(from) ?? [];
+      answer[at] = sent;
+      answers.set(from, answer);
+    }
+    this.moves += 1;
+    for (const [batch, answer] of answers) batch.settle({ answer });
+  }
+
+  /**
+   * The next batch must be appended at this offset, and each later one at the offset that follows.
+   * This does not apply to records with a target of their own.
+   */
+  expectOffset(offset: number): void {
+    assert(this.isEmpty, "the expected offset is part of a sealed batch");
+    this.#own.expectedOffset = offset;
+  }
+
+  get isStamping(): boolean {
+    return this.#stamping !== "unknown";
+  }
+
+  get isEmpty(): boolean {
+    return this.#sealed.length === 0 && this.#open.size === 0;
+  }
+
+  /** Records in open batches. */
+  get openCount(): number {
+    return this.#openRecords;
+  }
+
+  /** Batches that were sent and are not answered. */
+  get sentCount(): number {
+    return this.#sentCount;
+  }
+
+  /** When these batches are settled, all are. Sealed batches settle in order. */
+  get newest(): readonly PendingBatch[] {
+    const sealed = this.#sealed.peekLast();
+    const newest = sealed === undefined ? [] : [sealed];
+    for (const { open } of this.#open) if (open !== undefined) newest.push(open);
+    return newest;
+  }
+
+  /**
+   * Adds a record; returns undefined if the buffer is full. Throws if the record does not fit into
+   * any batch. `target` is a partition other than the producer's own.
+   */
+  put(record: RecordInput, target?: RequestedTarget): Sent | undefined {
+    if (this.#sealedRecords + this.#openRecords >= this.#recordsMax) return undefined;
+    const bytes = this.#sealedBytes + this.#openBytes + recordSize(record);
+    if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
+    const nowMs = record.timestampMs ? 0 : this.#now();
+    this.#options.compressor?.checkTopic((target ?? this.#own.target).log);
+    const unplaced = this.#unplaced;
+    if (unplaced === undefined) return this.#place(record, target, nowMs);
+    if (this.#openRecords >= limits.producerUnplacedRecordsMax) return undefined;
+    if (!this.#add(unplaced, record, nowMs)) return undefined;
+    this.#unplacedTargets.push(target);
+    return this.#lastIn(unplaced);
+  }
+
+  #place(
+    record: RecordInput,
+    target: RequestedTarget | undefined,
+    nowMs: number,
+  ): Sent | undefined {
+    const destination =
+      target === undefined ? this.#destinationOfKey(record.key) : this.#destinationOf(target);
+    if (target?.create === true && destination.target.create !== true) {
+      destination.target = Object.assign({}, destination.target, { create: true });
+    }
+    if (!this.#add(destination, record, nowMs)) {
+      if (!this.isStamping) return undefined;
+      assert(destination.open !== undefined, "an empty batch takes any legal record");
+      this.#seal(destination);
+      return this.#place(record, target, nowMs);
+    }
+    const sent = this.#lastIn(destination);
+    const named = target ?? this.#options.target;
+    const batch = destination.open as PendingBatch;
+    if (named.partition === undefined && !batch.hasUnnamed) {
+      batch.hasUnnamed = true;
+      this.#options.unnamed(named);
+    }
+    if (target === undefined && (record.key ?? null) === null) this.#keyless = batch;
+    if (this.#isOfWholeTopic(destination)) {
+      const length = (batch.serials ??= []).push(this.#placedCount++);
+      if (target !== undefined) (batch.chosen ??= new Set()).add(length - 1);
+    }
+    return sent;
+  }
+
+  #destinationOfKey(key: Uint8Array | null | undefined): Destination {
+    const partitions = this.#partitions;
+    if (partitions.length <= 1) return this.#own;
+    if (key !== undefined && key !== null) {
+      return partitions[partitionOfKey(key, partitions.length)] as Destination;
+    }
+    const batch = this.#keyless;
+    if (batch !== undefined && batch.destination.open === batch) return batch.destination;
+    this.#keylessTurn = (this.#keylessTurn + 1) % partitions.length;
+    return partitions[this.#keylessTurn] as Destination;
+  }
+
+  /** The record that was just added. */
+  #lastIn(destination: Destination): Sent {
+    if (destination.open === undefined) {
+      destination.open = new PendingBatch(destination, this.#turnover);
+      this.#open.add(destination);
+    }
+    return new Sent(destination.open, (destination.builder as BatchBuilder).count - 1);
+  }
+
+  #add(destination: Destination, record: RecordInput, nowMs: number): boolean {
+    destination.builder ??= this.#builders.take();
+    const { builder } = destination;
+    const sizeBefore = builder.count === 0 ? 0 : builder.size;
+    if (!builder.add(record, nowMs)) return false;
+    this.#openBytes += builder.size - sizeBefore;
+    this.#openRecords += 1;
+    this.#stepBytes += builder.size - sizeBefore;
+    if (this.#stepBytes > this.#options.batchBytesMax && this.#open.size > 1) {
+      const share = this.#shareOf(this.#openBytes, this.#openRecords);
+      if (share >= limits.producerGrownShare) this.#step();
+    }
+    return true;
+  }
+
+  #destinationOf(target: RequestedTarget): Destination {
+    let destination = this.#destinations[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
+    if (destination !== undefined) return destination;
+    if (this.#othersCount >= limits.partitionsMax) {
+      const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
+      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+    }
+    destination = new Destination(target, this.#options.isWholeTopic);
+    this.#othersCount += 1;
+    this.#enter(destination);
+    return destination;
+  }
+
+  #enter(destination: Destination): void {
+    const { log, partition = 0 } = destination.target;
+    (this.#destinations[partition] ??= new Map<string, Destination>()).set(
+      log || DEFAULT_TOPIC,
+      destination,
+    );
+  }
+
+  /**
+   * The next batch to send. Open batches are sealed only if they are due. Undefined also if too many
+   * batches for the same partition are unanswered, or if the next one is being compressed.
+   */
+  take(isDue: boolean): Outgoing | undefined {
+    if (isDue) this.#sealDue();
+    const batch = this.#sealed.at(this.#sentCount);
+    if (batch?.message === undefined || batch.destination.sentCount >= limits.producerBatchesMax)
+      return undefined;
+    this.#sentCount += 1;
+    batch.destination.sentCount += 1;
+    batch.openAttempts += 1;
+    return batch as Outgoing;
+  }
+
+  /**
+   * Seals open batches, the oldest first. A batch costs as much as dozens of records, so the others go
+   * on growing while the server has enough to do. Full batches of busy partitions can cause that for
+   * ever, so the wait has a limit.
+   */
+  #sealDue(): void {
+    const areAllSent = this.#sentCount === this.#sealed.length;
+    for (const destination of this.#open) {
+      const share = this.#shareOf(this.#sealedBytes, this.#sealedRecords);
+      const isWanted = areAllSent && (this.#open.size === 1 || share < limits.producerSealedShare);
+      const waited = this.#turnover - (destination.open as PendingBatch).openedAt;
+      if (!isWanted && waited < limits.producerTurnoversMax) return;
+      this.#seal(destination);
+    }
+  }
+
+  /** The share of the buffer, by the limit that is nearer. */
+  #shareOf(bytes: number, records: number): number {
+    return Math.max(bytes / this.#options.bufferBytesMax, records / this.#recordsMax);
+  }
+
+  /** Settles the oldest batch that was sent, and returns where it went. */
+  answer(answer: BatchAnswer): RequestedTarget {
+    const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
+    if (batch?.recordCount !== answer.recordCount) {
+      throw new ProglogError(
+        "INTERNAL",
+        "the server acknowledged another number of records than the oldest batch has",
+      );
+    }
+    this.#forget(1);
+    batch.settle({ answer });
+    this.#reuse(batch);
+    return batch.destination.target;
+  }
+
+  #reuse({ message, isSentAgain }: PendingBatch): void {
+    // grpc-js may still hold a message that was sent again, for the stream that broke.
+    if (message === undefined || isSentAgain || this.#options.compressor !== undefined) return;
+    if (message.buffer.byteLength !== this.#spareBytes) return;
+    if (this.#spare.length < limits.producerBatchesMax)
+      this.#spare.push(Buffer.from(message.buffer));
+  }
+
+  /** After a broken stream: all unanswered batches are sent again. */
+  rewind(error: ProglogError): void {
+    this.#closeAttempts(error);
+    for (const batch of this.#sealed.slice(0, this.#sentCount)) {
+      batch.isSentAgain = true;
+      batch.destination.sentCount = 0;
+    }
+    this.#sentCount = 0;
+  }
+
+  /** Fails the batches that were sent. It is unknown whether they were appended. */
+  failSent(error: ProglogError): void {
+    for (const batch of this.#forget(this.#sentCount)) batch.settle({ error });
+  }
+
+  /**
+   * Fails all batches, each with its own outcome. Returns true if it is certain that none was
+   * appended.
+   */
+  failAll(error: ProglogError): boolean {
+    this.#closeAttempts(error);
+    const batches = this.#forget(this.#sealed.length);
+    for (const destination of this.#open) {
+      if (destination.open !== undefined) batches.push(destination.open);
+      destination.open = undefined;
+      destination.builder = undefined;
+    }
+    this.#open.clear();
+    this.#openBytes = 0;
+    this.#openRecords = 0;
+    let isCertain = true;
+    for (const batch of batches) {
+      const notAppended = batch.openAttempts === 0;
+      isCertain &&= notAppended;
+      batch.settle({ error: withOutcome(error, notAppended) });
+    }
+    return isCertain;
+  }
+
+  /** If the error says that nothing was appended, that holds for all unanswered batches. */
+  #closeAttempts({ notAppended }: ProglogError): void {
+    if (!notAppended) return;
+    for (const batch of this.#sealed.slice(0, this.#sentCount)) batch.openAttempts -= 1;
+  }
+
+  /** Reads the clock once per turn of the event loop: a read per record is measurably slow. */
+  #now(): number {
+    if (this.#turnMs === 0) {
+      this.#turnMs = Date.now();
+      setImmediate(() => {
+        this.#turnMs = 0;
+      });
+    }
+    return this.#turnMs;
+  }
+
+  #forget(count: number): PendingBatch[] {
+    const batches = this.#sealed.slice(0, count);
+    for (const [at, { bufferBytes, recordCount, destination }] of batches.entries()) {
+      this.#sealed.shift();
+      this.#sealedBytes -= bufferBytes;
+      this.#sealedRecords -= recordCount;
+      if (at < this.#sentCount) destination.sentCount -= 1;
+    }
+    this.#sentCount = Math.max(0, this.#sentCount - count);
+    return batches;
+  }
+
+  #seal(destination: Destination): void {
+    const { open: batch, builder } = destination;
+    if (batch === undefined || builder === undefined || !this.isStamping) return;
+    batch.recordCount = builder.count;
+    const { size } = builder;
+    const { expectedOffset } = destination;
+    const count = this.#isOfWholeTopic(destination) ? this.#partitions.length : undefined;
+    const target =
+      count === undefined
+        ? destination.target
+        : withFields(destination.target, { partitionCount: count });
+    batch.sequence = destination.sequence;
+    const head = encodeProduceBatchHead(target, size, expectedOffset);
+    if (expectedOffset !== undefined)
+      destination.expectedOffset = expectedOffset + batch.recordCount;
+    const stamp = this.#nextStamp(destination, batch.recordCount);
+    const { compressor, compressed } = this.#options;
+    batch.bufferBytes = head.length + size;
+    if (compressor === undefined) {
+      batch.message = this.#allocate(batch.bufferBytes);
+      batch.message.set(head);
+      builder.finishInto(batch.message, head.length, { stamp });
+      if (count !== undefined) batch.placed = { count, plain: batch.message.subarray(head.length) };
+    } else {
+      const plain = builder.finish({ stamp });
+      if (count !== undefined) batch.placed = { count, plain };
+      void compressor
+        .compress(plain, () => !batch.isSettled)
+        .then((bytes) => {
+          const shorterHead = encodeProduceBatchHead(target, bytes.length, expectedOffset);
+          batch.message = Buffer.allocUnsafeSlow(shorterHead.length + bytes.length);
+          batch.message.set(shorterHead);
+          batch.message.set(bytes, shorterHead.length);
+          compressed();
+        });
+    }
+    this.#enqueue(batch);
+    this.#turnover += this.#shareOf(batch.bufferBytes, batch.recordCount);
+    this.#open.delete(destination);
+    this.#openBytes -= size;
+    this.#openRecords -= batch.recordCount;
+    destination.open = undefined;
+    destination.builder = undefined;
+    this.#builders.release(builder);
+    this.#step();
+  }
+
+  #enqueue(batch: PendingBatch): void {
+    this.#sealed.push(batch);
+    this.#sealedBytes += batch.bufferBytes;
+    this.#sealedRecords += batch.recordCount;
+  }
+
+  #step(): void {
+    this.steps += 1;
+    this.#stepBytes = 0;
+  }
+
+  #allocate(bytes: number): Buffer {
+    // Thousands of small batches for many topics would need too much memory in such buffers.
+    const isSmall = this.#othersCount > 0 && 4 * bytes < this.#spareBytes;
+    if (bytes > this.#spareBytes || isSmall) return Buffer.allocUnsafeSlow(bytes);
+    const spare = this.#spare.pop() ?? Buffer.allocUnsafeSlow(this.#spareBytes);
+    return spare.subarray(0, bytes);
+  }
+
+  #nextStamp(destination: Destination, recordCount: number): ProducerStamp | undefined {
+    if (typeof this.#stamping === "string") return undefined;
+    const { sequence } = destination;
+    destination.sequence = (sequence + recordCount) % SEQUENCES;
+    return { id: this.#stamping.id, epoch: this.#stamping.epoch, sequence };
+  }
+}

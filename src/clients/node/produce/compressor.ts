@@ -1,0 +1,36 @@
+import { DEFAULT_TOPIC, invalid, ProglogError, Semaphore } from "#base";
+import { compressBatch, type EncodedCodec } from "#storage/compression";
+import * as limits from "../limits.ts";
+
+export type Compression = "none" | EncodedCodec;
+
+/** Undefined without compression. Throws `INVALID_ARGUMENT`. */
+export function compressorFor(compression: unknown = "none"): Compressor | undefined {
+  if (compression === "none") return undefined;
+  if (compression === "gzip" || compression === "lz4") return new Compressor(compression);
+  throw invalid(`compression must be "none", "gzip" or "lz4", not ${JSON.stringify(compression)}`);
+}
+
+/** Compresses the batches of one producer, a few at a time. */
+export class Compressor {
+  readonly #codec: EncodedCodec;
+  readonly #turns = new Semaphore(limits.producerCompressionsMax);
+
+  constructor(codec: EncodedCodec) {
+    this.#codec = codec;
+  }
+
+  /** Rejects one record, where the server's refusal of its batch would end the producer. */
+  checkTopic(topic: string): void {
+    if (this.#codec === "gzip" || (topic || DEFAULT_TOPIC) !== DEFAULT_TOPIC) return;
+    const message = `the topic "${DEFAULT_TOPIC}" does not accept ${this.#codec}: use gzip, or another topic`;
+    throw new ProglogError("UNSUPPORTED_COMPRESSION", message, { notAppended: true });
+  }
+
+  /** Never rejects: if zlib has no memory, the plain batch is just as valid. */
+  compress(batch: Uint8Array, isNeeded: () => boolean): Promise<Uint8Array> {
+    return this.#turns.run(async () =>
+      isNeeded() ? compressBatch(batch, this.#codec).catch(() => batch) : batch,
+    );
+  }
+}

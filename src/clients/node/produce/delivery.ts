@@ -1,0 +1,368 @@
+import type { ClientDuplexStream } from "@grpc/grpc-js";
+import {
+  type BatchAnswer,
+  decodeBatchAnswers,
+  decodeCreateProducerResponse,
+  encodeCreateProducerRequest,
+  encodeSeveral,
+  type RequestedTarget,
+} from "#protocols/api";
+import { backoffMs, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
+import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { Backoff, type RetryPolicy } from "../retry.ts";
+import type { BatchQueue } from "./batch-queue.ts";
+import { withOutcome } from "./pending-batch.ts";
+
+export interface DeliveryOptions {
+  readonly idempotent: boolean;
+  readonly name: string;
+  /** The producer's own topic, whose permission it needs. */
+  readonly log: string;
+  readonly lingerMs: number;
+  /** The time limit for a call, and for the answer to a batch. */
+  readonly timeoutMs: number;
+  /** The delivery fails after this time without any response, over all attempts. */
+  readonly deliveryTimeoutMs: number;
+  readonly retry: RetryPolicy;
+  /** For a whole topic: asks for the number of its partitions. */
+  readonly partitionsCount: ((signal: AbortSignal) => Promise<number>) | undefined;
+}
+
+/** Events of a delivery, for its producer. */
+export interface DeliveryEvents {
+  /** The oldest batch is durable. */
+  answered(answer: BatchAnswer, target: RequestedTarget): void;
+  /** The buffer has more free space. */
+  room(): void;
+  /** The server has stated another number of partitions for the whole topic. */
+  corrected(count: number): void;
+  /** Batches failed; the producer continues. */
+  lost(error: ProglogError): void;
+  /** The delivery ended, and all batches have failed. The error has their common outcome. */
+  failed(error: ProglogError, hadRecords: boolean): void;
+}
+
+/** The time that a server has to end the stream after the client has ended its side. */
+const HALF_CLOSE_TIMEOUT_MS = 1_000;
+
+/**
+ * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens
+ * another stream after a failure.
+ *
+ * - At most `limits.producerBatchesMax` batches for each partition are in flight, and
+ *   `limits.producerBatchesSentMax` in total. They are answered in order.
+ * - Small batches share a message, once the server of the stream has said that it accepts that.
+ * - Idempotent: unanswered batches of a broken stream are sent again unchanged, and the server
+ *   detects duplicates. Otherwise they fail, unless the server said that nothing was appended.
+ */
+export class Delivery {
+  readonly #connection: Connection;
+  readonly #queue: BatchQueue;
+  readonly #options: DeliveryOptions;
+  readonly #events: DeliveryEvents;
+  readonly #stop = new AbortController();
+  readonly #backoff: Backoff;
+  readonly #identity: Promise<void>;
+  readonly #identityEvents: { readonly known: () => void; readonly failed: (error: Error) => void };
+  #running: Promise<void> | undefined;
+  #call: ClientDuplexStream<Buffer, Buffer> | undefined;
+  #acceptsSeveral = false;
+  #isEnding = false;
+  #isDue = false;
+  /** `identified` was called: the producer needs its identity even if there is nothing to send. */
+  #isAwaited = false;
+  #cancelDue: (() => void) | undefined;
+  #wake: (() => void) | undefined;
+  /** Start of the time without an answer on this stream while batches are in flight. */
+  #waitingSinceMs = 0;
+  /** The same, over all attempts. */
+  #silentSinceMs = 0;
+
+  constructor(
+    connection: Connection,
+    queue: BatchQueue,
+    options: DeliveryOptions,
+    events: DeliveryEvents,
+  ) {
+    this.#connection = connection;
+    this.#queue = queue;
+    this.#options = options;
+    this.#events = events;
+    this.#backoff = new Backoff(options.retry);
+    let known: () => void = () => undefined;
+    let failed: (error: Error) => void = () => undefined;
+    this.#identity = new Promise((resolve, reject) => {
+      known = resolve;
+      failed = reject;
+    });
+    // Most producers never call `identified`.
+    this.#identity.catch(() => undefined);
+    this.#identityEvents = { known, failed };
+  }
+
+  /**
+   * Resolves when the server has assigned the producer's identity; rejects if the delivery fails.
+   */
+  identified(): Promise<void> {
+    this.#isAwaited = !this.#queue.isStamping;
+    this.#running ??= this.#run();
+    return this.#identity;
+  }
+
+  /** Called with the first record of a batch, which becomes due after the linger time. */
+  opened(): void {
+    this.#cancelDue?.();
+    this.#isDue = false;
+    const due = (): void => {
+      this.#cancelDue = undefined;
+      this.sendAll();
+    };
+    const { lingerMs } = this.#options;
+    if (lingerMs > 0) {
+      const timer = setTimeout(due, lingerMs);
+      this.#cancelDue = (): void => clearTimeout(timer);
+    } else {
+      // The batch also takes the records that are sent later in this turn of the event loop.
+      const immediate = setImmediate(due);
+      this.#cancelDue = (): void => clearImmediate(immediate);
+    }
+  }
+
+  /** Makes the open batch due now. */
+  sendAll(): void {
+    this.#isDue = true;
+    this.pump();
+  }
+
+  /** Sends as many batches as are allowed in flight. */
+  pump(): void {
+    if (this.#queue.isEmpty) return;
+    this.#running ??= this.#run();
+    this.#wake?.();
+    const call = this.#call;
+    if (call === undefined) return;
+    const bytesMax = this.#acceptsSeveral ? limits.producerMessageBytesMax : 0;
+    const together: Buffer[] = [];
+    let bytes = 0;
+    while (this.#queue.sentCount < limits.producerBatchesSentMax) {
+      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      const batch = this.#queue.take(this.#isDue);
+      if (batch === undefined) break;
+      if (this.#queue.openCount === 0) this.#isDue = false;
+      if (bytes + batch.bufferBytes > bytesMax || together.length === limits.severalBatchesMax) {
+        write(call, together.splice(0));
+        bytes = 0;
+      }
+      together.push(batch.message);
+      bytes += batch.bufferBytes;
+    }
+    write(call, together);
+  }
+
+  /** Ends the stream, and resolves when it is closed. All batches must be settled. */
+  async end(): Promise<void> {
+    this.#isEnding = true;
+    this.#cancelDue?.();
+    this.#wake?.();
+    this.#call?.end();
+    const timer = setTimeout(() => this.#stop.abort(), HALF_CLOSE_TIMEOUT_MS);
+    await this.#running;
+    clearTimeout(timer);
+    this.#identityEvents.failed(new ProglogError("CLOSED", "the producer is closed"));
+  }
+
+  /** Ends the delivery at once; unsettled batches fail with `error`. */
+  async abort(error: ProglogError): Promise<void> {
+    this.#isEnding = true;
+    this.#fail(error);
+    this.#stop.abort();
+    this.#wake?.();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    this.#progressed();
+    while (!this.#isOver()) {
+      try {
+        if (!this.#queue.isStamping) await this.#identify();
+        await this.#stream();
+      } catch (caught) {
+        if (this.#isOver()) return;
+        const error = this.#connection.errorOf(caught);
+        if (!this.#survives(error)) {
+          this.#fail(error);
+          return;
+        }
+        this.#backoff.failed(error);
+        await this.#backoff.wait(error, this.#stop.signal).catch(() => undefined);
+      }
+      if (this.#isIdle() && !this.#isOver()) await this.#work();
+    }
+  }
+
+  /** There is nothing to send, and no call waits for the identity. */
+  #isIdle(): boolean {
+    return this.#queue.isEmpty && !this.#isAwaited;
+  }
+
+  #isOver(): boolean {
+    return this.#isEnding;
+  }
+
+  /** Resolves when there is something to send, or when the delivery ends. */
+  #work(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = (): void => {
+        this.#wake = undefined;
+        this.#progressed();
+        resolve();
+      };
+    });
+  }
+
+  async #identify(): Promise<void> {
+    // `register` is asynchronous even without a request: `room` must not be called before
+    // `#running` is set.
+    const count = await this.#options.partitionsCount?.(this.#stop.signal);
+    this.#queue.stampWith(await this.#register());
+    if (count !== undefined) this.#queue.setPartitionsCount(count);
+    this.#progressed();
+    this.#isAwaited = false;
+    this.#identityEvents.known();
+    this.#events.room();
+  }
+
+  /** Undefined: batches are not stamped. */
+  async #register(): Promise<ProducerIdentity | undefined> {
+    const { idempotent, name, log, timeoutMs } = this.#options;
+    if (!idempotent) return undefined;
+    const request = encodeCreateProducerRequest({ name, log });
+    return this.#connection.unary("CreateProducer", request, decodeCreateProducerResponse, {
+      signal: this.#stop.signal,
+      timeoutMs,
+    });
+  }
+
+  /** Runs one stream until it ends; throws the error that ended it. */
+  async #stream(): Promise<void> {
+    const { call, release } = this.#connection.duplex("ProduceBatches");
+    const ended = new Promise<void>((resolve, reject) => {
+      call.on("error", reject);
+      call.on("end", resolve);
+      call.on("data", (message: Buffer) => {
+        if (call !== this.#call) return;
+        try {
+          this.#answered(message);
+        } catch (error) {
+          reject(ProglogError.from(error));
+        }
+      });
+    });
+    const watch = this.#watch(call);
+    this.#call = call;
+    // This stream may have reached an older server.
+    this.#acceptsSeveral = false;
+    try {
+      this.pump();
+      await unlessAborted(Promise.race([ended, watch.overdue]), this.#stop.signal);
+      if (!this.#isOver())
+        throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
+    } finally {
+      if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
+      this.#call = undefined;
+      watch.stop();
+      release();
+    }
+  }
+
+  #answered(message: Buffer): void {
+    const { answers, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
+    this.#acceptsSeveral ||= acceptsSeveral;
+    for (const answer of answers) this.#events.answered(answer, this.#queue.answer(answer));
+    this.#progressed();
+    this.#events.room();
+    this.pump();
+  }
+
+  /** Resets the time limits and the backoff after a response of the server. */
+  #progressed(): void {
+    this.#waitingSinceMs = performance.now();
+    this.#silentSinceMs = this.#waitingSinceMs;
+    this.#backoff.reset();
+  }
+
+  /** Restarts the time without an answer: the server has nothing to answer. */
+  #restartAnswerTimer(): void {
+    this.#waitingSinceMs = performance.now();
+    if (this.#backoff.failures === 0) this.#silentSinceMs = this.#waitingSinceMs;
+  }
+
+  /**
+   * Rejects if batches are in flight and the server sends no answer in time: it may be connected
+   * but stuck.
+   */
+  #watch(call: ClientDuplexStream<Buffer, Buffer>): { overdue: Promise<never>; stop: () => void } {
+    const patienceMs = this.#patienceMs();
+    let timer: NodeJS.Timeout | undefined;
+    const overdue = new Promise<never>((_, reject) => {
+      timer = setInterval(() => {
+        if (this.#queue.sentCount === 0) return;
+        if (performance.now() - this.#waitingSinceMs < patienceMs) return;
+        const message = `${serverOf(call)} has not answered for ${patienceMs} ms`;
+        reject(new ProglogError("UNAVAILABLE", message));
+      }, patienceMs / 2);
+    });
+    return { overdue, stop: () => clearInterval(timer) };
+  }
+
+  /**
+   * The time limit for an answer. Idempotent producers begin with a short one: if the leader hangs,
+   * another is elected, and only a new stream reaches it. The limit doubles with each failure, so
+   * that a slow disk is not sent the same batches for ever.
+   */
+  #patienceMs(): number {
+    const { timeoutMs, idempotent } = this.#options;
+    if (!idempotent) return timeoutMs;
+    return backoffMs(this.#backoff.failures + 1, limits.producerStallMsMin, timeoutMs);
+  }
+
+  /**
+   * Decides after a failure which batches are sent again and which fail. Returns false if the
+   * delivery has to end.
+   */
+  #survives(error: ProglogError): boolean {
+    const count = this.#queue.correctedCount(error);
+    if (!error.retryable && count === undefined) return false;
+    const silentMs = performance.now() - this.#silentSinceMs;
+    if (!this.#isIdle() && silentMs >= this.#options.deliveryTimeoutMs) return false;
+    if (!this.#options.idempotent && !error.notAppended && this.#queue.sentCount > 0) {
+      const lost = withOutcome(error, false);
+      this.#queue.failSent(lost);
+      this.#events.lost(lost);
+      this.#events.room();
+    }
+    this.#queue.rewind(error);
+    // Without `notAppended`, the next stream gets a refusal that covers all batches.
+    if (count !== undefined && error.notAppended) {
+      if (!this.#queue.placeAgain(count)) return false;
+      this.#isDue = true;
+      this.#events.corrected(count);
+    }
+    return true;
+  }
+
+  #fail(error: ProglogError): void {
+    this.#cancelDue?.();
+    this.#identityEvents.failed(error);
+    const hadRecords = !this.#queue.isEmpty;
+    const notAppended = this.#queue.failAll(error);
+    this.#events.failed(withOutcome(error, notAppended), hadRecords);
+  }
+}
+
+/** The number of batches in flight is limited, so the stream's own back-pressure can be ignored. */
+function write(call: ClientDuplexStream<Buffer, Buffer>, requests: readonly Buffer[]): void {
+  if (requests.length === 1) call.write(requests[0] as Buffer);
+  else if (requests.length > 1) call.write(encodeSeveral(requests));
+}

@@ -1,0 +1,160 @@
+import type { BatchAnswer, RequestedTarget } from "#protocols/api";
+import { ProglogError } from "#base";
+import type { BatchBuilder } from "#base";
+
+/** The acknowledgement of a durable record. */
+export interface Ack {
+  readonly offset: number;
+  readonly term: number;
+  /**
+   * True if an earlier attempt had already appended the record; `offset` is that of the earlier
+   * attempt.
+   */
+  readonly duplicate: boolean;
+}
+
+/** The acknowledgement of a producer of a whole topic. */
+export interface TopicAck extends Ack {
+  readonly partition: number;
+}
+
+/** The records of a producer for one partition. */
+export class Destination {
+  target: RequestedTarget;
+  /** The batch that takes records. */
+  open: PendingBatch | undefined;
+  /** Its records; undefined while there is no open batch. */
+  builder: BatchBuilder | undefined;
+  /** The sequence of the next record. Each partition has its own. */
+  sequence = 0;
+  /** The offset that the next batch must get; undefined: any. */
+  expectedOffset: number | undefined;
+  /** Batches that were sent and are not answered. */
+  sentCount = 0;
+
+  /** Whether acknowledgements name the partition. */
+  readonly hasTopicAcks: boolean;
+
+  constructor(target: RequestedTarget, hasTopicAcks: boolean) {
+    this.target = target;
+    this.hasTopicAcks = hasTopicAcks;
+  }
+}
+
+/** The server's answer, or the new places of records that were placed later, or again. */
+type Answer = BatchAnswer | Sent[];
+type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
+
+/**
+ * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
+ * created only on request, so that failures of other batches do not become unhandled rejections.
+ */
+export class PendingBatch {
+  readonly destination: Destination;
+  /** The encoded request, set when the batch is sealed and compressed. Retries send the same bytes. */
+  message: Buffer | undefined;
+  /** Its share of the producer's buffer: the size of the request without compression. */
+  bufferBytes = 0;
+  recordCount = 0;
+  /** The turnover of the producer's buffer when the batch got its first record. */
+  readonly openedAt: number;
+  /** It has a record for which the caller named no partition. */
+  hasUnnamed = false;
+  /** Only in a producer's whole topic: the number of partitions that it states, and its bytes without compression. */
+  placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
+  /** In such a batch: the position of each record among all of the topic, which is the order of `send`. */
+  serials: number[] | undefined;
+  /** In such a batch: the positions of the records for which the caller chose the partition. */
+  chosen: Set<number> | undefined;
+  /** The sequence of its first record, set when the batch is sealed. */
+  sequence = 0;
+  /** The batch was sent on more than one stream. */
+  isSentAgain = false;
+  /** The number of streams on which it was sent and that did not report its outcome. */
+  openAttempts = 0;
+  #outcome: Outcome | undefined;
+  #promise: Promise<Answer> | undefined;
+  #settle: ((outcome: Outcome) => void) | undefined;
+
+  constructor(destination: Destination, openedAt: number) {
+    this.openedAt = openedAt;
+    this.destination = destination;
+  }
+
+  get isSettled(): boolean {
+    return this.#outcome !== undefined;
+  }
+
+  settle(outcome: Outcome): void {
+    this.#outcome = outcome;
+    // The caller may keep a `Sent`, and with it this batch.
+    this.placed = undefined;
+    this.serials = undefined;
+    this.#settle?.(outcome);
+  }
+
+  answered(): Promise<Answer> {
+    if (this.#promise === undefined) {
+      this.#promise = new Promise((resolve, reject) => {
+        this.#settle = (outcome) => {
+          if ("answer" in outcome) resolve(outcome.answer);
+          else reject(outcome.error);
+        };
+        if (this.#outcome !== undefined) this.#settle(this.#outcome);
+      });
+      this.#promise.catch(ignore);
+    }
+    return this.#promise;
+  }
+}
+
+/** The same error with the outcome of the records: certainly not appended, or unknown. */
+export function withOutcome(error: ProglogError, notAppended: boolean): ProglogError {
+  const { code, details } = error;
+  const outcome = notAppended
+    ? "these records were not appended"
+    : "whether these records were appended is unknown";
+  return new ProglogError(code, `${outcome}: ${error.message}`, {
+    cause: error,
+    details,
+    notAppended,
+  });
+}
+
+/** A record that a producer has accepted. */
+export class Sent<A extends Ack = Ack> {
+  readonly #batch: PendingBatch;
+  readonly #index: number;
+  #ack: Promise<A> | undefined;
+
+  constructor(batch: PendingBatch, index: number) {
+    this.#batch = batch;
+    this.#index = index;
+  }
+
+  /**
+   * Resolves when the record is durable. If it rejects, `error.notAppended` is true when the record
+   * is certainly not in the log; when it is false, the record may have been appended. You need not
+   * handle this promise: `flush` and `close` report failures too.
+   */
+  get ack(): Promise<A> {
+    if (this.#ack === undefined) {
+      this.#ack = this.#batch.answered().then((answer) => this.#ackIn(answer)) as Promise<A>;
+      this.#ack.catch(ignore);
+    }
+    return this.#ack;
+  }
+
+  #ackIn(answer: Answer): Ack | TopicAck | Promise<Ack> {
+    if (Array.isArray(answer)) return (answer[this.#index] as Sent).ack;
+    const { baseOffset, term, duplicate } = answer;
+    const offset = baseOffset + this.#index;
+    const { hasTopicAcks, target } = this.#batch.destination;
+    if (!hasTopicAcks) return { offset, term, duplicate };
+    return { partition: target.partition ?? 0, offset, term, duplicate };
+  }
+}
+
+function ignore(): void {
+  // `flush` and `close` report a failure that the caller does not handle.
+}

@@ -1,0 +1,150 @@
+/** An append to several partitions, all or none. */
+import {
+  type BatchAnswer,
+  decodeProduceAllResponse,
+  encodeProduceAllRequest,
+  type RequestedTarget,
+} from "#protocols/api";
+import {
+  ALL_PARTITIONS,
+  BatchBuilder,
+  decodeBatch,
+  DEFAULT_TOPIC,
+  invalid,
+  partitionOfKey,
+  type ProducerRecord,
+  ProglogError,
+  type RecordInput,
+  withFields,
+} from "#base";
+import { checkOffset, checkTarget, inBytes } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import { notSent } from "../not-sent.ts";
+import { isNotAppended } from "../retry.ts";
+import { warnOfUnknown } from "../warnings.ts";
+
+/** Records for one topic, in an append to several. */
+export interface TopicAppend {
+  readonly topic: string;
+  /** Default: 0. With `all`, keys choose the partitions, and records without a key share one. */
+  readonly partition?: number | typeof ALL_PARTITIONS | undefined;
+  readonly records: readonly ProducerRecord[];
+  /** The first record must get this offset; otherwise nothing is appended anywhere. */
+  readonly expectedOffset?: number | undefined;
+  /** Create the topic if it does not exist, with one partition. */
+  readonly create?: boolean | undefined;
+}
+
+export interface AppendResult {
+  /** The offset of the first record. */
+  readonly offset: number;
+  /** Only with `partition: "all"`: the first offset in each partition, in the order of first use. */
+  readonly partitions?: readonly { readonly partition: number; readonly offset: number }[];
+}
+
+const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
+  topic: true,
+  partition: true,
+  records: true,
+  expectedOffset: true,
+  create: true,
+};
+
+interface Part extends RequestedTarget {
+  readonly batch: Uint8Array;
+  readonly expectedOffset: number | undefined;
+}
+
+export async function produceAll(
+  calls: Calls,
+  appends: readonly TopicAppend[],
+  { signal }: CallOptions,
+): Promise<AppendResult[]> {
+  const given = appends.map(partOf);
+  const isWhole = appends.map(({ partition }) => partition === ALL_PARTITIONS);
+  const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
+    const answers = await send(calls, parts.flat(), signal);
+    let next = 0;
+    return parts.map((ofTopic, at) => {
+      const partitions = ofTopic.map(({ partition = 0 }) => ({
+        partition,
+        offset: (answers[next++] as BatchAnswer).baseOffset,
+      }));
+      const offset = partitions[0]?.offset as number;
+      return isWhole[at] === true ? { offset, partitions } : { offset };
+    });
+  };
+  for (const part of given) calls.unnamed.used(part);
+  const whole = given.filter((_, at) => isWhole[at]);
+  return calls.counts.appendWith(whole, signal, (counts) => {
+    let next = 0;
+    return append(
+      given.map((part, at) => (isWhole[at] ? split(part, counts[next++] as number) : [part])),
+    );
+  });
+}
+
+async function send(
+  calls: Calls,
+  parts: readonly Part[],
+  signal: AbortSignal | undefined,
+): Promise<readonly BatchAnswer[]> {
+  const request = encodeProduceAllRequest(parts);
+  const { connection, appends: turns } = calls;
+  const answers = await calls.attempts(
+    { signal, isRepeatable: isNotAppended, turns },
+    (timeoutMs) =>
+      connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
+  );
+  for (const [at, answer] of answers.entries()) calls.acknowledged(parts[at] as Part, answer);
+  return answers;
+}
+
+/** For a whole topic, the part has the records of all partitions. */
+function partOf(append: TopicAppend): Part {
+  try {
+    const { topic, partition, create, records, expectedOffset } = append;
+    warnOfUnknown("an append of produceAll()", append, FIELDS);
+    const isWhole = partition === ALL_PARTITIONS;
+    const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
+    if (topic === DEFAULT_TOPIC) {
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+    }
+    if (expectedOffset !== undefined) {
+      if (isWhole) throw invalid('"expectedOffset" needs one partition, not "all"');
+      checkOffset(expectedOffset, "expectedOffset");
+    }
+    if (records.length === 0) throw invalid(`there are no records for the topic "${topic}"`);
+    const builder = new BatchBuilder();
+    const nowMs = Date.now();
+    for (const record of records) add(builder, inBytes(record), nowMs);
+    return withFields(target, { batch: builder.finish(), expectedOffset });
+  } catch (error) {
+    throw notSent(error);
+  }
+}
+
+function split(part: Part, count: number): Part[] {
+  const keyless = Math.floor(Math.random() * count);
+  const builders = new Map<number, BatchBuilder>();
+  for (const record of decodeBatch(part.batch)) {
+    const partition = record.key === null ? keyless : partitionOfKey(record.key, count);
+    const builder = builders.get(partition) ?? new BatchBuilder();
+    builders.set(partition, builder);
+    add(builder, record, 0);
+  }
+  return Array.from(builders, ([partition, builder]) =>
+    withFields(part, {
+      partition,
+      partitionCount: count,
+      batch: builder.finish(),
+    }),
+  );
+}
+
+function add(builder: BatchBuilder, record: RecordInput, nowMs: number): void {
+  if (builder.add(record, nowMs)) return;
+  const message = "the records do not fit into one append";
+  throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
+}

@@ -1,0 +1,396 @@
+import type { RequestedTarget } from "#protocols/api";
+import {
+  abortError,
+  checkRecord,
+  invalid,
+  onAbort,
+  type ProducerRecord,
+  ProglogError,
+  type RecordInput,
+  rejected,
+  unlessAborted,
+} from "#base";
+import { checkTarget, inBytes } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { notSent } from "../not-sent.ts";
+import { warnOfUnknown, warnOnce } from "../warnings.ts";
+import { BatchQueue } from "./batch-queue.ts";
+import { type Compression, compressorFor } from "./compressor.ts";
+import { Delivery, type DeliveryOptions } from "./delivery.ts";
+import { type Ack, type Sent, withOutcome } from "./pending-batch.ts";
+
+export interface ProducerOptions {
+  /**
+   * A named producer keeps its id when it restarts. An earlier producer with the same name is
+   * fenced: its appends fail with `PRODUCER_FENCED`. Without a name, the id is new each time.
+   */
+  readonly name?: string | undefined;
+  /**
+   * Stamp batches with the producer's id and a sequence number, so that they can be sent again
+   * after a broken connection without duplicates. Default: true. If it is false, unanswered batches
+   * of a broken connection fail with `UNAVAILABLE`.
+   */
+  readonly idempotent?: boolean | undefined;
+  /**
+   * How long a batch waits for more records, in milliseconds. Default: 0, until the end of the turn
+   * of the event loop.
+   */
+  readonly lingerMs?: number | undefined;
+  /** A batch is sent when it reaches this size. */
+  readonly batchBytesMax?: number | undefined;
+  /**
+   * The limit for accepted records that are not yet durable, in bytes; beyond it, `send` waits.
+   * Their number is limited too: 100,000 for up to 8 MiB, and in proportion for more.
+   */
+  readonly bufferBytesMax?: number | undefined;
+  /** The producer fails after this time without any response, including all retries. */
+  readonly deliveryTimeoutMs?: number | undefined;
+  /**
+   * Default: `none`. `gzip` runs in Node's thread pool. `lz4` runs on the event loop, and the topic
+   * `default` does not accept it. Limits count the bytes before compression.
+   */
+  readonly compression?: Compression | undefined;
+}
+
+const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
+  name: true,
+  idempotent: true,
+  lingerMs: true,
+  batchBytesMax: true,
+  bufferBytesMax: true,
+  deliveryTimeoutMs: true,
+  compression: true,
+};
+
+export interface SendOptions extends CallOptions {
+  /** Default: the topic of the client that opened the producer. */
+  readonly topic?: string | undefined;
+  /** The partition of `topic`. Default: 0, or by the key in the producer's own whole topic. */
+  readonly partition?: number | undefined;
+  /** Create `topic` if it does not exist, with one partition. */
+  readonly create?: boolean | undefined;
+}
+
+const SEND_OPTIONS: Readonly<Record<keyof SendOptions, true>> = {
+  signal: true,
+  topic: true,
+  partition: true,
+  create: true,
+};
+
+interface WaitingSend<A extends Ack> {
+  readonly record: RecordInput;
+  readonly target: RequestedTarget | undefined;
+  readonly resolve: (sent: Sent<A>) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/**
+ * Packs records into batches and sends them in the order of `send`, with several batches in flight.
+ *
+ * - `await send()`: the record was accepted into the buffer. `await sent.ack`: it is durable.
+ * - After a failure that cannot be retried, the producer stops: all unacknowledged records and all
+ *   later calls fail with the same error.
+ * - One producer can write to any number of topics. Records for one partition keep their order.
+ * - The bytes of a record are copied when `send` accepts it. Do not change them before.
+ */
+export class Producer<A extends Ack = Ack> implements AsyncDisposable {
+  readonly #calls: Calls;
+  readonly #target: RequestedTarget;
+  readonly #isWholeTopic: boolean;
+  readonly #queue: BatchQueue;
+  readonly #delivery: Delivery;
+  readonly #waiting: WaitingSend<A>[] = [];
+  #turn: Promise<void> | undefined;
+  #failure: ProglogError | undefined;
+  /** The first failure that neither `flush` nor `close` has thrown yet. */
+  #unreported: ProglogError | undefined;
+  #closing: Promise<void> | undefined;
+  /** Ends the updates of the number of partitions. */
+  #unwatch: (() => void) | undefined;
+
+  /** @private Made by `Client.producer`. */
+  constructor(
+    calls: Calls,
+    target: RequestedTarget,
+    options: ProducerOptions,
+    isWholeTopic = false,
+  ) {
+    warnOfUnknown("producer()", options, OPTIONS);
+    const { timeoutMs, retry } = calls;
+    const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
+    const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
+    if (!(batchBytesMax > 0 && batchBytesMax <= limits.batchBytesMax && bufferBytesMax > 0)) {
+      throw invalid(
+        `batchBytesMax must be from 1 to ${limits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
+      );
+    }
+    const delivery: DeliveryOptions = {
+      log: target.log,
+      timeoutMs,
+      retry,
+      name: options.name ?? "",
+      idempotent: options.idempotent ?? true,
+      lingerMs: Math.min(options.lingerMs ?? 0, limits.timerMsMax),
+      deliveryTimeoutMs: options.deliveryTimeoutMs ?? limits.deliveryTimeoutMs,
+      partitionsCount: isWholeTopic ? (signal) => this.#partitionsCount(signal) : undefined,
+    };
+    this.#calls = calls;
+    this.#target = target;
+    this.#isWholeTopic = isWholeTopic;
+    this.#queue = new BatchQueue({
+      target,
+      batchBytesMax,
+      bufferBytesMax,
+      isWholeTopic,
+      compressor: compressorFor(options.compression),
+      compressed: () => this.#delivery.pump(),
+      unnamed: (to) => calls.unnamed.used(to),
+    });
+    this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
+      answered: (answer, to) => calls.acknowledged(to, answer),
+      room: () => this.#admit(),
+      corrected: (count) => calls.counts.set(target.log, count),
+      lost: (error) => {
+        this.#unreported ??= error;
+      },
+      failed: (error, hadRecords) => this.#fail(error, hadRecords),
+    });
+  }
+
+  /**
+   * Resolves when the record is accepted. Waits while the buffer is full. After each full batch it
+   * also waits for the next turn of the event loop, so that a loop of `await send()` does not block
+   * it.
+   */
+  send(record: ProducerRecord, options: SendOptions = {}): Promise<Sent<A>> {
+    let sent: Sent<A> | undefined;
+    try {
+      if (options.signal?.aborted) throw abortError(options.signal);
+      sent = this.trySend(record, options);
+      if (sent === undefined) return this.#waitForRoom(inBytes(record), options);
+    } catch (error) {
+      return Promise.reject(notSent(error));
+    }
+    if (this.#turn === undefined) return Promise.resolve(sent);
+    const accepted = sent;
+    return this.#turn.then(() => accepted);
+  }
+
+  /**
+   * Like `send`, but synchronous: returns undefined if the buffer is full. Throws the errors that
+   * `send` rejects with.
+   */
+  trySend(record: ProducerRecord, options: Omit<SendOptions, "signal"> = {}): Sent<A> | undefined {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#closing !== undefined) throw notSent(closedError());
+    warnOfUnknown("send()", options, SEND_OPTIONS);
+    const bytes = inBytes(record);
+    if (this.#waiting.length > 0) return undefined;
+    try {
+      return this.#put(bytes, this.#targetOf(options));
+    } catch (error) {
+      throw notSent(error);
+    }
+  }
+
+  /**
+   * Resolves when the server has assigned the producer's identity, which otherwise happens with the
+   * first record. From then on, an earlier producer with the same name cannot append. The log then
+   * contains all records that it will ever have from that producer.
+   */
+  async identify(options: CallOptions = {}): Promise<void> {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#closing !== undefined) throw closedError();
+    await unlessAborted(this.#delivery.identified(), options.signal);
+  }
+
+  /**
+   * Requires that the next record gets `offset`, and each later one the next offset. If another
+   * client has appended records there, the producer fails with `OFFSET_MISMATCH` and appends
+   * nothing more. Call it before the first record is sent, or after `flush`.
+   */
+  expectOffset(offset: number): void {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#isWholeTopic) {
+      throw notSent(
+        invalid(
+          "expectOffset() needs a producer of one partition, because each has its own offsets",
+        ),
+      );
+    }
+    if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
+      throw rejected(
+        `expectOffset(${offset}) was rejected: the offset is invalid, or earlier records are not durable yet (call flush first)`,
+      );
+    }
+    this.#queue.expectOffset(offset);
+  }
+
+  /**
+   * Resolves when all records accepted so far are durable. Throws the first failure that was not
+   * thrown before, so you need not handle each `ack`.
+   */
+  async flush(options: CallOptions = {}): Promise<void> {
+    await this.#settled(options.signal);
+    this.#throwUnreported();
+  }
+
+  /**
+   * Sends the remaining records, and closes the producer. Throws like `flush`. If the signal is
+   * aborted, records that are not acknowledged by then fail.
+   */
+  close(options: CallOptions = {}): Promise<void> {
+    this.#closing ??= this.#close(options.signal);
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #close(signal: AbortSignal | undefined): Promise<void> {
+    try {
+      // The answers free space in the buffer, and calls of `send` that wait for it add more
+      // records.
+      while (!this.#queue.isEmpty) await this.#settled(signal);
+    } catch (error) {
+      // `#throwUnreported` throws the failure with the outcome of the records.
+      await this.#delivery.abort(ProglogError.from(error));
+    }
+    await this.#delivery.end();
+    this.#unwatch?.();
+    this.#throwUnreported();
+  }
+
+  /**
+   * Resolves when all records now in the queue are settled, with or without success. Rejects only
+   * if the signal is aborted.
+   */
+  async #settled(signal: AbortSignal | undefined): Promise<void> {
+    const { newest, moves } = this.#queue;
+    if (newest.length === 0) return;
+    this.#delivery.sendAll();
+    const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
+    await unlessAborted(settled, signal);
+    // The records may only have moved to other batches.
+    if (this.#queue.moves !== moves) await this.#settled(signal);
+  }
+
+  /** Never a remembered number, because servers up to version 0.3.0 do not check it. */
+  async #partitionsCount(signal: AbortSignal): Promise<number> {
+    const { counts } = this.#calls;
+    const count = await counts.forAppend(this.#target, signal);
+    if (signal.aborted) return count;
+    this.#unwatch ??= counts.watch(this.#target.log, (later) => {
+      if (this.#queue.isStamping) this.#queue.setPartitionsCount(later);
+    });
+    return count;
+  }
+
+  /** Undefined: the producer's own partition, or its whole topic. */
+  #targetOf({ topic, partition, create }: SendOptions): RequestedTarget | undefined {
+    if (topic === undefined) {
+      if (partition === undefined && create === undefined) return undefined;
+      throw notSent(invalid('"partition" and "create" need "topic"'));
+    }
+    if (this.#isWholeTopic && topic === this.#target.log && partition === undefined)
+      return undefined;
+    return checkTarget({ log: topic, partition, create });
+  }
+
+  #put(record: RecordInput, target: RequestedTarget | undefined): Sent<A> | undefined {
+    const { steps } = this.#queue;
+    const sent = this.#queue.put(record, target) as Sent<A> | undefined;
+    if (this.#queue.steps !== steps) {
+      // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
+      // first.
+      this.#turn ??= this.#nextTurn();
+      this.#delivery.pump();
+    }
+    if (sent !== undefined && this.#queue.openCount === 1) this.#delivery.opened();
+    return sent;
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => {
+      setImmediate(() => {
+        this.#turn = undefined;
+        resolve();
+      });
+    });
+  }
+
+  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
+    const { signal } = options;
+    const target = this.#targetOf(options);
+    checkRecord(record);
+    if (this.#waiting.length >= limits.producerWaitingMax) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        `${this.#waiting.length} calls of send() wait for space in the buffer: await each call before the next`,
+      );
+    }
+    return new Promise<Sent<A>>((resolve, reject) => {
+      const waiting: WaitingSend<A> = {
+        record,
+        target,
+        resolve: (sent) => {
+          release();
+          resolve(sent);
+        },
+        reject: (error) => {
+          release();
+          reject(error);
+        },
+      };
+      const release = onAbort(signal, (error) => {
+        this.#waiting.splice(this.#waiting.indexOf(waiting), 1);
+        reject(notSent(error));
+      });
+      this.#waiting.push(waiting);
+    });
+  }
+
+  /** Accepts the records of waiting calls, in their order, while there is space. */
+  #admit(): void {
+    for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
+      try {
+        const sent = this.#put(first.record, first.target);
+        if (sent === undefined) return;
+        this.#waiting.shift();
+        first.resolve(sent);
+      } catch (error) {
+        this.#waiting.shift();
+        first.reject(notSent(error));
+      }
+    }
+  }
+
+  #fail(error: ProglogError, hadRecords: boolean): void {
+    this.#unwatch?.();
+    if (error.code === "UNKNOWN_LOG") this.#calls.counts.forget(this.#target.log);
+    if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {
+      warnOnce(
+        "A client was closed before its producer: records that were not durable yet are lost.",
+      );
+    }
+    // Records sent from now on are certainly not appended, whatever the outcome of the earlier
+    // ones.
+    this.#failure = withOutcome(ProglogError.from(error.cause), true);
+    this.#unreported ??= error;
+    for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);
+  }
+
+  #throwUnreported(): void {
+    const unreported = this.#unreported;
+    this.#unreported = undefined;
+    if (unreported !== undefined) throw unreported;
+  }
+}
+
+function closedError(): ProglogError {
+  return new ProglogError("CLOSED", "the producer is closed");
+}

@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { ProglogError } from "#base";
+import { DEFAULT_RETRY, RetryBudget, retrying } from "./retry.ts";
+
+test("if a pause ends after the deadline, the call fails with the error of its last attempt", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const refused = new ProglogError("UNAVAILABLE", "the connection was refused");
+  const attempt = t.mock.fn(() => {
+    setTimeout(() => (nowMs = 60_000), 0);
+    return Promise.reject(refused);
+  });
+  const options = { policy: DEFAULT_RETRY, budget: new RetryBudget(), deadlineMs: 10_000 };
+  await assert.rejects(retrying({ ...options, isRepeatable: () => true }, attempt), refused);
+  assert.equal(attempt.mock.callCount(), 1);
+});

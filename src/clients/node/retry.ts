@@ -1,0 +1,150 @@
+import { backoffMs, pause, ProglogError } from "#base";
+import * as limits from "./limits.ts";
+
+/** How a client retries. */
+export interface RetryPolicy {
+  /**
+   * The maximum number of attempts, including the first; for streams, the number of attempts
+   * without progress. Attempts that fail with `NOT_LEADER` do not count: the cluster is electing a
+   * leader.
+   */
+  readonly attemptsMax: number;
+  /** The first delay in milliseconds. It doubles with each attempt. */
+  readonly delayMsMin: number;
+  readonly delayMsMax: number;
+}
+
+export const DEFAULT_RETRY: RetryPolicy = {
+  attemptsMax: limits.retryAttemptsMax,
+  delayMsMin: limits.retryDelayMsMin,
+  delayMsMax: limits.retryDelayMsMax,
+};
+
+/** Enough attempts to continue after a restart of the servers. */
+export const FOLLOW_RETRY: RetryPolicy = {
+  ...DEFAULT_RETRY,
+  attemptsMax: limits.followRetryAttemptsMax,
+};
+
+/**
+ * The delays between attempts: exponential, bounded, and with jitter in the upper half, so that
+ * clients which failed together do not retry together. After `NOT_LEADER` they stay short, because
+ * an election takes less than a second.
+ */
+export class Backoff {
+  readonly #policy: RetryPolicy;
+  #failures = 0;
+  #counted = 0;
+
+  constructor(policy: RetryPolicy) {
+    this.#policy = policy;
+  }
+
+  /** Failures since the last progress. */
+  get failures(): number {
+    return this.#failures;
+  }
+
+  /** After progress, the next failure counts as the first. */
+  reset(): void {
+    this.#failures = 0;
+    this.#counted = 0;
+  }
+
+  /** Counts a failure. Returns true if the policy allows no further attempt. */
+  failed({ code }: ProglogError): boolean {
+    this.#failures += 1;
+    if (code === "NOT_LEADER") return false;
+    this.#counted += 1;
+    return this.#counted >= this.#policy.attemptsMax;
+  }
+
+  /** The delay after the last counted failure. */
+  pauseMs({ code }: ProglogError): number {
+    const { delayMsMin, delayMsMax } = this.#policy;
+    const longestMs =
+      code === "NOT_LEADER" ? Math.min(delayMsMax, limits.leaderRetryDelayMsMax) : delayMsMax;
+    return backoffMs(this.#failures, delayMsMin, longestMs) * (1 - Math.random() / 2);
+  }
+
+  /** Waits for that delay; rejects if the signal is aborted. */
+  async wait(error: ProglogError, signal?: AbortSignal): Promise<void> {
+    await waitFor(this.pauseMs(error), error, signal);
+  }
+}
+
+/**
+ * Limits the retries per second of all calls of a client together, so that a server that comes back
+ * is not overloaded.
+ */
+export class RetryBudget {
+  #freeAtMs = 0;
+
+  /** Reserves a retry, and returns the milliseconds until it may start. */
+  take(nowMs: number): number {
+    const stepMs = 1_000 / limits.retriesPerSecondMax;
+    const burstMs = limits.retriesBurstMax * stepMs;
+    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs - burstMs) + stepMs;
+    return Math.max(0, this.#freeAtMs - nowMs);
+  }
+}
+
+export interface RetryOptions {
+  readonly policy: RetryPolicy;
+  readonly budget: RetryBudget;
+  /** A time of `performance.now()`, after which no attempt begins. That clock is monotonic. */
+  readonly deadlineMs: number;
+  /** Whether the call may be retried after this error. */
+  readonly isRepeatable: (error: ProglogError) => boolean;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Retries `attempt` as long as all options allow it, then throws the last error. */
+export async function retrying<T>(options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
+  let backoff: Backoff | undefined;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (caught) {
+      backoff ??= new Backoff(options.policy);
+      await beforeRetry(options, backoff, caught as ProglogError);
+    }
+  }
+}
+
+/** Counts a failed attempt, and resolves when the next one may begin. Rejects if there is none. */
+export async function beforeRetry(
+  { budget, deadlineMs, isRepeatable, signal }: Omit<RetryOptions, "policy">,
+  backoff: Backoff,
+  error: ProglogError,
+): Promise<void> {
+  if (!isRepeatable(error) || backoff.failed(error)) throw error;
+  const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
+  if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
+  await waitFor(pauseMs, error, signal);
+  // The timer of a busy process fires late. An attempt without time would hide the real error.
+  if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
+}
+
+/** Whether an append may be repeated: it certainly appended nothing. */
+export function isNotAppended(error: ProglogError): boolean {
+  return error.retryable && error.notAppended;
+}
+
+/** The caller aborted between two attempts: the outcome is that of the last attempt. */
+function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
+  const { code, message } = aborted;
+  return new ProglogError(code, `${message}; the last attempt failed: ${last.message}`, {
+    cause: aborted.cause,
+    details: last.details,
+    notAppended: last.notAppended,
+  });
+}
+
+function waitFor(ms: number, last: ProglogError, signal: AbortSignal | undefined): Promise<void> {
+  // An attempt that the caller aborted has already failed with that reason.
+  if (signal?.aborted) return Promise.reject(last);
+  return pause(ms, signal).catch((error: unknown) => {
+    throw endedAfter(last, error as ProglogError);
+  });
+}

@@ -1,0 +1,102 @@
+/** The transport of `Admin` over gRPC, and the descriptions of topics. */
+import {
+  CONTROL_METHODS,
+  decodeListTopicsResponse,
+  defaultRetentionOf,
+  encodeListTopicsRequest,
+  type ListTopicsRequest,
+  type TopicPage,
+} from "#protocols/api";
+import {
+  DEFAULT_PARTITIONS,
+  DEFAULT_TOPIC,
+  invalid,
+  ProglogError,
+  reading,
+  type TopicInfo,
+} from "#base";
+import type { AdminPorts } from "#clients/core";
+import {
+  type ControlMethodName,
+  type ControlRequest,
+  type ControlResponse,
+  METHODS,
+} from "#protocols/methods";
+import { checkTarget } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import { isNotAppended } from "../retry.ts";
+import { warnings } from "../warnings.ts";
+import { listTopic } from "./partition-counts.ts";
+
+export function adminPorts(calls: Calls): AdminPorts {
+  return {
+    warnings,
+    call: (name, request, signal) => reading(() => call(calls, name, request, signal)),
+    listTopics: (prefix, after, signal) => listTopics(calls, { prefix, after, limit: 0 }, signal),
+  };
+}
+
+async function call<Name extends ControlMethodName>(
+  calls: Calls,
+  name: Name,
+  request: ControlRequest<Name>,
+  signal: AbortSignal | undefined,
+): Promise<ControlResponse<Name>> {
+  const retention =
+    name === "SetTopic" && defaultRetentionOf(request as ControlRequest<"SetTopic">);
+  if (retention) return call(calls, "SetRetention", retention, signal).then(() => ({}));
+  const { changes, scope, slow } = METHODS[name];
+  const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
+  const bytes = encodeRequest(request);
+  const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
+    calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
+  if (!changes) return calls.reading(signal, attempt);
+  const timeoutMs = slow === true ? calls.slowTimeoutMs : calls.timeoutMs;
+  const options = { signal, isRepeatable: isNotAppended, turns: calls.appends, timeoutMs };
+  if (scope !== "topic") return calls.attempts(options, attempt);
+
+  // What the client knows about the partitions is outdated, also if the outcome is unknown.
+  const { name: topic, partitions } = request as ControlRequest<"SetTopic">;
+  const response = await calls.attempts(options, attempt).finally(() => {
+    calls.counts.forget(topic);
+    calls.unnamed.forget(topic);
+  });
+  const count = partitions ?? (name === "CreateTopic" ? DEFAULT_PARTITIONS : undefined);
+  if (count !== undefined) calls.counts.set(topic, count);
+  return response;
+}
+
+export function listTopics(
+  calls: Calls,
+  request: ListTopicsRequest,
+  signal: AbortSignal | undefined,
+): Promise<TopicPage> {
+  const bytes = encodeListTopicsRequest(request);
+  return reading(() => calls.read("ListTopics", bytes, decodeListTopicsResponse, { signal }));
+}
+
+export async function describeTopic(
+  calls: Calls,
+  name: string,
+  { signal }: CallOptions,
+): Promise<TopicInfo> {
+  checkTarget({ log: name });
+  if (name === DEFAULT_TOPIC) {
+    throw invalid(
+      `the topic "${DEFAULT_TOPIC}" has one partition and no settings of a topic: use offsets()`,
+    );
+  }
+  const count = await calls.counts.forRead(name, { signal });
+  return calls.reading(signal, async (timeoutMs) => {
+    const topic = await listTopic(calls.connection, name, { signal, timeoutMs });
+    if (topic?.partitions.length === count) return topic;
+    // Throws if the topic was deleted meanwhile.
+    const now = await calls.counts.forRead(name, { signal });
+    if (topic?.partitions.length === now) return topic;
+    throw new ProglogError(
+      "UNAVAILABLE",
+      `the server does not have the last change of the topic "${name}" yet`,
+    );
+  });
+}

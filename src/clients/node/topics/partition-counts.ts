@@ -1,0 +1,321 @@
+import {
+  decodeGetOffsetsResponse,
+  decodeListTopicsResponse,
+  decodeProduceAllResponse,
+  encodeGetOffsetsRequest,
+  encodeListTopicsRequest,
+  encodeProduceAllRequest,
+  type RequestedTarget,
+} from "#protocols/api";
+import {
+  checkSignal,
+  DEFAULT_TOPIC,
+  encodeBatch,
+  partitionCountIn,
+  placementsMax,
+  ProglogError,
+  type TopicInfo,
+  unlessAborted,
+} from "#base";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { notSent } from "../not-sent.ts";
+import type { OffsetsOptions } from "../options.ts";
+import { PlacementOrder } from "./placement-order.ts";
+
+/** The part of a client's `Calls` that is needed here. */
+interface Calls {
+  readonly connection: Connection;
+  readonly timeoutMs: number;
+  reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T>;
+}
+
+interface Known {
+  readonly count: number;
+  readonly atMs: number;
+  /** That of the first acknowledged append since then. */
+  topicEpoch?: number | undefined;
+}
+
+interface Watch {
+  readonly listeners: Set<(count: number) => void>;
+  readonly timer: NodeJS.Timeout;
+}
+
+/**
+ * The numbers of partitions of the whole topics that a client uses.
+ *
+ * A list of topics may come from a server that is behind, and a wrong number would put keys into wrong
+ * partitions. So the client asks for the offsets of a partition that cannot exist: every server catches
+ * up with the leader before it refuses, and the refusal has the number.
+ */
+export class PartitionCounts {
+  readonly #calls: Calls;
+  readonly #known = new Map<string, Known>();
+  readonly #asking = new Map<string, Promise<number>>();
+  readonly #creating = new Map<string, Promise<number>>();
+  readonly #watches = new Map<string, Watch>();
+  readonly #order = new PlacementOrder();
+  #appendsCount = 0;
+
+  constructor(calls: Calls) {
+    this.#calls = calls;
+  }
+
+  /** Undefined if the number is unknown or too old. */
+  known(topic: string): number | undefined {
+    if (topic === DEFAULT_TOPIC) return 1;
+    const known = this.#known.get(topic);
+    if (known === undefined) return undefined;
+    return performance.now() - known.atMs < limits.partitionCountMs ? known.count : undefined;
+  }
+
+  set(topic: string, count: number): void {
+    this.forget(topic);
+    this.#known.set(topic, { count, atMs: performance.now() });
+    for (const [oldest] of this.#known) {
+      if (this.#known.size <= limits.clientPartitionsMax) break;
+      this.#known.delete(oldest);
+    }
+    for (const listener of this.#watches.get(topic)?.listeners ?? []) listener(count);
+  }
+
+  /** Also the answer to a running request, which may be older than what the caller knows. */
+  forget(topic: string): void {
+    this.#known.delete(topic);
+    this.#asking.delete(topic);
+  }
+
+  /**
+   * Forgets the number if an append has gone to a later topic with the name. Servers up to version 0.3.0
+   * do not check the number that an append states.
+   */
+  sawEpoch(topic: string, topicEpoch: number | undefined): void {
+    const known = this.#known.get(topic);
+    if (known === undefined) return;
+    known.topicEpoch ??= topicEpoch;
+    if (known.topicEpoch !== topicEpoch) this.forget(topic);
+  }
+
+  /**
+   * Asks for the number. With `create`, a missing topic is created first: another program may be
+   * creating it at the same time, with more than one partition.
+   */
+  async forAppend(
+    { log, create }: RequestedTarget,
+    signal: AbortSignal | undefined,
+  ): Promise<number> {
+    try {
+      checkSignal(signal);
+      // Waits behind the appends that found the topic missing, so that it does not overtake them.
+      const creating = create === true ? this.#creating.get(log) : undefined;
+      try {
+        return await unlessAborted(creating ?? this.#askShared(log), signal);
+      } catch (error) {
+        if (create !== true || creating !== undefined || !isUnknown(error)) throw error;
+      }
+      return await unlessAborted(this.#createShared(log), signal);
+    } catch (error) {
+      throw notSent(error);
+    }
+  }
+
+  /**
+   * Runs an append with the numbers of its topics, synchronously if they are known. The append states
+   * them. If the server refuses it because one is outdated, it runs again with new numbers.
+   */
+  async appendWith<T>(
+    targets: readonly RequestedTarget[],
+    signal: AbortSignal | undefined,
+    append: (counts: readonly number[]) => Promise<T>,
+  ): Promise<T> {
+    const serial = this.#appendsCount++;
+    const only = targets.length === 1 ? targets[0] : undefined;
+    for (let attempt = 1; ; attempt++) {
+      const known = targets.map(({ log }) => this.known(log));
+      const counts = known.every((count) => count !== undefined)
+        ? known
+        : await Promise.all(
+            targets.map(async (each) => this.known(each.log) ?? this.forAppend(each, signal)),
+          );
+      let count = counts[0] as number;
+      const turn = only && this.#order.enter(only.log, count, serial, signal);
+      if (turn !== undefined) count = await turn;
+      try {
+        return await append(turn === undefined ? counts : [count]);
+      } catch (error) {
+        if (!isUnknown(error) || !error.notAppended || attempt === placementsMax) throw error;
+        if (!this.#learnFrom(error, targets, attempt === 1 && known.some(Boolean))) throw error;
+      } finally {
+        if (only !== undefined) this.#order.leave(only.log);
+      }
+    }
+  }
+
+  /** Returns whether an attempt with other numbers can succeed after this refusal. */
+  #learnFrom(
+    error: ProglogError,
+    targets: readonly RequestedTarget[],
+    wasCached: boolean,
+  ): boolean {
+    for (const { log } of targets) {
+      const count = partitionCountIn(error, log);
+      if (count === undefined) continue;
+      if (count !== this.known(log)) this.set(log, count);
+      return true;
+    }
+    // The topic is missing, or a server up to version 0.3.0 lacks the partition.
+    if (wasCached) for (const { log } of targets) this.#known.delete(log);
+    return wasCached;
+  }
+
+  /** Asks for the number. Stale reads also work without a leader, with the number of one server. */
+  async forRead(topic: string, { signal, consistency }: OffsetsOptions): Promise<number> {
+    if (topic === DEFAULT_TOPIC) return 1;
+    const calls = this.#calls;
+    checkSignal(signal);
+    if (consistency !== "linearizable") {
+      try {
+        const timeoutMs = Math.min(limits.partitionCountTimeoutMs, calls.timeoutMs);
+        return await askCount(calls.connection, topic, { signal, timeoutMs });
+      } catch (error) {
+        if (!ProglogError.from(error).retryable) throw error;
+      }
+      const listed = await calls.reading(signal, (timeoutMs) =>
+        listTopic(calls.connection, topic, { signal, timeoutMs }),
+      );
+      if (listed !== undefined) return listed.partitions.length;
+    }
+    return calls.reading(signal, (timeoutMs) =>
+      askCount(calls.connection, topic, { signal, timeoutMs }),
+    );
+  }
+
+  /** Calls back with each number that is learnt, and asks regularly. Returns a function that ends this. */
+  watch(topic: string, listener: (count: number) => void): () => void {
+    if (topic === DEFAULT_TOPIC) return () => undefined;
+    const watch = this.#watches.get(topic) ?? {
+      listeners: new Set(),
+      timer: setInterval(() => void this.#refresh(topic), limits.partitionCountMs).unref(),
+    };
+    this.#watches.set(topic, watch);
+    watch.listeners.add(listener);
+    return () => {
+      if (!watch.listeners.delete(listener) || watch.listeners.size > 0) return;
+      clearInterval(watch.timer);
+      this.#watches.delete(topic);
+    };
+  }
+
+  close(): void {
+    for (const { timer } of this.#watches.values()) clearInterval(timer);
+  }
+
+  async #refresh(topic: string): Promise<void> {
+    // After a failure the former number stays. The calls of the watchers report lasting problems.
+    await this.#askShared(topic).catch(() => undefined);
+  }
+
+  /** Creates a topic unless it exists, and asks for its number. */
+  #createShared(topic: string): Promise<number> {
+    const running = this.#creating.get(topic);
+    if (running !== undefined) return running;
+    const calls = this.#calls;
+    const creating = calls
+      .reading(undefined, (timeoutMs) => createByAppend(calls.connection, topic, { timeoutMs }))
+      .then(() => {
+        this.forget(topic);
+        return this.#askShared(topic);
+      })
+      .finally(() => this.#creating.delete(topic));
+    this.#creating.set(topic, creating);
+    return creating;
+  }
+
+  /** Concurrent appends share one request, so it has no caller's signal. */
+  #askShared(topic: string): Promise<number> {
+    if (topic === DEFAULT_TOPIC) return Promise.resolve(1);
+    const running = this.#asking.get(topic);
+    if (running !== undefined) return running;
+    const calls = this.#calls;
+    const asking: Promise<number> = calls
+      .reading(undefined, (timeoutMs) => askCount(calls.connection, topic, { timeoutMs }))
+      .then(
+        (count) => {
+          if (this.#asking.get(topic) === asking) this.set(topic, count);
+          return this.known(topic) ?? count;
+        },
+        (error: unknown) => {
+          if (this.#asking.get(topic) === asking) this.#asking.delete(topic);
+          throw error;
+        },
+      );
+    this.#asking.set(topic, asking);
+    return asking;
+  }
+}
+
+interface AttemptOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs: number;
+}
+
+/** Servers of version 0.2.0 have the number only in the message. */
+const COUNT_IN_MESSAGE = /has no partition \d+; it has (\d+),/;
+
+async function askCount(
+  connection: Connection,
+  topic: string,
+  options: AttemptOptions,
+): Promise<number> {
+  const partition = 2 ** 31 - 1;
+  const request = encodeGetOffsetsRequest({ log: topic, partition, timestampMs: undefined });
+  try {
+    await connection.unary("GetOffsets", request, decodeGetOffsetsResponse, options);
+  } catch (error) {
+    if (!isUnknown(error)) throw error;
+    const count = Number(error.details["partitions"] ?? COUNT_IN_MESSAGE.exec(error.message)?.[1]);
+    if (count >= 1 && count <= limits.partitionsMax) return count;
+    throw error;
+  }
+  throw new ProglogError("INTERNAL", `the server has offsets for partition ${partition}`);
+}
+
+/**
+ * Creates a topic, unless it exists, by an append for an offset that it cannot have. Unlike
+ * `CreateTopic`, that needs only the permission to produce. It may be repeated.
+ */
+async function createByAppend(
+  connection: Connection,
+  log: string,
+  options: AttemptOptions,
+): Promise<void> {
+  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
+  const expectedOffset = Number.MAX_SAFE_INTEGER;
+  const request = encodeProduceAllRequest([{ log, create: true, batch, expectedOffset }]);
+  try {
+    await connection.unary("ProduceAll", request, decodeProduceAllResponse, options);
+  } catch (error) {
+    if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
+  }
+}
+
+/** The topic as one server knows it. Of all names with a prefix, the prefix itself is the first. */
+export async function listTopic(
+  connection: Connection,
+  topic: string,
+  options: AttemptOptions,
+): Promise<TopicInfo | undefined> {
+  const request = encodeListTopicsRequest({ prefix: topic, after: "", limit: 1 });
+  const { topics } = await connection.unary(
+    "ListTopics",
+    request,
+    decodeListTopicsResponse,
+    options,
+  );
+  return topics.find(({ name }) => name === topic);
+}
+
+function isUnknown(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && error.code === "UNKNOWN_LOG";
+}

@@ -1,0 +1,79 @@
+import { abortError, onAbort } from "#base";
+import { notSent } from "../not-sent.ts";
+
+interface Waiting {
+  readonly serial: number;
+  readonly start: (count: number) => void;
+}
+
+interface TopicCalls {
+  /** The number of partitions that the latest call knew. */
+  count: number;
+  running: number;
+  /** The running appends have another number, so new ones wait. */
+  isHeld: boolean;
+  readonly waiting: Set<Waiting>;
+}
+
+/**
+ * Keeps concurrent appends to a whole topic in the order of their calls while its number of partitions
+ * changes. Appends with the old number are refused one by one and sent again, so those with the new
+ * number wait until all of them are back. The deadlines of the running appends limit the wait.
+ */
+export class PlacementOrder {
+  readonly #topics = new Map<string, TopicCalls>();
+
+  /**
+   * Undefined if the append can be sent now. Otherwise resolves with the number to use. Unless it
+   * rejects, call `leave` after the append. `serial` is the position of the call among all calls.
+   */
+  enter(
+    topic: string,
+    count: number,
+    serial: number,
+    signal: AbortSignal | undefined,
+  ): Promise<number> | undefined {
+    const calls = this.#topics.get(topic);
+    if (calls === undefined) {
+      this.#topics.set(topic, { count, running: 1, isHeld: false, waiting: new Set() });
+      return undefined;
+    }
+    if (calls.count === count && !calls.isHeld) {
+      calls.running += 1;
+      return undefined;
+    }
+    if (signal?.aborted === true) return Promise.reject(notSent(abortError(signal)));
+    calls.count = count;
+    calls.isHeld = true;
+    return new Promise((resolve, reject) => {
+      const start = (latest: number): void => {
+        release();
+        resolve(latest);
+      };
+      const waiting = { serial, start };
+      calls.waiting.add(waiting);
+      const release = onAbort(signal, (error) => {
+        calls.waiting.delete(waiting);
+        reject(notSent(error));
+      });
+    });
+  }
+
+  leave(topic: string): void {
+    const calls = this.#topics.get(topic) as TopicCalls;
+    calls.running -= 1;
+    if (calls.running > 0) return;
+    // Not at once, because the append that leaves may enter again, and must keep its place.
+    if (calls.isHeld) queueMicrotask(() => this.#resume(topic, calls));
+    else this.#topics.delete(topic);
+  }
+
+  #resume(topic: string, calls: TopicCalls): void {
+    const waiting = [...calls.waiting].sort((a, b) => a.serial - b.serial);
+    calls.waiting.clear();
+    calls.isHeld = false;
+    calls.running = waiting.length;
+    if (waiting.length === 0) this.#topics.delete(topic);
+    for (const { start } of waiting) start(calls.count);
+  }
+}

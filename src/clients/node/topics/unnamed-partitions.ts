@@ -1,0 +1,147 @@
+import {
+  decodeListTopicsResponse,
+  encodeListTopicsRequest,
+  type ListTopicsRequest,
+  type RequestedTopic,
+} from "#protocols/api";
+import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "#base";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { processWarnings } from "../warnings.ts";
+import type { PartitionCounts } from "./partition-counts.ts";
+
+const warnings = processWarnings();
+
+/**
+ * Warns if a program uses a topic with several partitions without naming one, and so only partition 0.
+ *
+ * Topics are looked up beside the program's calls, one request at a time and many topics in each. No
+ * call waits for a lookup or fails with it, and pauses do not keep the process alive.
+ */
+export class UnnamedPartitions {
+  readonly #connection: Connection;
+  readonly #counts: PartitionCounts;
+  /** Emptied regularly, because topics are created and get more partitions. */
+  readonly #seen = new Set<string>();
+  readonly #waiting = new Set<string>();
+  #running: Promise<void> | undefined;
+  #pause: NodeJS.Timeout | undefined;
+  #expiry: NodeJS.Timeout | undefined;
+  /** Since `#seen` was emptied. */
+  #lookupsCount = 0;
+  #failuresCount = 0;
+  #isClosed = false;
+
+  constructor(connection: Connection, counts: PartitionCounts) {
+    this.#connection = connection;
+    this.#counts = counts;
+  }
+
+  /** Called for each record, so it must be fast for a topic that it has seen. */
+  used({ log, partition }: RequestedTopic): void {
+    if (partition !== undefined || log === "" || log === DEFAULT_TOPIC) return;
+    if (this.#seen.has(log) || this.#isClosed) return;
+    if (Math.max(this.#seen.size, this.#waiting.size) >= limits.partitionsMax) return;
+    this.#seen.add(log);
+    this.#expiry ??= setTimeout(() => this.#expire(), limits.unnamedTopicMs).unref();
+    const count = this.#counts.known(log);
+    if (count !== undefined) {
+      warnIfSeveral(log, count);
+      return;
+    }
+    this.#waiting.add(log);
+    if (this.#pause === undefined) this.#running ??= this.#run();
+  }
+
+  /** This client has changed the topic. */
+  forget(topic: string): void {
+    this.#seen.delete(topic);
+  }
+
+  /** Gives the open lookups a short time, so that a short program gets its warning. */
+  close(): Promise<void> | undefined {
+    const wasClosed = this.#isClosed;
+    this.#isClosed = true;
+    clearTimeout(this.#pause);
+    clearTimeout(this.#expiry);
+    if (wasClosed || this.#waiting.size === 0) return undefined;
+    return within(foregroundClock, limits.unnamedCloseMs, (this.#running ??= this.#run()));
+  }
+
+  #expire(): void {
+    this.#expiry = undefined;
+    this.#seen.clear();
+    this.#lookupsCount = 0;
+  }
+
+  async #run(): Promise<void> {
+    // The topics of calls that are made together share the first request.
+    await Promise.resolve();
+    do {
+      try {
+        await this.#lookUp();
+        this.#failuresCount = 0;
+      } catch (error) {
+        this.#failuresCount += 1;
+        const mayPass = ProglogError.from(error).retryable && !this.#isClosed;
+        if (!mayPass || this.#failuresCount >= limits.unnamedLookupAttemptsMax)
+          this.#waiting.clear();
+        break;
+      }
+      this.#lookupsCount += 1;
+    } while (this.#waiting.size > 0 && (this.#isClosed || this.#isInBurst));
+    this.#running = undefined;
+    if (this.#isClosed || (this.#waiting.size === 0 && this.#isInBurst)) return;
+    this.#pause = setTimeout(() => {
+      this.#pause = undefined;
+      if (this.#waiting.size > 0) this.#running = this.#run();
+    }, limits.unnamedLookupPauseMs).unref();
+  }
+
+  get #isInBurst(): boolean {
+    return this.#lookupsCount < limits.unnamedLookupsBurstMax;
+  }
+
+  /** Lists one page, which decides at least the first waiting topic. */
+  async #lookUp(): Promise<void> {
+    const names = [...this.#waiting].sort();
+    const request = encodeListTopicsRequest(requestFor(names));
+    const { topics, more } = await this.#connection.unary(
+      "ListTopics",
+      request,
+      decodeListTopicsResponse,
+      {
+        timeoutMs: limits.unnamedLookupTimeoutMs,
+        isBackground: true,
+      },
+    );
+    for (const { name, partitions } of topics) {
+      if (this.#waiting.delete(name)) warnIfSeveral(name, partitions.length);
+    }
+    const last = more ? topics.at(-1)?.name : undefined;
+    for (const [at, name] of names.entries()) {
+      if (at === 0 || last === undefined || name <= last) this.#waiting.delete(name);
+    }
+  }
+}
+
+/** A list that begins at the first of the sorted names. */
+function requestFor(names: readonly string[]): ListTopicsRequest {
+  const [first = ""] = names;
+  if (names.length === 1) return { prefix: first, after: "", limit: 1 };
+  let prefix = first;
+  while (names.at(-1)?.startsWith(prefix) === false) prefix = prefix.slice(0, -1);
+  // "~" is above all characters of names, so no name lies between this text and the first name.
+  const after = `${first.slice(0, -1)}${String.fromCharCode(first.charCodeAt(first.length - 1) - 1)}~`;
+  return { prefix, after, limit: limits.unnamedListedPerTopic * names.length };
+}
+
+function warnIfSeveral(topic: string, count: number): void {
+  if (count === 1) return;
+  warnings.once(
+    `the topic "${topic}" has ${count} partitions, and this client uses only partition 0. ` +
+      `For all of them, use client.topic("${topic}", { partition: "all" }); ` +
+      "with { partition: 0 } there is no warning.",
+    topic,
+  );
+}

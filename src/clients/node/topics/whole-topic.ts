@@ -1,0 +1,164 @@
+import type { Offsets, RequestedTarget } from "#protocols/api";
+import {
+  ALL_PARTITIONS,
+  invalid,
+  partitionOfKey,
+  type ProducerRecord,
+  reading,
+  type RecordInput,
+  type SearchOptions,
+} from "#base";
+import type {
+  Consumer,
+  ConsumerOptions,
+  DecodingTableOptions,
+  Table,
+  TableOptions,
+} from "#clients/core";
+import { checkAppend } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import { PartitionReader } from "../consume/partition-reader.ts";
+import { search, type SearchPages } from "../consume/search.ts";
+import { tableOf } from "../consume/table.ts";
+import { TopicStream } from "../consume/topic-stream.ts";
+import * as limits from "../limits.ts";
+import { notSent } from "../not-sent.ts";
+import type {
+  OffsetsOptions,
+  ProduceOptions,
+  TopicProduceAnswer,
+  TopicRecordsOptions,
+} from "../options.ts";
+import type { TopicAck } from "../produce/pending-batch.ts";
+import { Producer, type ProducerOptions } from "../produce/producer.ts";
+import { OFFSETS_OPTIONS, Topic } from "../topic.ts";
+import { type Codec, json, type JsonValue } from "../typed/codec.ts";
+import { TypedTopic } from "../typed/typed-topic.ts";
+import { warnOfUnknown } from "../warnings.ts";
+
+export interface PartitionOffsets extends Offsets {
+  readonly partition: number;
+}
+
+const PRODUCE_OPTIONS: Readonly<Record<keyof CallOptions, true>> = { signal: true };
+const RECORDS_OPTIONS: Readonly<Record<keyof TopicRecordsOptions, true>> = {
+  from: true,
+  follow: true,
+  limit: true,
+  closeSignal: true,
+  onIncomplete: true,
+  signal: true,
+  consistency: true,
+};
+
+/**
+ * All partitions of a topic. The key of a record chooses its partition as in Kafka's Java client, so the
+ * records of one key keep their order as long as no partitions are added.
+ */
+export class WholeTopic {
+  readonly #calls: Calls;
+  readonly #target: RequestedTarget;
+  #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
+
+  /** @private Use `Client.topic`. */
+  constructor(calls: Calls, target: RequestedTarget) {
+    this.#calls = calls;
+    this.#target = target;
+  }
+
+  /** The name of the topic. */
+  get name(): string {
+    return this.#target.log;
+  }
+
+  /** Like `Topic.produce`. Records without a key go to the partitions in turn. */
+  async produce(input: ProducerRecord, options: CallOptions = {}): Promise<TopicProduceAnswer> {
+    if ((options as ProduceOptions).expectedOffset !== undefined) {
+      throw notSent(invalid('"expectedOffset" needs one partition, not "all"'));
+    }
+    warnOfUnknown("produce() of a whole topic", options, PRODUCE_OPTIONS);
+    const record = copyOf(checkAppend(input, undefined));
+    const { signal } = options;
+    const { log, create } = this.#target;
+    return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
+      const { key } = record;
+      const partition = key ? partitionOfKey(key, count) : this.#keylessTurn++ % count;
+      const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
+      const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
+      return { partition, offset, term, timestampMs, duplicate };
+    });
+  }
+
+  /**
+   * Like `Topic.producer`, with batches for each partition in one buffer. Records without a key change
+   * their partition with each batch.
+   */
+  producer(options: ProducerOptions = {}): Producer<TopicAck> {
+    return new Producer(this.#calls, this.#target, options, true);
+  }
+
+  /**
+   * Like `Topic.records`, for all partitions in turn. Each partition keeps its order, and there is none
+   * among them. With `follow`, new partitions are read from their start.
+   */
+  records(options: TopicRecordsOptions = {}): TopicStream {
+    warnOfUnknown("records() of a whole topic", options, RECORDS_OPTIONS);
+    return new TopicStream(this.#calls, this.name, options);
+  }
+
+  /** Like `Topic.search`. The partitions are merged by the times of their records. */
+  search(options: SearchOptions = {}): SearchPages {
+    return search(this.#calls, { log: this.name, partition: ALL_PARTITIONS }, options);
+  }
+
+  /** The same as `Topic.consumer`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    return this.#calls.consumers.open({ log: this.name }, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /** The same as `Topic.table`. */
+  table(options?: TableOptions): Promise<Table>;
+  table(options: TableOptions = {}): Promise<Table<unknown>> {
+    return tableOf(this.#calls, { log: this.name }, options);
+  }
+
+  /** Like `Topic.offsets`, for each partition, in the order of their numbers. */
+  offsets(options: OffsetsOptions = {}): Promise<PartitionOffsets[]> {
+    warnOfUnknown("offsets()", options, OFFSETS_OPTIONS);
+    const log = this.name;
+    return reading(async () => {
+      const length = await this.#calls.counts.forRead(log, options);
+      const all = Array.from({ length }, async (_, partition) => {
+        const reader = new PartitionReader(this.#calls, { log, partition });
+        return { partition, ...(await reader.offsets(options)) };
+      });
+      return Promise.all(all);
+    });
+  }
+
+  /** The topic with JSON values, without validation. */
+  typed(): TypedTopic<JsonValue>;
+  /** The topic with JSON values of a TypeScript type, which is not checked. */
+  typed<Value>(): TypedTopic<Value>;
+  /** The topic with values of a codec: `json(schema)`, `text`, `bytes`, or your own. */
+  typed<Input, Output>(codec: Codec<Input, Output>): TypedTopic<Input, Output>;
+  typed(codec: Codec<never, unknown> = json()): unknown {
+    return new TypedTopic(this, codec);
+  }
+}
+
+/** The caller may reuse its arrays while the record waits for the number of partitions. */
+function copyOf({ value, key, headers, timestampMs }: RecordInput): RecordInput {
+  return {
+    value: value && Buffer.from(value),
+    key: key && Buffer.from(key),
+    headers: headers?.map((each) => ({
+      key: each.key,
+      value: each.value && Buffer.from(each.value),
+    })),
+    timestampMs,
+  };
+}

@@ -1,0 +1,112 @@
+import { type ProducerRecord, ProglogError, type RecordHeader } from "#base";
+import type {
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerOptions,
+  Delivery,
+  RunOptions,
+} from "#clients/core";
+import type { Codec } from "./codec.ts";
+
+/** A `Delivery` with a valid value. Outputs are bytes or strings, because their topics have other types. */
+export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "json"> {
+  readonly value: T;
+}
+
+/** A topic of bytes that has consumers. */
+export interface Consumable {
+  consumer(group: string, options?: ConsumerOptions): Consumer;
+}
+
+/** A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. */
+export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
+  readonly #consumer: Consumer;
+  readonly #codec: Codec<never, T>;
+
+  constructor(consumer: Consumer, codec: Codec<never, T>) {
+    this.#consumer = consumer;
+    this.#codec = codec;
+  }
+
+  run(handler: (record: TypedDelivery<T>) => unknown, options?: RunOptions): Promise<void> {
+    // The consumer of bytes has the message for this mistake.
+    if (typeof handler !== "function") return this.#consumer.run(handler, options);
+    return this.#consumer.run(async (record) => {
+      const typed = await this.#decode(record);
+      if (typed !== undefined) await handler(typed);
+    }, options);
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<TypedDelivery<T>, void, undefined> {
+    for await (const record of this.#consumer) {
+      const typed = await this.#decode(record);
+      if (typed !== undefined) yield typed;
+    }
+  }
+
+  close(options?: ConsumerCloseOptions): Promise<void> {
+    return this.#consumer.close(options);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #decode(record: Delivery): Promise<TypedDelivery<T> | undefined> {
+    try {
+      if (record.value === null) throw new Error("the record has no value");
+      return new DeliveredValue(record, await this.#codec.decode(record.value));
+    } catch (cause) {
+      const message = `invalid value: ${ProglogError.from(cause).message}`;
+      const details = { offset: String(record.offset) };
+      record.reject(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+      return undefined;
+    }
+  }
+}
+
+class DeliveredValue<T> implements TypedDelivery<T> {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly term: number;
+  readonly timestampMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: T;
+  readonly headers: readonly RecordHeader[];
+  readonly attempt: number;
+  readonly #record: Delivery;
+
+  constructor(record: Delivery, value: T) {
+    this.topic = record.topic;
+    this.partition = record.partition;
+    this.offset = record.offset;
+    this.term = record.term;
+    this.timestampMs = record.timestampMs;
+    this.key = record.key;
+    this.value = value;
+    this.headers = record.headers;
+    this.attempt = record.attempt;
+    this.#record = record;
+  }
+
+  get signal(): AbortSignal {
+    return this.#record.signal;
+  }
+
+  postpone(delayMs: number): void {
+    this.#record.postpone(delayMs);
+  }
+
+  reject(reason: string | Error): void {
+    this.#record.reject(reason);
+  }
+
+  produce(
+    topic: string,
+    record: ProducerRecord,
+    options?: { partition?: number | undefined },
+  ): void {
+    this.#record.produce(topic, record, options);
+  }
+}

@@ -1,0 +1,257 @@
+import {
+  closable,
+  type ClosableStream,
+  located,
+  type ProducerRecord,
+  ProglogError,
+  readError,
+  type RecordInput,
+  type TopicPartition,
+  unlessAborted,
+  withFields,
+} from "#base";
+import type {
+  Consumer,
+  ConsumerOptions,
+  DecodingTableOptions,
+  Table,
+  TableOptions,
+} from "#clients/core";
+import { inBytes } from "../arguments.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import type { LogRecord, ReadRecord } from "../consume/read-record.ts";
+import type { RecordStream } from "../consume/record-stream.ts";
+import type { ProduceAnswer, ProduceOptions, ReadOptions, RecordsOptions } from "../options.ts";
+import type { Ack, Sent } from "../produce/pending-batch.ts";
+import type { Producer, ProducerOptions } from "../produce/producer.ts";
+import { warnOfUnknown } from "../warnings.ts";
+import type { Codec } from "./codec.ts";
+import { type Consumable, TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
+
+/** The log of bytes below a typed log. */
+export interface BytesLog {
+  produce(record: RecordInput, options?: ProduceOptions): Promise<ProduceAnswer>;
+  read(offset: number, options?: ReadOptions): Promise<ReadRecord>;
+  records(options?: RecordsOptions): RecordStream;
+  producer(options?: ProducerOptions): Producer;
+}
+
+/** What a typed log or topic needs for its table. */
+export interface TableOpener {
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+}
+
+export function typedTable<Output>(
+  topic: TableOpener,
+  codec: Codec<never, Output>,
+  options: TableOptions,
+): Promise<Table<Output>> {
+  const decode: DecodingTableOptions<Output>["decode"] = ({ value }) => codec.decode(value);
+  return topic.table(withFields(options, { decode }));
+}
+
+/** The other fields of a record: `key`, `headers` and `timestampMs`. */
+export type RecordMeta<Bytes = Uint8Array> = Omit<ProducerRecord<Bytes>, "value">;
+
+/** A record with a valid value. */
+export interface ValidRecord<T> extends Omit<LogRecord, "value">, TopicPartition {
+  readonly isValid: true;
+  readonly value: T;
+}
+
+/**
+ * A record whose bytes are not a valid value. It is returned in its place, and reading continues.
+ */
+export interface InvalidRecord extends Omit<LogRecord, "value">, TopicPartition {
+  readonly isValid: false;
+  readonly bytes: Uint8Array | null;
+  /** `INVALID_ARGUMENT`, with a sentence that says what is wrong. */
+  readonly error: ProglogError;
+}
+
+export type TypedRecord<T> = ValidRecord<T> | InvalidRecord;
+
+export interface ValuesOptions extends RecordsOptions {
+  /** Called with each invalid record, which is skipped. Throw to end the stream. */
+  readonly onInvalid: (record: InvalidRecord) => void;
+}
+
+/**
+ * A log of values of one type. Invalid values are rejected before anything is sent. Records that
+ * fail validation are returned as invalid, and reading continues.
+ */
+export class TypedLog<Input, Output = Input> {
+  readonly #log: BytesLog & Consumable & TableOpener;
+  readonly #codec: Codec<Input, Output>;
+
+  /** @private Made by `Client.typed`. */
+  constructor(log: BytesLog & Consumable & TableOpener, codec: Codec<Input, Output>) {
+    this.#log = log;
+    this.#codec = codec;
+  }
+
+  /** Like `Client.produce`. Rejects with `INVALID_ARGUMENT` if the value is invalid. */
+  async produce(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & ProduceOptions = {},
+  ): Promise<ProduceAnswer> {
+    const { key, headers, timestampMs, ...rest } = options;
+    const bytes = await encode(this.#codec, value);
+    return this.#log.produce(inBytes({ value: bytes, key, headers, timestampMs }), rest);
+  }
+
+  /** Appends a tombstone: a record with the key and no value. It deletes the key from tables. */
+  async delete(key: string | Uint8Array, options: ProduceOptions = {}): Promise<ProduceAnswer> {
+    return this.#log.produce(inBytes(tombstone(key)), options);
+  }
+
+  /** Like `Topic.table`. If the last value of a key is invalid, the key is absent, and `onError` gets the reason. */
+  table(options: TableOptions = {}): Promise<Table<Output>> {
+    return typedTable(this.#log, this.#codec, options);
+  }
+
+  /** Like `Client.producer`. */
+  producer(options: ProducerOptions = {}): TypedProducer<Input> {
+    return new TypedProducer(this.#log.producer(options), this.#codec);
+  }
+
+  /** Like `Topic.consumer`. An invalid record becomes a dead letter, and goes to `onError`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer<TypedDelivery<Output>> {
+    return new TypedConsumer(this.#log.consumer(group, options), this.#codec);
+  }
+
+  /** Like `Client.read`. An invalid record is returned, not thrown. */
+  async read(offset: number, options: ReadOptions = {}): Promise<TypedRecord<Output>> {
+    return decode(this.#codec, await this.#log.read(offset, options));
+  }
+
+  /** Like `Client.records`. Invalid records are returned, not thrown. */
+  records(options: RecordsOptions = {}): ClosableStream<TypedRecord<Output>> {
+    const records = this.#log.records(options);
+    return closable(decoded(this.#codec, records), () => records.return());
+  }
+
+  /** Only the valid records. */
+  values(options: ValuesOptions): ClosableStream<ValidRecord<Output>> {
+    const { onInvalid, ...range } = options;
+    const records = this.records(range);
+    return closable(validOnes(records, onInvalid), () => records.return());
+  }
+}
+
+/** Without a key, the record would delete nothing. */
+export function tombstone(key: unknown): ProducerRecord {
+  if (typeof key === "string" || ArrayBuffer.isView(key)) {
+    return { key: key as string | Uint8Array, value: null };
+  }
+  const message = `delete() needs a key as a string or bytes, not ${String(key)}`;
+  throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+}
+
+export async function* decoded<Output>(
+  codec: Codec<never, Output>,
+  records: RecordStream,
+): AsyncGenerator<TypedRecord<Output>, void, undefined> {
+  for await (const record of records) yield await decode(codec, record);
+}
+
+async function decode<Output>(
+  codec: Codec<never, Output>,
+  record: ReadRecord,
+): Promise<TypedRecord<Output>> {
+  const { value: bytes, ...rest } = record;
+  try {
+    if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
+    return located(
+      withFields(rest, { isValid: true as const, value: await codec.decode(bytes) }),
+      record,
+    );
+  } catch (cause) {
+    const { message } = ProglogError.from(cause);
+    const details = { offset: String(record.offset) };
+    const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+    return located(withFields(rest, { isValid: false as const, bytes, error }), record);
+  }
+}
+
+export async function* validOnes<T>(
+  records: AsyncIterable<TypedRecord<T>>,
+  onInvalid: ValuesOptions["onInvalid"],
+): AsyncGenerator<ValidRecord<T>, void, undefined> {
+  for await (const record of records) {
+    if (record.isValid) yield record;
+    else onInvalid(record);
+  }
+}
+
+const SEND_OPTIONS = { key: true, headers: true, timestampMs: true, signal: true } as const;
+
+/** A producer of values, with the guarantees of `Producer`. */
+export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposable {
+  readonly #producer: Producer<A>;
+  readonly #codec: Codec<Input, unknown>;
+  /** Settles when the last call of `send` has passed its value to the producer. */
+  #tail: Promise<unknown> = Promise.resolve();
+
+  /** @private Made by `TypedLog.producer`. */
+  constructor(producer: Producer<A>, codec: Codec<Input, unknown>) {
+    this.#producer = producer;
+    this.#codec = codec;
+  }
+
+  /**
+   * Sends values in the order of the calls, however long their validation takes. An invalid value
+   * does not stop the producer.
+   */
+  send(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & CallOptions = {},
+  ): Promise<Sent<A>> {
+    warnOfUnknown("send() of values", options, SEND_OPTIONS);
+    const { key, headers, timestampMs, signal } = options;
+    const bytes = encode(this.#codec, value);
+    // `sent` reports the error. Without this handler, an early rejection would be unhandled.
+    bytes.catch(() => undefined);
+    return this.#inOrder(async () =>
+      this.#producer.send({ value: await bytes, key, headers, timestampMs }, { signal }),
+    );
+  }
+
+  /** Sends a tombstone for the key, in the order of the calls. */
+  delete(key: string | Uint8Array, { signal }: CallOptions = {}): Promise<Sent<A>> {
+    return this.#inOrder(() => this.#producer.send(tombstone(key), { signal }));
+  }
+
+  #inOrder(send: () => Promise<Sent<A>>): Promise<Sent<A>> {
+    const sent = this.#tail.then(send);
+    this.#tail = sent.catch(() => undefined);
+    return sent;
+  }
+
+  async flush(options: CallOptions = {}): Promise<void> {
+    await unlessAborted(this.#tail, options.signal);
+    await this.#producer.flush(options);
+  }
+
+  async close(options: CallOptions = {}): Promise<void> {
+    // After an abort the producer closes too, and values that are still waiting are rejected.
+    await unlessAborted(this.#tail, options.signal).catch(() => undefined);
+    await this.#producer.close(options);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}
+
+export async function encode<Input>(
+  codec: Codec<Input, unknown>,
+  value: Input,
+): Promise<Uint8Array> {
+  try {
+    return await codec.encode(value);
+  } catch (cause) {
+    const message = `not sent: ${ProglogError.from(cause).message}`;
+    throw new ProglogError("INVALID_ARGUMENT", message, { cause, notAppended: true });
+  }
+}

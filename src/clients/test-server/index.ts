@@ -1,0 +1,31 @@
+/**
+ * # clients/test-server: a server for tests of applications
+ *
+ * `startTestServer` runs a real server in the process of the test, with the same services, log and
+ * protocols. It uses free ports of the loopback interface, and a temporary data directory that it
+ * deletes at the end.
+ *
+ * ```ts
+ * import { startTestServer } from "proglog/testing";
+ *
+ * await using server = await startTestServer();
+ * const client = server.client();
+ * const { offset } = await client.produce({ value: "hello" });
+ * ```
+ *
+ * Invariants:
+ *
+ * - Nothing is mocked: the server behaves like a cluster of one.
+ * - After `close` no connection is open and no file remains.
+ * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
+ * - Any number of servers can run at once.
+ *
+ * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
+ * another one with the same `dataDir`. TLS and access lists are set like those of an agent.
+ */
+export {
+  startTestServer,
+  type TestServer,
+  type TestServerOptions,
+  type TestTopic,
+} from "./test-server.ts";

@@ -1,0 +1,152 @@
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type Agent, type AgentConfig, startAgent } from "#server/agent";
+import { ProglogError, unknownOptions } from "#base";
+import { type Client, connect, type ConnectOptions } from "#clients/node";
+import { kafkaListenerOf } from "./kafka-listener.ts";
+import { checkTopics, createTopics, type TestTopic } from "./topics.ts";
+
+export type { TestTopic };
+
+export interface TestServerOptions {
+  /** Topics that exist at the start. A name alone means one partition and no settings. */
+  readonly topics?: readonly (string | TestTopic)[] | undefined;
+  /** The port for Kafka's clients. Default: a free one. */
+  readonly kafkaPort?: number | undefined;
+  /**
+   * Opens the port for Kafka's clients, and no other, beyond loopback, for clients in containers.
+   * `"0.0.0.0"` listens on all interfaces and advertises an address of this machine. A name is
+   * advertised, with the same listening. Another IP address is used for both.
+   */
+  readonly host?: string | undefined;
+  /** Settings of the agent (see `proglog/agent`), which replace the defaults for tests. */
+  readonly settings?: Partial<AgentConfig> | undefined;
+  /** A data directory that is not deleted at the end, for tests of restarts. */
+  readonly dataDir?: string | undefined;
+}
+
+const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
+  topics: true,
+  kafkaPort: true,
+  host: true,
+  settings: true,
+  dataDir: true,
+};
+
+/** A server in this process, closed by `await using` or `close`. */
+export interface TestServer extends AsyncDisposable {
+  /** The gRPC address, for `connect` of `proglog`. */
+  readonly address: string;
+  /** The HTTP address, for `connect` of `proglog/browser`. */
+  readonly httpUrl: string;
+  /** The console, to look at the records of a test in a browser. */
+  readonly consoleUrl: string;
+  /** The address for Kafka's clients, as in `new Kafka({ brokers: [server.kafka] })`. */
+  readonly kafka: string;
+  readonly agent: Agent;
+  /** Opens a client of this server. The server closes it. */
+  client(options?: ConnectOptions): Client;
+  close(): Promise<void>;
+}
+
+/**
+ * Resolves when the server is ready. Rejects with the errors of `startAgent`, or with
+ * `INVALID_ARGUMENT` for a topic, and then leaves nothing behind.
+ */
+export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
+  const { settings, dataDir, kafkaPort, host } = options;
+  // Only a warning, because earlier releases ignored unknown options.
+  const problem = unknownOptions("startTestServer()", options, OPTIONS);
+  if (problem !== undefined) process.emitWarning(problem, "ProglogWarning");
+  const topics = checkTopics(options.topics ?? []);
+  if (topics.length > 0 && settings?.bootstrap === false) {
+    throw new ProglogError(
+      "CONFIGURATION",
+      '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
+    );
+  }
+  const kafkaListener = host === undefined ? undefined : kafkaListenerOf(host);
+  const directory = dataDir ?? (await mkdtemp(join(tmpdir(), "proglog-test-")));
+  const removeData = async (): Promise<void> => {
+    if (dataDir === undefined) await rm(directory, { recursive: true, force: true });
+  };
+  let agent: Agent | undefined;
+  try {
+    const config: Partial<AgentConfig> = {
+      dataDir: directory,
+      bindAddr: "127.0.0.1:0",
+      rpcPort: 0,
+      httpPort: "auto",
+      console: true,
+      // To the agent 0 means no port, and to `listen` a free one.
+      kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
+      kafkaCreateTopics: true,
+      kafkaGroupDelay: 0,
+      // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
+      compactionInterval: 250,
+      bootstrap: true,
+      fsync: "relaxed",
+      ...settings,
+    };
+    agent = await startAgent(config, { kafkaListener });
+    await createTopics(agent, topics);
+    return new RunningServer(agent, removeData);
+  } catch (error) {
+    await agent?.close().catch(() => undefined);
+    await removeData();
+    throw error;
+  }
+}
+
+class RunningServer implements TestServer {
+  readonly agent: Agent;
+  readonly #removeData: () => Promise<void>;
+  readonly #clients = new Set<Client>();
+  #closing: Promise<void> | undefined;
+
+  constructor(agent: Agent, removeData: () => Promise<void>) {
+    this.agent = agent;
+    this.#removeData = removeData;
+  }
+
+  get address(): string {
+    return this.agent.rpcAddress;
+  }
+
+  get httpUrl(): string {
+    return `http://${this.agent.httpAddress ?? this.agent.rpcAddress}`;
+  }
+
+  get consoleUrl(): string {
+    return this.agent.consoleUrl ?? "";
+  }
+
+  get kafka(): string {
+    return this.agent.kafkaAddress ?? "";
+  }
+
+  client(options: ConnectOptions = {}): Client {
+    const client = connect(this.address, options);
+    this.#clients.add(client);
+    return client;
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #close(): Promise<void> {
+    for (const client of this.#clients) await client.close();
+    try {
+      await this.agent.close();
+    } finally {
+      await this.#removeData();
+    }
+  }
+}

@@ -1,0 +1,62 @@
+import type { Agent } from "#server/agent";
+import {
+  checkNotInternal,
+  checkPartitionCount,
+  checkTopicName,
+  invalid,
+  ProglogError,
+  type TopicSettings,
+  unknownOptions,
+} from "#base";
+
+/** A topic that exists when the test server has started. */
+export interface TestTopic {
+  readonly name: string;
+  /** Default: 1. */
+  readonly partitions?: number | undefined;
+  /** By Kafka's names, such as `{ "retention.ms": "60000" }`. */
+  readonly settings?: TopicSettings | undefined;
+}
+
+const FIELDS: Readonly<Record<keyof TestTopic, true>> = {
+  name: true,
+  partitions: true,
+  settings: true,
+};
+
+/** Checks the option `topics`, which may come from JavaScript. */
+export function checkTopics(given: unknown): TestTopic[] {
+  if (!Array.isArray(given)) throw invalid('"topics" must be an array');
+  const names = new Set<string>();
+  return given.map((each: unknown) => {
+    const topic = (typeof each === "object" && each !== null ? each : { name: each }) as TestTopic;
+    const problem = unknownOptions("a topic", topic, FIELDS);
+    if (problem !== undefined) throw invalid(problem);
+    if (typeof topic.name !== "string") throw invalid('each of "topics" needs a name');
+    checkTopicName(topic.name);
+    checkNotInternal(topic.name);
+    if (names.has(topic.name)) throw invalid(`"topics" has "${topic.name}" more than once`);
+    names.add(topic.name);
+    if (typeof (topic.partitions ?? 1) !== "number")
+      throw invalid(`the partitions of the topic "${topic.name}" must be a number`);
+    if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
+    for (const [name, value] of Object.entries(topic.settings ?? {})) {
+      if (typeof value === "string") continue;
+      throw invalid(`the setting ${name} of the topic "${topic.name}" must be a string`);
+    }
+    return topic;
+  });
+}
+
+/** A topic that the data directory already has keeps its records, and gets the partitions and settings. */
+export async function createTopics(agent: Agent, topics: readonly TestTopic[]): Promise<void> {
+  for (const { name, partitions, settings } of topics) {
+    await agent.whenReady;
+    try {
+      await agent.replica.changeTopic({ kind: "create", name, partitions, settings });
+    } catch (error) {
+      if (ProglogError.from(error).code !== "TOPIC_EXISTS") throw error;
+      await agent.replica.changeTopic({ kind: "set", name, partitions, settings });
+    }
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Messages that are disseminated by gossip. Each is sent with a limited number of packets, enough
+ * to reach all members with high probability (SWIM, section 4.1).
+ */
+
+import { firstIndexWhere } from "#base";
+
+export interface Broadcast {
+  readonly bytes: Uint8Array;
+  /** A newer broadcast with the same subject replaces this one. */
+  readonly subject?: string;
+  /** Called when the broadcast was sent often enough, replaced or dropped. */
+  readonly onFinished?: () => void;
+}
+
+interface Queued {
+  readonly broadcast: Broadcast;
+  readonly order: number;
+  transmits: number;
+}
+
+/**
+ * The number of times that each broadcast is sent. memberlist uses the multiplier times the
+ * logarithm of the member count. That is only four with fewer than ten members, and occasionally
+ * misses one. Small clusters therefore send each broadcast twice per member, up to a limit.
+ */
+export function transmitsMax(multiplier: number, membersCount: number): number {
+  const memberlists = multiplier * Math.ceil(Math.log10(membersCount + 1));
+  return Math.max(memberlists, Math.min(2 * membersCount, 3 * multiplier));
+}
+
+/** The order of the queue: fewest transmits first, then longest, then newest. */
+function isBefore(a: Queued, b: Queued): boolean {
+  if (a.transmits !== b.transmits) return a.transmits < b.transmits;
+  const [long, short] = [a.broadcast.bytes.length, b.broadcast.bytes.length];
+  return long === short ? a.order > b.order : long > short;
+}
+
+export class BroadcastQueue {
+  readonly #queue: Queued[] = [];
+  readonly #subjects = new Map<string, Queued>();
+  #order = 0;
+
+  get length(): number {
+    return this.#queue.length;
+  }
+
+  has(subject: string): boolean {
+    return this.#subjects.has(subject);
+  }
+
+  /**
+   * Returns false if the queue exceeded `lengthMax`, so that the most often sent broadcast was
+   * dropped.
+   */
+  add(broadcast: Broadcast, lengthMax: number): boolean {
+    const { subject } = broadcast;
+    const replaced = subject === undefined ? undefined : this.#subjects.get(subject);
+    if (replaced !== undefined) this.#finish(replaced);
+    const queued: Queued = { broadcast, order: this.#order++, transmits: 0 };
+    if (subject !== undefined) this.#subjects.set(subject, queued);
+    this.#insert(queued);
+    if (this.#queue.length <= lengthMax) return true;
+    this.#finish(this.#queue.at(-1) as Queued);
+    return false;
+  }
+
+  /**
+   * Takes messages for one packet. Each uses its length and `overheadBytes`, together at most
+   * `bytesMax`.
+   */
+  take(bytesMax: number, overheadBytes: number, transmitsLimit: number): Uint8Array[] {
+    const taken: Queued[] = [];
+    let left = bytesMax;
+    for (let at = 0; at < this.#queue.length && left > overheadBytes;) {
+      const queued = this.#queue[at] as Queued;
+      const bytes = queued.broadcast.bytes.length + overheadBytes;
+      if (bytes > left) {
+        at += 1;
+        continue;
+      }
+      left -= bytes;
+      this.#queue.splice(at, 1);
+      taken.push(queued);
+    }
+    for (const queued of taken) {
+      queued.transmits += 1;
+      if (queued.transmits < transmitsLimit) this.#insert(queued);
+      else this.#forget(queued);
+    }
+    return taken.map(({ broadcast }) => broadcast.bytes);
+  }
+
+  #insert(queued: Queued): void {
+    this.#queue.splice(this.#placeOf(queued), 0, queued);
+  }
+
+  /** The position of a broadcast, or where it would be inserted. No two are equal. */
+  #placeOf(queued: Queued): number {
+    const queue = this.#queue;
+    return firstIndexWhere(queue.length, (at) => !isBefore(queue[at] as Queued, queued));
+  }
+
+  #finish(queued: Queued): void {
+    const place = this.#placeOf(queued);
+    // A broadcast that is being sent is not in the queue.
+    if (this.#queue[place] === queued) this.#queue.splice(place, 1);
+    this.#forget(queued);
+  }
+
+  #forget({ broadcast }: Queued): void {
+    if (broadcast.subject !== undefined) this.#subjects.delete(broadcast.subject);
+    broadcast.onFinished?.();
+  }
+}

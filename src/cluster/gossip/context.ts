@@ -1,0 +1,47 @@
+import type { Random } from "#base";
+import { Awareness } from "./lifeguard.ts";
+import { MemberList } from "./member.ts";
+import type { Address, Versions } from "./message.ts";
+import { type GossipOptions, VERSIONS } from "./options.ts";
+import type { Codec } from "./options.ts";
+import { Outbox } from "./ready.ts";
+import { Schedule } from "./schedule.ts";
+import type { Profile } from "./timing-profile.ts";
+
+/** Shared by the parts of the core: identity, time, randomness and output. */
+export class Context {
+  readonly name: string;
+  readonly address: Address;
+  readonly versions: Versions = VERSIONS;
+  readonly profile: Profile;
+  readonly codec: Codec;
+  readonly random: Random;
+  readonly schedule: Schedule = new Schedule();
+  readonly outbox: Outbox = new Outbox();
+  readonly members: MemberList;
+  readonly awareness: Awareness;
+  readonly #tickMs: number;
+
+  constructor(options: GossipOptions) {
+    this.name = options.name;
+    this.address = options.address;
+    this.profile = options.profile;
+    this.codec = options.codec;
+    this.random = options.random;
+    this.members = new MemberList(options.random);
+    this.awareness = new Awareness(options.profile.awarenessMax);
+    this.#tickMs = options.tickMs;
+  }
+
+  get now(): number {
+    return this.schedule.now;
+  }
+
+  ticks(ms: number): number {
+    return Math.max(1, Math.ceil(ms / this.#tickMs));
+  }
+
+  ms(ticks: number): number {
+    return ticks * this.#tickMs;
+  }
+}

@@ -1,0 +1,18 @@
+/**
+ * # cluster/gossip: cluster membership and failure detection
+ *
+ * The lower half is SWIM with Lifeguard, compatible with memberlist: probing, suspicion,
+ * refutation. The upper half is Serf: joins, leaves (as opposed to failures), tags, events,
+ * queries.
+ *
+ * This folder is a deterministic state machine without clock and sockets: `step` handles a packet
+ * or the end of a stream, `tick` advances the time, and `ready` returns packets, streams and
+ * events. The random source and the codec are parameters.
+ */
+export type { Codec } from "./options.ts";
+export { matchesExpression } from "./expression.ts";
+export { Gossip, type GossipStatus } from "./gossip.ts";
+export type * from "./message.ts";
+export { type Clocks, type GossipOptions, type QueryOptions, VERSIONS } from "./options.ts";
+export { type Profile, PROFILES } from "./timing-profile.ts";
+export type * from "./ready.ts";

@@ -1,0 +1,80 @@
+import type { Random } from "#base";
+import type { Address, PacketMessage, SerfMessage, Tags, Versions } from "./message.ts";
+import type { Profile } from "./timing-profile.ts";
+
+export interface GossipOptions {
+  readonly name: string;
+  /**
+   * The address at which other members reach this one by UDP and TCP. It must not change during the
+   * process.
+   */
+  readonly address: Address;
+  readonly tags: Tags;
+  readonly profile: Profile;
+  /** The duration of a `tick()`; 10 in production. */
+  readonly tickMs: number;
+  readonly random: Random;
+  readonly codec: Codec;
+  /** The bytes that the codec adds to a packet for encryption and CRC. */
+  readonly packetOverheadBytes?: number;
+  /** The clocks before a restart, so that old events are not delivered again. */
+  readonly clocks?: Clocks;
+}
+
+/** The three Lamport clocks. */
+export interface Clocks {
+  readonly time: number;
+  readonly eventTime: number;
+  readonly queryTime: number;
+}
+
+/** The content of a query; see `Query`. */
+export interface QueryOptions {
+  readonly name: string;
+  readonly payload: Uint8Array;
+  /** If empty or undefined, all members. */
+  readonly names?: readonly string[];
+  /**
+   * Maps tags to regular expressions that must match a part of their values; see
+   * `matchesExpression`.
+   */
+  readonly tags?: Tags;
+  readonly ack?: boolean;
+  readonly relayFactor?: number;
+  /** Default: 16 gossip intervals times ceil(log10(members + 1)). */
+  readonly timeoutMs?: number;
+}
+
+export interface JoinOptions {
+  /** Whether to suppress user events from before the join. */
+  readonly ignoreOld?: boolean;
+}
+
+/**
+ * [pmin, pmax, pcur, dmin, dmax, dcur]: memberlist protocol 1 to 5, speaking 2; Serf 2 to 5,
+ * speaking 4.
+ */
+export const VERSIONS: Versions = Uint8Array.of(1, 5, 2, 2, 5, 4);
+
+/**
+ * Encodes messages. The core needs exact lengths to fill packets. All methods are pure functions.
+ * The real codec is in `transport`; tests have their own.
+ */
+export interface Codec {
+  /** Encodes type and body, for a packet or a part of a compound message. */
+  encodePacket(message: PacketMessage): Uint8Array;
+  /** Encodes a Serf message without an envelope, for the payload of a query or response. */
+  encodeSerf(message: SerfMessage): Uint8Array;
+  /** Returns undefined if the bytes are invalid. Never throws. */
+  decodeSerf(bytes: Uint8Array): SerfMessage | undefined;
+  /**
+   * Encodes a member's `meta`. Called once per change of the tags, because the order of keys is not
+   * defined.
+   */
+  encodeTags(tags: Tags): Uint8Array;
+  /**
+   * Never throws. If `meta` is not a map of strings, it becomes the tag `role`, as in Serf's first
+   * version.
+   */
+  decodeTags(meta: Uint8Array): Tags;
+}

@@ -1,0 +1,377 @@
+import { below } from "#base";
+import type { Context } from "./context.ts";
+import type { Suspicion } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
+import { sameAddress, type SwimMember } from "./member.ts";
+import type { Ack, Address, IndirectPing, Nack, PacketMessage, Ping, Source } from "./message.ts";
+import type { Task } from "./schedule.ts";
+import type { Sender } from "./sender.ts";
+import type { MemberStates } from "./states.ts";
+
+/** The memberlist protocol versions from which a peer supports nacks and TCP pings. */
+const NACK_VERSION = 4;
+const TCP_PING_VERSION = 3;
+/** The number of direct pings per probe timeout while other members also probe. */
+const PINGS_PER_TIMEOUT = 4;
+
+/** A probe outside the regular rounds: is a member with this name at the address? */
+interface Call {
+  readonly kind: "call";
+  readonly answered: () => void;
+}
+
+interface Probe {
+  readonly kind: "probe";
+  readonly member: SwimMember;
+  readonly startTick: number;
+  readonly endTick: number;
+  nacksExpected: number;
+  nacks: number;
+  tcpAnswered: boolean;
+  readonly tasks: Task[];
+}
+
+/** A probe on behalf of another member. */
+interface RelayedProbe {
+  readonly kind: "relayed";
+  readonly requester: Address;
+  readonly requesterName: string;
+  /** The sequence number of the requester. */
+  readonly sequence: number;
+  readonly task: Task | undefined;
+}
+
+/** Opens a TCP ping. `answered` is called if the expected member answers. */
+export type OpenTcpPing = (
+  to: Address,
+  ping: Ping,
+  timeoutMs: number,
+  answered: () => void,
+) => void;
+
+/**
+ * The failure detector. It probes one member at a time. If the member does not answer, other
+ * members probe it too, and a TCP ping is tried. The member is suspected only if nothing succeeds
+ * within the interval (SWIM, section 3.1; nacks and the extended interval: Lifeguard, section
+ * IV-A).
+ */
+export class Prober {
+  readonly #context: Context;
+  readonly #sender: Sender;
+  readonly #states: MemberStates;
+  readonly #openTcpPing: OpenTcpPing;
+  readonly #waiting = new Map<number, Probe | RelayedProbe | Call>();
+  /** Suspicions that this member shares and reminds the suspect of. */
+  readonly #reminded = new WeakSet<Suspicion>();
+  #sequence: number;
+  #busy = false;
+  #late = false;
+  #relaysCount = 0;
+
+  constructor(context: Context, sender: Sender, states: MemberStates, openTcpPing: OpenTcpPing) {
+    this.#context = context;
+    this.#sender = sender;
+    this.#states = states;
+    this.#openTcpPing = openTcpPing;
+    this.#sequence = context.random.u32();
+    states.countdown.pingAgain = (member) => this.#accuse(member, this.#newPing(member));
+  }
+
+  start(): void {
+    const interval = this.#context.ticks(this.#context.profile.probeIntervalMs);
+    const first = 1 + below(this.#context.random, interval);
+    this.#context.schedule.every(
+      first,
+      () => interval,
+      () => this.#probeNext(),
+    );
+  }
+
+  ping(ping: Ping, from: Address): void {
+    if (ping.name !== "" && ping.name !== this.#context.name) return;
+    // In a name conflict, this member pings its own name at the other address. If that is an earlier
+    // address of its own, the ping arrives here, and an answer would look like a second member.
+    if (this.#isOurs(ping.source)) return;
+    const to = ping.source ?? from;
+    const name = ping.source?.name ?? "";
+    const ack = {
+      kind: "ack",
+      sequence: ping.sequence,
+      payload: null,
+    } as const;
+    const { farewell } = this.#sender;
+    if (farewell.length === 0) this.#sender.send(to, name, ack);
+    else
+      this.#sender.sendParts(
+        to,
+        name,
+        [ack, ...farewell].map((each) => this.#encode(each)),
+      );
+  }
+
+  indirectPing(request: IndirectPing, from: Address): void {
+    const { schedule, profile, outbox } = this.#context;
+    if (this.#relaysCount >= limits.gossipRelaysMax) {
+      outbox.count("relay_limit");
+      return;
+    }
+    const requester = request.source ?? from;
+    const requesterName = request.source?.name ?? "";
+    const sequence = this.#nextSequence();
+    this.#relaysCount += 1;
+    const task = schedule.after(this.#context.ticks(profile.probeTimeoutMs), () => {
+      if (!this.#waiting.delete(sequence)) return;
+      this.#relaysCount -= 1;
+      if (!request.nack) return;
+      this.#sender.send(requester, requesterName, {
+        kind: "nack",
+        sequence: request.sequence,
+      });
+    });
+    const { sequence: theirs, name, target } = request;
+    this.#waiting.set(sequence, {
+      kind: "relayed",
+      requester,
+      requesterName,
+      sequence: theirs,
+      task,
+    });
+    this.#sender.send(target, name, this.#ping(sequence, name));
+  }
+
+  ack(ack: Ack): void {
+    const probe = this.#waiting.get(ack.sequence);
+    if (probe === undefined) return;
+    this.#waiting.delete(ack.sequence);
+    if (probe.kind === "probe") {
+      this.#succeed(probe);
+      return;
+    }
+    if (probe.kind === "call") {
+      probe.answered();
+      return;
+    }
+    probe.task?.cancel();
+    this.#relaysCount -= 1;
+    const { requester, requesterName, sequence } = probe;
+    this.#sender.send(requester, requesterName, {
+      kind: "ack",
+      sequence,
+      payload: null,
+    });
+  }
+
+  nack(nack: Nack): void {
+    const probe = this.#waiting.get(nack.sequence);
+    if (probe?.kind === "probe") probe.nacks += 1;
+  }
+
+  /**
+   * Asks repeatedly, for `ms` milliseconds, whether a member with this name answers at an address, independent of the member
+   * list.
+   */
+  call(to: Address, name: string, ms: number, answered: () => void): void {
+    const { schedule, profile, now } = this.#context;
+    const sequence = this.#nextSequence();
+    const endTick = now + this.#context.ticks(ms);
+    const pause = this.#context.ticks(profile.probeTimeoutMs);
+    this.#waiting.set(sequence, { kind: "call", answered });
+    const ask = (): void => {
+      if (!this.#waiting.has(sequence)) return;
+      if (this.#context.now >= endTick) {
+        this.#waiting.delete(sequence);
+        return;
+      }
+      this.#sender.sendParts(to, name, [this.#encode(this.#ping(sequence, name))]);
+      schedule.after(pause, ask);
+    };
+    ask();
+  }
+
+  #probeNext(): void {
+    // An extended probe may overlap with the next one, which then starts at its end.
+    if (this.#busy) {
+      this.#late = true;
+      return;
+    }
+    const { members, name } = this.#context;
+    const member = members.nextToProbe(
+      (each) => each.name !== name && (each.state === "alive" || each.state === "suspect"),
+      (each) => this.#states.forget(each),
+    );
+    if (member !== undefined) this.#begin(member);
+  }
+
+  #begin(member: SwimMember): void {
+    const { schedule, profile, awareness, now } = this.#context;
+    const sequence = this.#nextSequence();
+    const ping = this.#ping(sequence, member.name);
+    const lasts = this.#context.ticks(awareness.scale(profile.probeIntervalMs));
+    const timeout = this.#context.ticks(profile.probeTimeoutMs);
+    const probe: Probe = {
+      kind: "probe",
+      member,
+      startTick: now,
+      endTick: now + lasts,
+      nacksExpected: 0,
+      nacks: 0,
+      tcpAnswered: false,
+      tasks: [],
+    };
+    this.#busy = true;
+    this.#waiting.set(sequence, probe);
+    probe.tasks.push(
+      schedule.after(timeout, () => this.#askOthers(probe, sequence)),
+      schedule.after(lasts, () => this.#fail(probe, sequence)),
+    );
+    if (member.state === "alive") {
+      this.#sender.send(member.address, member.name, ping);
+      return;
+    }
+    // A suspect receives the suspicion with the ping, so that it can refute immediately (Lifeguard,
+    // IV-C).
+    this.#accuse(member, ping);
+  }
+
+  /**
+   * Repeats the suspicion to the suspect while this member shares it; the answer contains the
+   * refutation. memberlist relies on gossip for this, but with a third of the packets lost, some
+   * refutations then arrive too late.
+   */
+  #remind(member: SwimMember, suspicion: Suspicion): void {
+    const { schedule, profile } = this.#context;
+    schedule.after(this.#context.ticks(profile.probeTimeoutMs), () => {
+      if (member.suspicion !== suspicion) return;
+      this.#accuse(member, this.#newPing(member));
+      this.#remind(member, suspicion);
+    });
+  }
+
+  /** Sends the suspicion before the ping, so that the ack already contains the refutation. */
+  #accuse(member: SwimMember, ping: Ping): void {
+    const { incarnation, name } = member;
+    const accusation = {
+      kind: "suspect",
+      incarnation,
+      name,
+      from: this.#context.name,
+    } as const;
+    const parts = [accusation, ping].map((each) => this.#encode(each));
+    this.#sender.sendParts(member.address, name, parts);
+  }
+
+  #encode(message: PacketMessage): Uint8Array {
+    return this.#context.codec.encodePacket(message);
+  }
+
+  /**
+   * Repeats the ping. With packet loss, more pings are more useful than more suspicions; without
+   * loss, this has no cost.
+   */
+  #askAgain(probe: Probe, sequence: number): void {
+    const { schedule, profile, now } = this.#context;
+    const { address, name } = probe.member;
+    this.#sender.sendParts(address, name, [this.#encode(this.#ping(sequence, name))]);
+    const pause = this.#context.ticks(profile.probeTimeoutMs / PINGS_PER_TIMEOUT);
+    if (now + pause >= probe.endTick) return;
+    probe.tasks.push(schedule.after(pause, () => this.#askAgain(probe, sequence)));
+  }
+
+  #askOthers(probe: Probe, sequence: number): void {
+    const { members, profile, name, now } = this.#context;
+    const { member } = probe;
+    this.#askAgain(probe, sequence);
+    const helpers = members.pick(
+      profile.indirectProbes,
+      (each) => each.name !== name && each.name !== member.name && each.state === "alive",
+    );
+    for (const helper of helpers) {
+      if ((helper.versions[1] ?? 0) >= NACK_VERSION) probe.nacksExpected += 1;
+      this.#sender.send(helper.address, helper.name, {
+        kind: "indirect-ping",
+        sequence,
+        target: member.address,
+        name: member.name,
+        nack: true,
+        source: this.#source(),
+      });
+    }
+    if ((member.versions[1] ?? 0) < TCP_PING_VERSION) return;
+    const timeoutMs = this.#context.ms(Math.max(1, probe.endTick - now));
+    this.#openTcpPing(member.address, this.#ping(sequence, member.name), timeoutMs, () => {
+      probe.tcpAnswered = true;
+    });
+  }
+
+  #succeed(probe: Probe): void {
+    const { awareness, outbox, now } = this.#context;
+    awareness.apply(-1);
+    const latencyTicks = now - probe.startTick;
+    outbox.event({ kind: "probed", name: probe.member.name, latencyTicks });
+    this.#end(probe);
+  }
+
+  #fail(probe: Probe, sequence: number): void {
+    const { awareness, outbox, name } = this.#context;
+    this.#waiting.delete(sequence);
+    const { member } = probe;
+    if (probe.tcpAnswered) {
+      outbox.event({ kind: "tcp-only", name: member.name });
+      this.#end(probe);
+      return;
+    }
+    outbox.count("probe_failed");
+    // A nack shows that this member's network works. Missing nacks suggest that it does not.
+    const missing = probe.nacksExpected - probe.nacks;
+    awareness.apply(probe.nacksExpected > 0 ? Math.max(0, missing) : 1);
+    const { incarnation } = member;
+    this.#states.suspect({
+      kind: "suspect",
+      incarnation,
+      name: member.name,
+      from: name,
+    });
+    const { suspicion } = member;
+    if (suspicion !== undefined && !this.#reminded.has(suspicion)) {
+      this.#reminded.add(suspicion);
+      this.#remind(member, suspicion);
+    }
+    this.#end(probe);
+  }
+
+  #end(probe: Probe): void {
+    for (const task of probe.tasks) task.cancel();
+    this.#busy = false;
+    if (!this.#late) return;
+    this.#late = false;
+    this.#probeNext();
+  }
+
+  #ping(sequence: number, name: string): Ping {
+    return { kind: "ping", sequence, name, source: this.#source() };
+  }
+
+  /** A ping whose ack is ignored; only the refutation that accompanies it matters. */
+  #newPing({ name }: SwimMember): Ping {
+    return this.#ping(this.#nextSequence(), name);
+  }
+
+  #source(): Source {
+    const { name, address } = this.#context;
+    return { name, ip: address.ip, port: address.port };
+  }
+
+  #isOurs(source: Source | undefined): boolean {
+    const { name, address } = this.#context;
+    return source?.name === name && sameAddress(source, address);
+  }
+
+  /**
+   * Sequences start at a random 32-bit number, so that acks for an earlier run, or guessed ones, do
+   * not match.
+   */
+  #nextSequence(): number {
+    this.#sequence = (this.#sequence + 1) >>> 0;
+    return this.#sequence;
+  }
+}

@@ -1,0 +1,232 @@
+import { invalid, ProglogError } from "#base";
+import type { Context } from "./context.ts";
+import { matchesExpression } from "./expression.ts";
+import * as limits from "./limits.ts";
+import type { Query, QueryFilter, QueryResponse, Tags } from "./message.ts";
+import type { QueryOptions } from "./options.ts";
+import type { IncomingQuery } from "./ready.ts";
+import type { Roster } from "./roster.ts";
+import { SeenTimes } from "./seen-events.ts";
+import type { Sender } from "./sender.ts";
+
+/**
+ * The default timeout of a query in gossip intervals, multiplied by the logarithm of the member
+ * count.
+ */
+const TIMEOUT_ROUNDS = 16;
+/** The prefix of Serf's internal queries. */
+export const INTERNAL_PREFIX = "_serf_";
+
+/** Receives the answers to a local query. */
+export interface QueryListener {
+  acked?(from: string): void;
+  responded(from: string, payload: Uint8Array): void;
+  done(): void;
+}
+
+interface OpenQuery {
+  readonly id: number;
+  readonly listener: QueryListener;
+  readonly acked: Set<string>;
+  readonly responded: Set<string>;
+}
+
+/** Queries to all members. The answers are sent directly to the member that asked. */
+export class Queries {
+  readonly #context: Context;
+  readonly #sender: Sender;
+  readonly #roster: Roster;
+  readonly #tags: () => Tags;
+  readonly #asked: (query: IncomingQuery) => void;
+  readonly #seen: SeenTimes<number>;
+  readonly #timeMin: number;
+  readonly #open = new Map<number, OpenQuery>();
+  readonly #answered = new WeakSet<IncomingQuery>();
+
+  constructor(
+    context: Context,
+    sender: Sender,
+    roster: Roster,
+    time: number,
+    tags: () => Tags,
+    asked: (query: IncomingQuery) => void,
+  ) {
+    this.#context = context;
+    this.#sender = sender;
+    this.#roster = roster;
+    this.#tags = tags;
+    this.#asked = asked;
+    this.#seen = new SeenTimes(time);
+    this.#timeMin = time > 1 ? time : 0;
+  }
+
+  get clock(): SeenTimes<number>["clock"] {
+    return this.#seen.clock;
+  }
+
+  get isFull(): boolean {
+    return this.#open.size >= limits.gossipQueriesMax;
+  }
+
+  /** Returns the Lamport time, which identifies the query among the local ones. */
+  ask(options: QueryOptions, listener: QueryListener): number {
+    const { name, payload, ack = false, relayFactor = 0 } = options;
+    if (this.isFull) {
+      throw new ProglogError("RESOURCE_EXHAUSTED", "too many queries are running; retry later");
+    }
+    const { name: self, address, schedule } = this.#context;
+    const timeoutMs = Math.min(
+      options.timeoutMs ?? this.#defaultTimeoutMs(),
+      limits.gossipQueryTimeoutMsMax,
+    );
+    if (!(timeoutMs > 0)) {
+      throw invalid(`the query timeout must be above 0, not ${timeoutMs} ms`);
+    }
+    const query: Query = {
+      kind: "query",
+      time: this.clock.time,
+      id: this.#context.random.u32(),
+      source: { name: self, ip: address.ip, port: address.port },
+      filters: filtersOf(options),
+      ack,
+      noBroadcast: false,
+      relayFactor: Math.min(relayFactor, limits.gossipRelayFactorMax),
+      timeoutMs,
+      name,
+      payload,
+    };
+    const bytes = this.#context.codec.encodeSerf(query).length;
+    if (bytes > limits.gossipQueryBytesMax) {
+      const sentence = `the encoded query has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
+      throw invalid(sentence);
+    }
+    const { time } = query;
+    this.clock.increment();
+    this.#open.set(time, { id: query.id, listener, acked: new Set(), responded: new Set() });
+    schedule.after(this.#context.ticks(timeoutMs), () => {
+      this.#open.delete(time);
+      listener.done();
+    });
+    this.take(query);
+    this.#sender.broadcastSerf("queries", query);
+    return time;
+  }
+
+  /** Handles a received or local query. Returns true if it is new and must be forwarded. */
+  take(query: Query): boolean {
+    const { outbox } = this.#context;
+    this.clock.witness(query.time);
+    if (query.time < this.#timeMin) return false;
+    if (this.#seen.isTooOld(query.time)) {
+      outbox.count("query_too_old");
+      return false;
+    }
+    const seen = this.#seen.at(query.time);
+    if (seen.includes(query.id)) return false;
+    const { name, payload, filters } = query;
+    const isTooLarge =
+      name.length + payload.length > limits.gossipEventBytesPerTimeMax ||
+      filters.length > limits.gossipQueryFiltersMax;
+    if (seen.length >= limits.gossipEventsPerTimeMax || isTooLarge) {
+      outbox.count("query_limit");
+      return false;
+    }
+    seen.push(query.id);
+    if (query.filters.every((filter) => this.#matches(filter))) this.#receive(query);
+    return !query.noBroadcast;
+  }
+
+  response(response: QueryResponse): void {
+    const query = this.#open.get(response.time);
+    const known = this.#roster.get(response.from) !== undefined;
+    if (query === undefined || query.id !== response.id || !known) {
+      this.#context.outbox.count("response_unknown");
+      return;
+    }
+    const heard = response.ack ? query.acked : query.responded;
+    // Relayed answers may arrive more than once.
+    if (heard.has(response.from)) return;
+    heard.add(response.from);
+    if (response.ack) query.listener.acked?.(response.from);
+    else query.listener.responded(response.from, response.payload);
+  }
+
+  respond(query: IncomingQuery, payload: Uint8Array): void {
+    if (this.#context.now > query.deadlineTick) {
+      throw new ProglogError("DEADLINE_EXCEEDED", "the query has ended");
+    }
+    if (this.#answered.has(query)) {
+      throw invalid("the query was already answered");
+    }
+    const response = this.#response(query, false, payload);
+    const bytes = this.#context.codec.encodeSerf(response).length;
+    if (bytes > limits.gossipQueryBytesMax) {
+      const sentence = `the encoded answer has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
+      throw invalid(sentence);
+    }
+    this.#answered.add(query);
+    this.#reply(query, response);
+  }
+
+  #receive(query: Query): void {
+    const timeoutMs = Math.min(Math.max(0, query.timeoutMs), limits.gossipQueryTimeoutMsMax);
+    const incoming: IncomingQuery = {
+      time: query.time,
+      id: query.id,
+      name: query.name,
+      payload: query.payload,
+      from: query.source.name,
+      source: query.source,
+      relayFactor: Math.min(query.relayFactor, limits.gossipRelayFactorMax),
+      deadlineTick: this.#context.now + this.#context.ticks(timeoutMs),
+    };
+    if (query.ack) this.#reply(incoming, this.#response(incoming, true, new Uint8Array()));
+    this.#asked(incoming);
+  }
+
+  #response(query: IncomingQuery, ack: boolean, payload: Uint8Array): QueryResponse {
+    const { time, id } = query;
+    return { kind: "query-response", time, id, from: this.#context.name, ack, payload };
+  }
+
+  /** Sends an answer directly, and through other members if requested. */
+  #reply(query: IncomingQuery, message: QueryResponse): void {
+    const { source, relayFactor } = query;
+    if (source.name === this.#context.name) {
+      this.response(message);
+      return;
+    }
+    this.#sender.sendSerf(source, source.name, message);
+    if (relayFactor <= 0 || this.#roster.size <= relayFactor) return;
+    const relays = this.#context.members.pick(
+      relayFactor,
+      ({ name, state }) => name !== this.#context.name && name !== source.name && state === "alive",
+    );
+    for (const { address, name } of relays) {
+      this.#sender.sendSerf(address, name, { kind: "relay", destination: source, message });
+    }
+  }
+
+  #matches(filter: QueryFilter): boolean {
+    if (filter.kind === "names") return filter.names.includes(this.#context.name);
+    const tags = this.#tags();
+    const value = Object.hasOwn(tags, filter.tag) ? (tags[filter.tag] ?? "") : "";
+    const matches = matchesExpression(filter.expression, value);
+    if (matches === undefined) this.#context.outbox.count("query_filter_refused");
+    return matches ?? false;
+  }
+
+  #defaultTimeoutMs(): number {
+    const rounds = TIMEOUT_ROUNDS * Math.ceil(Math.log10(this.#roster.size + 1));
+    return rounds * this.#context.profile.gossipIntervalMs;
+  }
+}
+
+function filtersOf({ names = [], tags = {} }: QueryOptions): QueryFilter[] {
+  const byTag = Object.entries(tags).map(([tag, expression]): QueryFilter => ({
+    kind: "tag",
+    tag,
+    expression,
+  }));
+  return names.length === 0 ? byTag : [{ kind: "names", names }, ...byTag];
+}

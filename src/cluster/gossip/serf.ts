@@ -1,0 +1,299 @@
+import { ProglogError } from "#base";
+import type { Context } from "./context.ts";
+import { LamportClock } from "./lamport.ts";
+import { Leave } from "./leave.ts";
+import * as limits from "./limits.ts";
+import type { SwimMember } from "./member.ts";
+import type { Alive, KeyResponse, SerfMessage, SerfState, Tags, UserEvent } from "./message.ts";
+import { CONFLICT_QUERY, NameVote } from "./name-vote.ts";
+import type { Call } from "./name-vote.ts";
+import type { Clocks, QueryOptions } from "./options.ts";
+import type { StateExchange } from "./push-pull.ts";
+import { INTERNAL_PREFIX, Queries } from "./queries.ts";
+import type { IncomingQuery, KeyOperation } from "./ready.ts";
+import { Roster } from "./roster.ts";
+import { EventLog } from "./seen-events.ts";
+import type { QueueName, Sender } from "./sender.ts";
+import type { MemberStates, StatesListener } from "./states.ts";
+
+const KEY_QUERIES: Readonly<Record<string, KeyOperation>> = {
+  [`${INTERNAL_PREFIX}install-key`]: "install",
+  [`${INTERNAL_PREFIX}use-key`]: "use",
+  [`${INTERNAL_PREFIX}remove-key`]: "remove",
+  [`${INTERNAL_PREFIX}list-keys`]: "list",
+};
+
+/**
+ * Serf's layer: messages that SWIM transports as user messages, and the interpretation of SWIM's
+ * member states.
+ */
+export class Serf implements StatesListener, StateExchange {
+  readonly roster: Roster;
+  readonly queries: Queries;
+  readonly clocks: SerfClocks;
+  readonly #context: Context;
+  readonly #sender: Sender;
+  readonly #events: EventLog;
+  readonly #vote: NameVote;
+  #leave: Leave | undefined;
+  #conflictToldTick = 0;
+
+  constructor(
+    context: Context,
+    sender: Sender,
+    times: Clocks,
+    { tags, call }: { readonly tags: () => Tags; readonly call: Call },
+  ) {
+    this.#context = context;
+    this.#sender = sender;
+    const members = new LamportClock(times.time);
+    this.roster = new Roster(context, members, () => this.announceJoin());
+    this.#events = new EventLog(context, times.eventTime);
+    this.queries = new Queries(context, sender, this.roster, times.queryTime, tags, (query) =>
+      this.#asked(query),
+    );
+    this.clocks = { members, events: this.#events.clock, queries: this.queries.clock };
+    this.#vote = new NameVote(context, this.queries, this.roster, call);
+  }
+
+  get phase(): Leave["phase"] {
+    return this.#leave?.phase ?? "alive";
+  }
+
+  joined(member: SwimMember): void {
+    this.roster.joined(member);
+  }
+
+  updated(member: SwimMember): void {
+    this.roster.updated(member);
+  }
+
+  gone(member: SwimMember): void {
+    this.roster.gone(member);
+  }
+
+  conflict({ name }: SwimMember, { address }: Alive): void {
+    const { outbox, now } = this.#context;
+    if (name === this.#context.name) this.#vote.begin(address);
+    if (now < this.#conflictToldTick) return;
+    this.#conflictToldTick = now + this.#context.ticks(limits.gossipComplaintIntervalMs);
+    outbox.event({ kind: "conflict", name, claimed: address });
+  }
+
+  hasRoomFor(name: string): boolean {
+    return this.roster.hasRoomFor(name);
+  }
+
+  hasLeft(name: string): boolean {
+    return this.roster.get(name)?.status === "left";
+  }
+
+  local(): SerfState {
+    return localSerfState(this.clocks, this.roster, this.#events);
+  }
+
+  merge(state: SerfState, join: boolean, ignoreOld: boolean): void {
+    const { members, events, queries } = this.clocks;
+    const believed = [
+      members.admits(state.time),
+      events.admits(state.eventTime),
+      queries.admits(state.queryTime),
+    ];
+    if (!believed.every(Boolean)) {
+      this.#context.outbox.count("time_refused");
+      return;
+    }
+    const { name } = this.#context;
+    const before = this.roster.get(name)?.statusTime ?? 0;
+    mergeSerfState(state, join && ignoreOld, this.clocks, this.roster, this.#events);
+    // A newer status time for this member comes from an earlier run, which may have ended with a
+    // leave.
+    if ((state.statusTimes.get(name) ?? 0) > before && this.phase === "alive") this.announceJoin();
+  }
+
+  /** Handles a Serf message from a packet. */
+  take(message: SerfMessage): void {
+    switch (message.kind) {
+      case "leave-intent":
+      case "join-intent":
+        if (!this.#admits(this.clocks.members, message.time)) return;
+        if (message.name.length > limits.gossipNameCharsMax) {
+          this.#context.outbox.count("member_name_invalid");
+          return;
+        }
+        {
+          this.#pass("intents", message, this.#intent(message));
+          return;
+        }
+      case "user-event":
+        if (!this.#admits(this.clocks.events, message.time)) return;
+        {
+          this.#pass("events", message, this.#events.take(message));
+          return;
+        }
+      case "query":
+        if (!this.#admits(this.clocks.queries, message.time)) return;
+        {
+          this.#pass("queries", message, this.queries.take(message));
+          return;
+        }
+      case "query-response": {
+        this.queries.response(message);
+        return;
+      }
+      case "relay": {
+        this.#sender.sendSerf(message.destination, message.destination.name, message.message);
+        return;
+      }
+      case "conflict-response":
+      case "key-request":
+      case "key-response":
+        // These messages are only payloads of other messages.
+        return;
+    }
+  }
+
+  /** Announces that this member is present, after a join and after a wrong leave intent. */
+  announceJoin(): void {
+    const { time } = this.clocks.members;
+    const intent = { kind: "join-intent", time, name: this.#context.name } as const;
+    this.roster.joinIntent(intent);
+    this.#sender.broadcastSerf("intents", intent);
+  }
+
+  leave(states: MemberStates): void {
+    this.#leave ??= new Leave(this.#context, this.#sender, states, this.roster);
+    this.#leave.begin();
+  }
+
+  forceLeave(name: string, prune: boolean): boolean {
+    if (this.roster.get(name) === undefined) return false;
+    const time = this.clocks.members.increment();
+    const intent = { kind: "leave-intent", time, name, prune } as const;
+    this.roster.leaveIntent(intent);
+    this.#sender.broadcastSerf("intents", intent);
+    return true;
+  }
+
+  userEvent(name: string, payload: Uint8Array, coalesce: boolean): void {
+    const bytes = new TextEncoder().encode(name).length + payload.length;
+    if (bytes > limits.gossipEventBytesMax) {
+      const sentence = `an event takes ${bytes} bytes; at most ${limits.gossipEventBytesMax} are allowed`;
+      throw new ProglogError("INVALID_ARGUMENT", sentence);
+    }
+    const time = this.clocks.events.increment();
+    const event: UserEvent = { kind: "user-event", time, name, payload, coalesce };
+    this.#events.take(event);
+    this.#sender.broadcastSerf("events", event);
+  }
+
+  /** Starts a local query, whose answers become events. */
+  query(options: QueryOptions): number {
+    const { outbox } = this.#context;
+    // Read before the call, because the local acknowledgement is emitted during it.
+    const query = this.queries.clock.time;
+    this.queries.ask(options, {
+      acked: (from) => outbox.event({ kind: "query-ack", query, from }),
+      responded: (from, payload) => outbox.event({ kind: "query-response", query, from, payload }),
+      done: () => outbox.event({ kind: "query-done", query }),
+    });
+    return query;
+  }
+
+  respondKey(query: IncomingQuery, response: KeyResponse): void {
+    this.queries.respond(query, this.#context.codec.encodeSerf(response));
+  }
+
+  #intent(message: SerfMessage & { kind: "leave-intent" | "join-intent" }): boolean {
+    if (message.kind === "join-intent") return this.roster.joinIntent(message);
+    return this.roster.leaveIntent(message);
+  }
+
+  /** Forwards a new message unchanged. */
+  #pass(queue: Exclude<QueueName, "members">, message: SerfMessage, isNews: boolean): void {
+    if (isNews && !this.#sender.broadcastSerf(queue, message)) {
+      this.#context.outbox.count("event_limit");
+    }
+  }
+
+  #admits(clock: LamportClock, time: number): boolean {
+    const isAdmitted = clock.admits(time);
+    if (!isAdmitted) this.#context.outbox.count("time_refused");
+    return isAdmitted;
+  }
+
+  #asked(query: IncomingQuery): void {
+    const { outbox, codec } = this.#context;
+    if (!query.name.startsWith(INTERNAL_PREFIX)) {
+      outbox.event({ kind: "query", query });
+      return;
+    }
+    if (query.name === CONFLICT_QUERY) {
+      this.#vote.answer(query);
+      return;
+    }
+    const operation = KEY_QUERIES[query.name];
+    // `_serf_ping` needs only the acknowledgement. Unknown internal queries get no other answer
+    // either.
+    if (operation === undefined) return;
+    const request = codec.decodeSerf(query.payload);
+    if (operation !== "list" && request?.kind !== "key-request") return;
+    const key = request?.kind === "key-request" ? request.key : new Uint8Array();
+    outbox.event({ kind: "key-request", query, operation, key });
+  }
+}
+
+/** The clocks of the three kinds of Serf messages. */
+interface SerfClocks {
+  readonly members: LamportClock;
+  readonly events: LamportClock;
+  readonly queries: LamportClock;
+}
+
+/** Serf's part of a push/pull: the status of all members, and recent events. */
+function localSerfState(clocks: SerfClocks, roster: Roster, events: EventLog): SerfState {
+  const entries = [...roster.values()];
+  return {
+    kind: "serf-state",
+    time: clocks.members.time,
+    statusTimes: new Map(entries.map(({ name, statusTime }) => [name, statusTime])),
+    leftNames: entries.filter(({ status }) => status === "left").map(({ name }) => name),
+    eventTime: clocks.events.time,
+    events: events.slots(),
+    queryTime: clocks.queries.time,
+  };
+}
+
+/**
+ * Merges a peer's state as if each part had arrived separately. Members that left are handled
+ * first, because a join intent with the same Lamport time would make the leave outdated.
+ */
+function mergeSerfState(
+  state: SerfState,
+  ignoreOld: boolean,
+  clocks: SerfClocks,
+  roster: Roster,
+  events: EventLog,
+): void {
+  // The clocks contain the next time, so the peer has seen the one before.
+  clocks.members.witness(state.time - 1);
+  clocks.events.witness(state.eventTime - 1);
+  clocks.queries.witness(state.queryTime - 1);
+  const left = new Set(state.leftNames);
+  for (const name of left) {
+    const time = state.statusTimes.get(name);
+    if (time === undefined || !clocks.members.admits(time)) continue;
+    roster.leaveIntent({ kind: "leave-intent", time, name, prune: false });
+  }
+  for (const [name, time] of state.statusTimes) {
+    if (left.has(name) || !clocks.members.admits(time)) continue;
+    roster.joinIntent({ kind: "join-intent", time, name });
+  }
+  if (ignoreOld) events.ignoreBefore(state.eventTime);
+  for (const { time, events: slot } of state.events) {
+    if (!clocks.events.admits(time)) continue;
+    for (const { name, payload } of slot) {
+      events.take({ kind: "user-event", time, name, payload, coalesce: false });
+    }
+  }
+}

@@ -1,0 +1,440 @@
+import { equalBytes } from "#base";
+import type { Context } from "./context.ts";
+import { confirmationsExpected, Suspicion, suspicionMinMs, suspicionMs } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
+import { isAddress, isMemberName, sameAddress } from "./member.ts";
+import type { SwimMember } from "./member.ts";
+import type { Address, Alive, Dead, MemberRow, Suspect, Versions } from "./message.ts";
+import type { CountName } from "./ready.ts";
+import type { Sender } from "./sender.ts";
+import { Tombstones } from "./tombstones.ts";
+
+/** Receives changes of member states; implemented by `Serf`. */
+export interface StatesListener {
+  joined(member: SwimMember): void;
+  updated(member: SwimMember): void;
+  /** The member is gone; `member.state` is `dead` or `left`. */
+  gone(member: SwimMember): void;
+  /** Another address claims the member's name. */
+  conflict(member: SwimMember, claim: Alive): void;
+  /**
+   * Whether the member announced its leave, even if the final message was lost and others reported
+   * it dead.
+   */
+  hasLeft(name: string): boolean;
+  /** Whether another member can be stored. */
+  hasRoomFor(name: string): boolean;
+}
+
+/**
+ * SWIM's rules for the state of a member. Messages are ordered by incarnation, which only the
+ * member itself increases; the higher one wins. Within an incarnation, dead overrides suspect, and
+ * suspect overrides alive. A suspected member that is alive therefore increases its incarnation to
+ * refute (SWIM, section 4.2).
+ */
+export class MemberStates {
+  readonly self: Self;
+  readonly tombstones: Tombstones;
+  readonly countdown: Countdown;
+  readonly #context: Context;
+  readonly #sender: Sender;
+  readonly #listener: StatesListener;
+
+  constructor(context: Context, sender: Sender, listener: StatesListener, meta: Uint8Array) {
+    this.#context = context;
+    this.#sender = sender;
+    this.#listener = listener;
+    this.self = new Self(context, sender, meta);
+    this.tombstones = new Tombstones(context, sender);
+    this.countdown = new Countdown(context, ({ name, incarnation }) =>
+      this.dead({ kind: "dead", name, incarnation, from: context.name }),
+    );
+  }
+
+  /** Adds this member. */
+  start(): void {
+    const claim = this.self.alive();
+    this.#revive(this.#add(claim), claim);
+  }
+
+  /** Updates this member's tags. */
+  setMeta(meta: Uint8Array): void {
+    this.self.meta = meta;
+    this.self.incarnation += 1;
+    const self = this.#context.members.get(this.#context.name);
+    if (self !== undefined) this.#revive(self, this.self.alive());
+  }
+
+  alive(claim: Alive): void {
+    const { outbox, members, name, versions } = this.#context;
+    if (this.self.leaving && claim.name === name) return;
+    const flaw = flawOf(claim, versions);
+    if (flaw !== undefined) {
+      outbox.count(flaw);
+      return;
+    }
+    const known = members.get(claim.name);
+    if (!this.#acceptsIncarnation(claim.incarnation, known)) return;
+    if (this.tombstones.remember(claim)) return;
+    if (known === undefined && !this.#hasRoomFor(claim.name)) {
+      outbox.count("member_limit");
+      return;
+    }
+    const member = known ?? this.#add(claim);
+    if (!sameAddress(member.address, claim.address)) {
+      if (this.#mayMove(member, claim)) this.#revive(member, claim);
+      return;
+    }
+    if (claim.name === name) {
+      this.self.receiveAlive(member, claim);
+      return;
+    }
+    if (known !== undefined && claim.incarnation <= member.incarnation) return;
+    this.#revive(member, claim);
+  }
+
+  suspect(accusation: Suspect): void {
+    const member = this.#context.members.get(accusation.name);
+    if (member === undefined || accusation.incarnation < member.incarnation) return;
+    if (!this.#acceptsIncarnation(accusation.incarnation, member)) return;
+    // Only the member itself increases its incarnation, so it has refuted the earlier suspicion and
+    // was suspected again. (memberlist counts this as a confirmation, which can remove responsive
+    // members.)
+    const refuted = accusation.incarnation > member.incarnation && member.state === "suspect";
+    if (member.suspicion !== undefined && !refuted) {
+      if (!member.suspicion.confirm(accusation.from)) return;
+      this.#sender.broadcastMember(accusation, accusation.name);
+      this.countdown.set(member, member.suspicion);
+      return;
+    }
+    if (member.state !== "alive" && !refuted) return;
+    this.countdown.stop(member);
+    if (member.name === this.#context.name) {
+      this.self.refute(accusation.incarnation);
+      return;
+    }
+    this.#sender.broadcastMember(accusation, accusation.name);
+    member.incarnation = accusation.incarnation;
+    this.#enter(member, "suspect");
+    const { profile, members, now, outbox } = this.#context;
+    const expected = confirmationsExpected(profile.suspicionMultiplier, members.size);
+    member.suspicion = new Suspicion(now, accusation.from, expected);
+    outbox.event({ kind: "suspected", name: member.name, from: accusation.from });
+    this.countdown.set(member, member.suspicion);
+  }
+
+  /** `onFinished` is called when the message was broadcast. */
+  dead(claim: Dead, onFinished?: () => void): void {
+    const member = this.#context.members.get(claim.name);
+    if (member === undefined) return;
+    if (claim.incarnation < member.incarnation) {
+      this.self.answerOldDeath(claim);
+      return;
+    }
+    if (!this.#acceptsIncarnation(claim.incarnation, member)) return;
+    if (member.state === "dead" || member.state === "left") return;
+    if (member.name === this.#context.name) {
+      if (!this.self.leaving) {
+        this.self.refute(claim.incarnation);
+        return;
+      }
+      if (claim.from !== claim.name) return;
+    }
+    this.countdown.stop(member);
+    this.#sender.broadcastMember(claim, claim.name, onFinished);
+    member.incarnation = claim.incarnation;
+    this.#enter(member, claim.from === claim.name ? "left" : "dead");
+    this.#listener.gone(member);
+    // Another member that has claimed the name may use it now.
+    if (member.claimant !== undefined) this.#sendRequiredIncarnation(member, member.claimant);
+    member.claimant = undefined;
+  }
+
+  /**
+   * Merges a peer's complete state. Members that it considers dead are only suspected, because the
+   * peer may be the one that was disconnected.
+   */
+  merge(rows: readonly MemberRow[]): void {
+    const { name: self } = this.#context;
+    for (const { state, ...row } of rows) {
+      const { name, incarnation } = row;
+      switch (state) {
+        case "alive":
+          this.alive({ kind: "alive", ...row });
+          break;
+        case "left":
+          this.dead({ kind: "dead", name, incarnation, from: name });
+          break;
+        case "dead":
+        case "suspect":
+          this.suspect({ kind: "suspect", name, incarnation, from: self });
+          break;
+      }
+    }
+  }
+
+  /**
+   * The local state for a push/pull. It includes members that left, as long as they are stored and
+   * there is room.
+   */
+  rows(): MemberRow[] {
+    const listed = this.#context.members
+      .values()
+      .map(({ name, address, meta, incarnation, state, versions }) => {
+        return { name, address, meta, incarnation, state, versions };
+      });
+    return [...listed, ...this.tombstones.rows()].slice(0, limits.gossipMembersMax);
+  }
+
+  /** Whether a member can be removed from the list, because its end was gossiped long enough. */
+  forget(member: SwimMember): boolean {
+    if (member.state !== "dead" && member.state !== "left") return false;
+    const { now, profile } = this.#context;
+    if (this.#context.ms(now - member.stateTick) <= profile.gossipToDeadMs) return false;
+    const left = member.state === "left" || this.#listener.hasLeft(member.name);
+    if (left) this.tombstones.add(member);
+    return true;
+  }
+
+  #add(claim: Alive): SwimMember {
+    const member: SwimMember = {
+      name: claim.name,
+      address: claim.address,
+      meta: claim.meta,
+      versions: claim.versions,
+      incarnation: 0,
+      state: "dead",
+      stateTick: this.#context.now,
+      suspicion: undefined,
+      suspicionTask: undefined,
+      claimant: undefined,
+      reminderTick: 0,
+    };
+    this.#context.members.add(member);
+    return member;
+  }
+
+  /**
+   * Whether a name may move to another address. If its owner is alive, the claim comes from a
+   * second member with this name, or from a restart before the crash was detected. A member that is
+   * dead or has left may return from any address, but only with a higher incarnation; so an
+   * outdated message does not revive it, and a returning member with a low incarnation receives the
+   * required one. (memberlist waits for a configurable time, which is unlimited by default.)
+   */
+  #mayMove(member: SwimMember, claim: Alive): boolean {
+    if (member.state === "dead" || member.state === "left") {
+      if (claim.incarnation > member.incarnation) return true;
+      if (this.#context.now >= member.reminderTick)
+        this.#sendRequiredIncarnation(member, claim.address);
+      return false;
+    }
+    const isOurs = member.name === this.#context.name;
+    this.#context.outbox.count(isOurs ? "name_conflict" : "address_conflict");
+    if (!isOurs) member.claimant = claim.address;
+    this.#listener.conflict(member, claim);
+    return false;
+  }
+
+  /** Tells a claimant of a gone member's name which incarnation it must exceed. */
+  #sendRequiredIncarnation(member: SwimMember, to: Address): void {
+    const { name, incarnation, state } = member;
+    const reminder = this.#context.ticks(limits.gossipReminderIntervalMs);
+    member.reminderTick = this.#context.now + reminder;
+    const from = state === "left" ? name : this.#context.name;
+    this.#sender.send(to, name, { kind: "dead", name, incarnation, from });
+  }
+
+  #revive(member: SwimMember, claim: Alive): void {
+    const before = member.state;
+    const { address, meta } = member;
+    const isSame = address.port === claim.address.port && equalBytes(address.ip, claim.address.ip);
+    const changed = !isSame || !equalBytes(meta, claim.meta);
+    this.countdown.stop(member);
+    this.#sender.broadcastMember(claim, claim.name);
+    member.incarnation = claim.incarnation;
+    member.address = claim.address;
+    member.meta = claim.meta;
+    member.versions = claim.versions;
+    member.claimant = undefined;
+    if (before !== "alive") this.#enter(member, "alive");
+    if (before === "dead" || before === "left") this.#listener.joined(member);
+    else if (changed) this.#listener.updated(member);
+  }
+
+  #enter(member: SwimMember, state: SwimMember["state"]): void {
+    member.state = state;
+    member.stateTick = this.#context.now;
+  }
+
+  #hasRoomFor(name: string): boolean {
+    const { members } = this.#context;
+    return members.size < limits.gossipMembersMax && this.#listener.hasRoomFor(name);
+  }
+
+  #acceptsIncarnation(incarnation: number, member: SwimMember | undefined): boolean {
+    const isAccepted = isAcceptable(incarnation, member?.incarnation);
+    if (!isAccepted) this.#context.outbox.count("incarnation_refused");
+    return isAccepted;
+  }
+}
+
+/** The reason to refuse a claim, as the name of its counter. */
+function flawOf(claim: Alive, ours: Versions): CountName | undefined {
+  if (!isMemberName(claim.name)) return "member_name_invalid";
+  if (!isAddress(claim.address)) return "address_refused";
+  if (!areCompatible(claim.versions, ours)) return "versions_refused";
+  if (claim.meta.length > limits.gossipMetaBytesMax) return "meta_refused";
+  return undefined;
+}
+
+/**
+ * Whether an incarnation is accepted. There must be room for a refutation, and the refutation must
+ * be accepted too. Therefore incarnations are accepted up to a bound that no regular member
+ * reaches, and above it only slightly higher than the known one. Forged messages can raise the
+ * number to the bound, but not to the maximum.
+ */
+function isAcceptable(incarnation: number, known = 0): boolean {
+  const { gossipIncarnationMax, gossipIncarnationStepMax, gossipIncarnationLast } = limits;
+  return (
+    Number.isSafeInteger(incarnation) &&
+    incarnation >= 0 &&
+    incarnation <= Math.max(gossipIncarnationMax, known) + gossipIncarnationStepMax &&
+    incarnation < gossipIncarnationLast
+  );
+}
+
+/**
+ * Whether both sides understand each other's versions of memberlist and of Serf. An incompatible
+ * member in the list would make all members refuse all push/pulls.
+ */
+function areCompatible(theirs: Versions, ours: Versions): boolean {
+  if (theirs.length !== 6) return false;
+  return [0, 3].every((first) => supports(theirs, ours, first) && supports(ours, theirs, first));
+}
+
+/**
+ * Whether `other` supports the current version of `one`. Min, max and current are consecutive
+ * bytes.
+ */
+function supports(one: Versions, other: Versions, first: number): boolean {
+  const [min = 0, max = 0] = other.subarray(first);
+  const current = one[first + 2] ?? 0;
+  return min > 0 && current >= min && current <= max;
+}
+
+/** The number of pings before a suspect is declared dead, half a second apart. */
+const FINAL_PINGS = 4;
+
+/** The time from a suspicion until the member is declared dead, unless it refutes. */
+class Countdown {
+  /** Pings a suspect again before it is declared dead; set by the prober. */
+  pingAgain: (member: SwimMember) => void = () => undefined;
+  readonly #context: Context;
+  /** Called when the time has expired. */
+  readonly #end: (member: SwimMember) => void;
+
+  constructor(context: Context, end: (member: SwimMember) => void) {
+    this.#context = context;
+    this.#end = end;
+  }
+
+  /** Recomputes the end of the suspicion, and applies it if it has passed. */
+  set(member: SwimMember, suspicion: Suspicion): void {
+    const { profile, members, now } = this.#context;
+    const { suspicionMultiplier, suspicionMaxMultiplier, probeIntervalMs } = profile;
+    const minMs = suspicionMinMs(suspicionMultiplier, members.size, probeIntervalMs);
+    const maxMs = minMs * suspicionMaxMultiplier;
+    const ms = suspicionMs(suspicion.confirmations, suspicion.expected, minMs, maxMs);
+    const ticksLeft = suspicion.startTick + this.#context.ticks(ms) - now;
+    member.suspicionTask?.cancel();
+    if (ticksLeft <= 0) this.#end(member);
+    else this.#countDown(member, ticksLeft);
+  }
+
+  /** Ends the suspicion, because the member is alive or gone. */
+  stop(member: SwimMember): void {
+    member.suspicionTask?.cancel();
+    member.suspicionTask = undefined;
+    member.suspicion = undefined;
+  }
+
+  /**
+   * Most members know a suspicion only from others and may have missed the refutation, so each
+   * pings the suspect itself before the end. A real failure costs a few additional packets per
+   * member.
+   */
+  #countDown(member: SwimMember, ticksLeft: number): void {
+    const step = this.#context.ticks(this.#context.profile.probeTimeoutMs);
+    const asked = Math.min(FINAL_PINGS, Math.floor((ticksLeft - 1) / step));
+    const later = (ticks: number, left: number): void => {
+      member.suspicionTask = this.#context.schedule.after(ticks, () => {
+        if (left === 0) {
+          this.#end(member);
+          return;
+        }
+        this.pingAgain(member);
+        later(step, left - 1);
+      });
+    };
+    later(ticksLeft - asked * step, asked);
+  }
+}
+
+/** The state of this member, and its answers to messages about it. */
+class Self {
+  /** Set before this member announces its leave. From then on it does not refute its own death. */
+  leaving = false;
+  incarnation = 1;
+  meta: Uint8Array;
+  readonly #context: Context;
+  readonly #sender: Sender;
+
+  constructor(context: Context, sender: Sender, meta: Uint8Array) {
+    this.#context = context;
+    this.#sender = sender;
+    this.meta = meta;
+  }
+
+  /** The message that this member is alive, with its current state. */
+  alive(): Alive {
+    const { name, address, versions } = this.#context;
+    const { incarnation, meta } = this;
+    return { kind: "alive", name, address, versions, incarnation, meta };
+  }
+
+  /**
+   * Handles an alive message about this member: either its own message returning, or one from an
+   * earlier run.
+   */
+  receiveAlive(member: SwimMember, claim: Alive): void {
+    if (claim.incarnation < member.incarnation) return;
+    const same =
+      claim.incarnation === member.incarnation &&
+      equalBytes(claim.meta, member.meta) &&
+      equalBytes(claim.versions, member.versions);
+    if (!same) this.refute(claim.incarnation);
+  }
+
+  /**
+   * Refutes with a higher incarnation. Being suspected also suggests that this member is slow,
+   * which lowers its health.
+   */
+  refute(accused: number): void {
+    this.incarnation = Math.max(this.incarnation, accused) + 1;
+    this.#context.awareness.apply(1);
+    this.#context.outbox.count("refuted");
+    const self = this.#context.members.get(this.#context.name);
+    if (self !== undefined) self.incarnation = this.incarnation;
+    this.#sender.broadcastMember(this.alive(), this.#context.name);
+  }
+
+  /**
+   * The sender of a death message with an old incarnation has missed the refutation, so it is sent
+   * again.
+   */
+  answerOldDeath(claim: Dead): void {
+    if (claim.name !== this.#context.name || this.leaving) return;
+    if (this.#sender.hasBroadcast(claim.name)) return;
+    this.#sender.broadcastMember(this.alive(), claim.name);
+  }
+}

@@ -1,0 +1,476 @@
+import {
+  assert,
+  Deferred,
+  formatAddress,
+  invalid,
+  labelsBy,
+  misconfigured,
+  ProglogError,
+  silentObserver,
+  systemClock,
+  systemRandom,
+} from "#base";
+import type { Clock, Observer, Random } from "#base";
+import { Gossip, PROFILES } from "#cluster/gossip";
+import type {
+  Address,
+  Codec,
+  GossipEvent,
+  GossipStatus,
+  IncomingQuery,
+  Input,
+  Member,
+  MembershipEvent,
+  Profile,
+  QueryAnswer,
+  QueryOptions,
+  Tags,
+} from "#cluster/gossip";
+import type { Addresses, GossipKeys, GossipWire } from "./dependencies.ts";
+import { isSeed, Joiner } from "./joiner.ts";
+import * as limits from "./limits.ts";
+import { LogBudget } from "./log-budget.ts";
+import { EventHub } from "./membership-event.ts";
+import type { Listener } from "./membership-event.ts";
+import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
+import { readSnapshot, SnapshotKeeper } from "./snapshot.ts";
+import type { Snapshot, SnapshotStore } from "./snapshot.ts";
+import { Ticker } from "./ticker.ts";
+
+export interface MembershipOptions {
+  readonly name: string;
+  /** The address for other members, which can differ from the bound one. */
+  readonly address: Address;
+  readonly tags: Tags;
+  readonly wire: GossipWire;
+  readonly keys: GossipKeys;
+  readonly codec: Codec;
+  readonly addresses: Addresses;
+  /** Default: `PROFILES.lan`. */
+  readonly profile?: Profile | undefined;
+  /** Stores the addresses of members for the next start. */
+  readonly snapshot?: SnapshotStore | undefined;
+  readonly observer?: Observer | undefined;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  /** Another member has the same name, and a majority recognises that one. This member must stop. */
+  readonly onConflictLost?: ((error: ProglogError) => void) | undefined;
+}
+
+const TICK_MS = 10;
+/** Minimum time between two updates of the gauges. */
+const GAUGES_MS = 1_000;
+const KIND = labelsBy("kind");
+const WHAT = labelsBy("what");
+
+/** A gossip member: drives the core in `gossip/`, and is the interface for the rest of the server. */
+export class Membership implements AsyncDisposable {
+  readonly name: string;
+  readonly keyQueries: KeyQueries;
+  readonly #gossip: Gossip;
+  readonly #wire: GossipWire;
+  readonly #keys: GossipKeys;
+  readonly #addresses: Addresses;
+  readonly #observer: Observer;
+  readonly #clock: Clock;
+  readonly #lines: LogBudget;
+  readonly #onConflictLost: (error: ProglogError) => void;
+  readonly #hub = new EventHub();
+  readonly #queries: RunningQueries;
+  readonly #joiner: Joiner;
+  readonly #joins = new Map<number, Deferred<void>>();
+  readonly #ticker: Ticker;
+  readonly #snapshot: SnapshotKeeper | undefined;
+  readonly #remembered: readonly string[];
+  readonly #ended = new AbortController();
+  #left: Deferred<void> | undefined;
+  #tags: Tags;
+  #isTurning = false;
+  #gaugedAt = 0;
+  #closing: Promise<void> | undefined;
+
+  /** Starts at once and takes over the wire. Rejects with `INVALID_ARGUMENT` if the tags or the name are too long. */
+  static async start(options: MembershipOptions): Promise<Membership> {
+    const text = await options.snapshot?.read();
+    const remembered = text === undefined ? undefined : readSnapshot(text, options.name);
+    return new Membership(options, remembered);
+  }
+
+  private constructor(options: MembershipOptions, remembered: Snapshot | undefined) {
+    const { name, address, tags, wire, codec, snapshot } = options;
+    const clock = options.clock ?? systemClock;
+    const random = options.random ?? systemRandom;
+    this.name = name;
+    this.#wire = wire;
+    this.#keys = options.keys;
+    this.#addresses = options.addresses;
+    this.#observer = options.observer ?? silentObserver;
+    this.#clock = clock;
+    this.#lines = new LogBudget(this.#observer, clock);
+    this.#onConflictLost = options.onConflictLost ?? ((): void => undefined);
+    this.#tags = tags;
+    this.#remembered = remembered?.addresses ?? [];
+    this.#gossip = new Gossip({
+      name,
+      address,
+      tags,
+      profile: options.profile ?? PROFILES.lan,
+      tickMs: TICK_MS,
+      random,
+      codec,
+      packetOverheadBytes: wire.packetOverheadBytes,
+      ...(remembered === undefined ? {} : { clocks: remembered.clocks }),
+    });
+    this.#queries = new RunningQueries();
+    this.keyQueries = new KeyQueries(codec, (query, signal) => this.query(query, signal));
+    const exchange = (to: Address, ignoreOld: boolean): Promise<void> =>
+      this.#exchange(to, ignoreOld);
+    const shared = { clock, random, observer: this.#observer };
+    this.#joiner = new Joiner({ ...shared, addresses: options.addresses, own: address, exchange });
+    if (snapshot !== undefined) {
+      const take = (): Snapshot => this.#takeSnapshot();
+      this.#snapshot = new SnapshotKeeper(snapshot, clock, this.#observer, take);
+    }
+    // Alerts need these series from the start.
+    for (const what of ["refuted", "probe_failed"]) {
+      this.#observer.count("gossip_decisions_total", 0, WHAT(what));
+    }
+    for (const kind of ["join", "failed", "leave"]) {
+      this.#observer.count("gossip_member_events_total", 0, KIND(kind));
+    }
+    this.#ticker = new Ticker(clock, TICK_MS, {
+      ticksUntilDue: () => this.#gossip.ticksUntilDue,
+      pass: (ticks) => this.#gossip.tick(ticks),
+      expire: (ticks) => this.#expire(ticks),
+    });
+    this.#updateGauges();
+    wire.start((input) => this.#input(input));
+    this.#turn(() => undefined);
+  }
+
+  get tags(): Tags {
+    return this.#tags;
+  }
+
+  /** Whether packets are encrypted. */
+  get isEncrypted(): boolean {
+    return !this.#keys.isEmpty;
+  }
+
+  /** Addresses of the members that were alive at the end of the last run, as `host:port`. */
+  get remembered(): readonly string[] {
+    return this.#remembered;
+  }
+
+  /** All known members, including this one, sorted by name. */
+  members(): readonly Member[] {
+    return this.#gossip.members();
+  }
+
+  status(): GossipStatus {
+    return this.#gossip.status();
+  }
+
+  /** Events from now on. A slow reader loses the oldest ones and gets a `lost` event. */
+  events(signal?: AbortSignal): AsyncIterable<MembershipEvent> {
+    return this.#hub.read(signal);
+  }
+
+  /** Calls `listener` synchronously for each event. The result unsubscribes. */
+  subscribe(listener: Listener): () => void {
+    return this.#hub.subscribe(listener);
+  }
+
+  /**
+   * Joins through these addresses, and retries until one has answered. Names are resolved again for each try. Resolves to
+   * the number of joined members, or 0 if the membership was closed before. Rejects with `INVALID_ARGUMENT` for an invalid
+   * address.
+   */
+  join(addresses: readonly string[]): Promise<number> {
+    return this.#joiner.untilJoined(addresses, this.#ended.signal);
+  }
+
+  /**
+   * Joins through these addresses or those of the last run, and joins again when no other member is left, for example
+   * after a long partition. Seeds that are not among the known members are joined too, because servers that start at the
+   * same time can form two groups. Resolves when the membership is closed. Throws `INVALID_ARGUMENT` for an invalid
+   * address.
+   */
+  keepJoined(addresses: readonly string[]): Promise<void> {
+    const wrong = addresses.find((address) => !isSeed(address));
+    if (wrong === undefined) return this.#keepJoined(addresses);
+    throw invalid(`${wrong} is not an address of a server: use host:port`);
+  }
+
+  async #keepJoined(addresses: readonly string[]): Promise<void> {
+    const { signal } = this.#ended;
+    if (addresses.length + this.#remembered.length === 0) return;
+    while (!signal.aborted) {
+      if (this.#isAlone()) await this.#joiner.untilJoined(addresses, signal, this.#remembered);
+      else if (this.#gossip.status().phase === "alive") {
+        await this.#joiner.meet(addresses, this.#others());
+      }
+      await this.#joiner.pause(limits.rejoinCheckMs, signal);
+    }
+  }
+
+  /** Tries each address once. Rejects with `UNAVAILABLE` if none answered. */
+  joinOnce(addresses: readonly string[], options: { ignoreOld?: boolean } = {}): Promise<number> {
+    this.#checkOpen();
+    return this.#joiner.once(addresses, options.ignoreOld ?? false);
+  }
+
+  /** Leaves the cluster: informs all members, and resolves when the message has spread. This instance cannot return. */
+  async leave(): Promise<void> {
+    this.#checkOpen();
+    if (this.#left === undefined) {
+      this.#left = new Deferred<void>();
+      this.#turn(() => this.#gossip.leave());
+    }
+    await this.#left.promise;
+  }
+
+  /** Replaces all tags. Throws `INVALID_ARGUMENT` if they are too long. */
+  setTags(tags: Tags): void {
+    this.#checkOpen();
+    this.#turn(() => this.#gossip.setTags(tags));
+    this.#tags = tags;
+  }
+
+  /** Sends an event to all members. Throws `INVALID_ARGUMENT` if it is too long. */
+  userEvent(name: string, payload: Uint8Array, coalesce = false): void {
+    this.#checkOpen();
+    this.#turn(() => this.#gossip.userEvent(name, payload, coalesce));
+  }
+
+  /** Sends a query to members, and yields their answers until its timeout. */
+  query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
+    this.#checkOpen();
+    return this.#queries.run(() => this.#turn(() => this.#gossip.query(options)), signal);
+  }
+
+  /** Answers a query event, once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
+  respond(query: IncomingQuery, payload: Uint8Array): void {
+    this.#turn(() => this.#gossip.respond(query, payload));
+  }
+
+  /** Marks a failed member as left, on all members. Returns false if no member has this name. */
+  forceLeave(name: string, prune = false): boolean {
+    return this.#turn(() => this.#gossip.forceLeave(name, prune));
+  }
+
+  /** Closes without a message. Unless `leave` was called before, other members see a crash. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close(): Promise<void> {
+    this.#ended.abort();
+    this.#ticker.stop();
+    await this.#wire.close();
+    await this.#snapshot?.close();
+    this.#hub.close();
+    this.#queries.close();
+    const closed = new ProglogError("CLOSED", "the membership is closed");
+    for (const join of this.#joins.values()) join.reject(closed);
+    this.#joins.clear();
+    this.#left?.resolve();
+  }
+
+  #checkOpen(): void {
+    if (this.#closing === undefined) return;
+    throw new ProglogError("CLOSED", "the membership is closed");
+  }
+
+  #input(input: Input): void {
+    if (this.#closing === undefined) this.#turn(() => this.#gossip.step(input));
+  }
+
+  /** Rejects if the membership is closed, which can happen while the name of a seed is resolved. */
+  async #exchange(to: Address, ignoreOld: boolean): Promise<void> {
+    this.#checkOpen();
+    const end = new Deferred<void>();
+    this.#turn(() => this.#joins.set(this.#gossip.join(to, { ignoreOld }), end));
+    await end.promise;
+  }
+
+  #isAlone(): boolean {
+    return this.status().phase === "alive" && this.#others().length === 0;
+  }
+
+  /** Addresses of the other members. */
+  #others(): Address[] {
+    return this.members()
+      .filter(({ name, status }) => name !== this.name && /alive|leaving/.test(status))
+      .map(({ address }) => address);
+  }
+
+  #expire(ticks: number): void {
+    this.#turn(() => this.#gossip.tick(ticks));
+    if (this.#clock.monotonic() - this.#gaugedAt >= GAUGES_MS) this.#updateGauges();
+  }
+
+  #updateGauges(): void {
+    this.#gaugedAt = this.#clock.monotonic();
+    updateGauges(this.#observer, this.status());
+  }
+
+  /** Gives an input to the core, and executes its output. Inputs from within a turn are processed in the same turn. */
+  #turn<T>(give: () => T): T {
+    if (this.#isTurning) return give();
+    this.#isTurning = true;
+    try {
+      this.#ticker.sync();
+      const given = give();
+      this.#executeOutput();
+      return given;
+    } finally {
+      this.#isTurning = false;
+      this.#ticker.arm();
+    }
+  }
+
+  /** Executes the output of the core until there is none, because a listener can cause more. */
+  #executeOutput(): void {
+    for (let rounds = 0; ; rounds++) {
+      const { packets, streams, replies, events, counts } = this.#gossip.ready();
+      for (const packet of packets) this.#wire.send(packet);
+      for (const stream of streams) this.#wire.open(stream);
+      for (const reply of replies) this.#wire.reply(reply);
+      for (const [name, count] of Object.entries(counts)) {
+        this.#observer.count("gossip_decisions_total", count, WHAT(name));
+      }
+      for (const event of events) this.#event(event);
+      const did = packets.length + streams.length + replies.length + events.length;
+      if (did === 0) return;
+      assert(
+        rounds < limits.membershipRoundsMax,
+        "listeners of membership events cause no endless loop",
+      );
+    }
+  }
+
+  #event(event: GossipEvent): void {
+    switch (event.kind) {
+      case "join":
+      case "update":
+      case "leave":
+      case "failed":
+      case "reap": {
+        const { name, address, tags } = event.member;
+        const at = `${this.#addresses.format(address.ip)}:${address.port}`;
+        const isOwn = name === this.name;
+        const level = event.kind === "failed" ? "warn" : isOwn ? "debug" : "info";
+        this.#lines.log(level, `member.${event.kind}`, { member: name, address: at });
+        this.#observer.count("gossip_member_events_total", 1, KIND(event.kind));
+        if (isOwn) this.#tags = tags;
+        this.#snapshot?.touch();
+        this.#hub.emit(event);
+        return;
+      }
+      case "user": {
+        const { name, payload, time, coalesce } = event.event;
+        this.#hub.emit({ kind: "user", name, payload, time, coalesce });
+        this.#snapshot?.touch();
+        return;
+      }
+      case "query": {
+        this.#snapshot?.touch();
+        this.#hub.emit(event);
+        return;
+      }
+      case "key-request": {
+        const response = changeKeys(this.#keys, event.operation, event.key);
+        const { ok, text } = response;
+        const { operation } = event;
+        this.#lines.log("info", "gossip.key-asked", {
+          operation,
+          ok,
+          from: event.query.from,
+          text,
+        });
+        this.#gossip.respondKey(event.query, response);
+        return;
+      }
+      case "query-ack":
+      case "query-response":
+      case "query-done":
+        this.#queries.take(event);
+        return;
+      case "joined":
+      case "join-failed": {
+        const join = this.#joins.get(event.join);
+        this.#joins.delete(event.join);
+        if (event.kind === "joined") join?.resolve();
+        else join?.reject(new ProglogError("UNAVAILABLE", event.text));
+        return;
+      }
+      case "left":
+        this.#left?.resolve();
+        return;
+      case "conflict": {
+        const claimed = this.#addressOf(event.claimed);
+        this.#lines.log("warn", "member.conflict", { member: event.name, claimed });
+        return;
+      }
+      case "conflict-lost": {
+        const { membersFor, membersAsked } = event;
+        const votes = `${membersFor} of ${membersAsked} say that it is this one`;
+        this.#observer.log("error", "gossip.conflict-lost", { membersFor, membersAsked });
+        const sentence = `another member is called ${this.name}: ${votes}`;
+        this.#onConflictLost(misconfigured(sentence));
+        return;
+      }
+      case "probed":
+        this.#observer.measure("gossip_probe_seconds", (event.latencyTicks * TICK_MS) / 1_000);
+        return;
+      case "suspected":
+        this.#observer.count("gossip_suspected_total");
+        this.#lines.log("info", "member.suspected", { member: event.name, by: event.from });
+        return;
+      case "tcp-only": {
+        this.#observer.count("gossip_tcp_only_total");
+        this.#lines.log("warn", "gossip.tcp-only", { member: event.name });
+        return;
+      }
+    }
+  }
+
+  #takeSnapshot(): Snapshot {
+    const { clocks } = this.status();
+    const addresses = this.members()
+      .filter(({ name, status }) => name !== this.name && status === "alive")
+      .slice(0, limits.snapshotMembersMax)
+      .map(({ address }) => this.#addressOf(address));
+    // Without other members now, keep the addresses of the last run.
+    return {
+      name: this.name,
+      clocks,
+      addresses: addresses.length > 0 ? addresses : this.#remembered,
+    };
+  }
+
+  #addressOf({ ip, port }: Address): string {
+    return formatAddress(this.#addresses.format(ip), port);
+  }
+}
+
+const STATUS = labelsBy("status");
+
+/** Updates the gauges. */
+function updateGauges(observer: Observer, status: GossipStatus): void {
+  const { membersByStatus } = status;
+  for (const [name, count] of Object.entries(membersByStatus)) {
+    observer.gauge("gossip_members", count, STATUS(name));
+  }
+  observer.gauge("gossip_health_score", status.healthScore);
+  observer.gauge("gossip_suspicions", status.suspicionsCount);
+  const { memberQueueLength, intentQueueLength, eventQueueLength, queryQueueLength } = status;
+  const waiting = memberQueueLength + intentQueueLength + eventQueueLength + queryQueueLength;
+  observer.gauge("gossip_broadcasts_waiting", waiting);
+}

@@ -1,0 +1,170 @@
+import { onAbort, ProglogError } from "#base";
+import type {
+  Codec,
+  GossipEvent,
+  KeyOperation,
+  KeyReport,
+  KeyResponse,
+  QueryAnswer,
+  QueryOptions,
+} from "#cluster/gossip";
+import type { GossipKeys } from "./dependencies.ts";
+
+type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
+
+/** Answers that wait for their reader. Their number is bounded, because each member sends at most two for a query. */
+class Answers {
+  waiting: QueryAnswer[] = [];
+  isDone = false;
+  wake: (() => void) | undefined;
+
+  add(answer: QueryAnswer): void {
+    this.waiting.push(answer);
+    this.wake?.();
+  }
+
+  end(): void {
+    this.isDone = true;
+    this.wake?.();
+  }
+}
+
+/** The running queries of this member, by their numbers in the core. */
+export class RunningQueries {
+  readonly #running = new Map<number, Answers>();
+  /** Answers that arrived during `begin`, before the number of the query was known. */
+  #early: QueryEvent[] | undefined;
+
+  /** Starts a query at once. Its answers are kept until they are read. */
+  run(begin: () => number, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
+    const early: QueryEvent[] = (this.#early = []);
+    try {
+      const query = begin();
+      const answers = new Answers();
+      this.#running.set(query, answers);
+      for (const event of early) this.take(event);
+      return this.#read(query, answers, signal);
+    } finally {
+      this.#early = undefined;
+    }
+  }
+
+  take(event: QueryEvent): void {
+    const answers = this.#running.get(event.query);
+    if (answers === undefined) {
+      this.#early?.push(event);
+      return;
+    }
+    const { from } = event.kind === "query-done" ? { from: "" } : event;
+    if (event.kind === "query-ack") answers.add({ kind: "ack", from });
+    else if (event.kind === "query-response") {
+      answers.add({ kind: "response", from, payload: event.payload });
+    } else {
+      answers.end();
+      this.#running.delete(event.query);
+    }
+  }
+
+  close(): void {
+    for (const answers of this.#running.values()) answers.end();
+    this.#running.clear();
+  }
+
+  async *#read(
+    query: number,
+    answers: Answers,
+    signal: AbortSignal | undefined,
+  ): AsyncGenerator<QueryAnswer, void, undefined> {
+    const release = onAbort(signal, () => answers.wake?.());
+    try {
+      while (signal?.aborted !== true) {
+        yield* answers.waiting.splice(0);
+        if (answers.isDone && answers.waiting.length === 0) return;
+        if (answers.waiting.length > 0) continue;
+        await new Promise<void>((resolve) => (answers.wake = resolve));
+      }
+    } finally {
+      release();
+      this.#running.delete(query);
+    }
+  }
+}
+
+export type AnswerTo = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryAnswer>;
+
+const NAMES: Readonly<Record<KeyOperation, string>> = {
+  install: "_serf_install-key",
+  use: "_serf_use-key",
+  remove: "_serf_remove-key",
+  list: "_serf_list-keys",
+};
+
+/** Changes the keys of all members with queries, which each member executes on its own keys. */
+export class KeyQueries {
+  readonly #codec: Codec;
+  readonly #query: AnswerTo;
+
+  constructor(codec: Codec, query: AnswerTo) {
+    this.#codec = codec;
+    this.#query = query;
+  }
+
+  /** Takes until all members have answered or the query ends. `list` needs no key. */
+  async run(
+    operation: KeyOperation,
+    key: Uint8Array | undefined,
+    membersCount: number,
+    signal?: AbortSignal,
+  ): Promise<KeyReport> {
+    const payload =
+      key === undefined ? new Uint8Array(0) : this.#codec.encodeSerf({ kind: "key-request", key });
+    const messages = new Map<string, string>();
+    const keys = new Map<string, number>();
+    const primaryKeys = new Map<string, number>();
+    let answered = 0;
+    let failed = 0;
+    for await (const answer of this.#query({ name: NAMES[operation], payload }, signal)) {
+      if (answer.kind === "ack") continue;
+      const said = this.#codec.decodeSerf(answer.payload);
+      answered += 1;
+      if (said?.kind !== "key-response") {
+        failed += 1;
+        messages.set(answer.from, "its answer has an unknown format");
+        continue;
+      }
+      if (!said.ok) failed += 1;
+      if (said.text !== "") messages.set(answer.from, said.text);
+      for (const held of said.keys) keys.set(held, (keys.get(held) ?? 0) + 1);
+      const { primaryKey } = said;
+      if (primaryKey !== "") primaryKeys.set(primaryKey, (primaryKeys.get(primaryKey) ?? 0) + 1);
+      // All members have answered.
+      if (answered >= membersCount) break;
+    }
+    return { asked: membersCount, answered, failed, messages, keys, primaryKeys };
+  }
+}
+
+/** Executes a key operation of the cluster on the keys of this member. */
+export function changeKeys(
+  keys: GossipKeys,
+  operation: KeyOperation,
+  key: Uint8Array,
+): KeyResponse {
+  const none = { kind: "key-response", keys: [], primaryKey: "", text: "" } as const;
+  if (keys.isEmpty)
+    return {
+      ...none,
+      ok: false,
+      text: "this member has no gossip keys, because its gossip is not encrypted",
+    };
+  try {
+    if (operation === "list") {
+      const held = keys.list();
+      return { ...none, ok: true, keys: held, primaryKey: held[0] ?? "" };
+    }
+    keys[operation](key);
+    return { ...none, ok: true };
+  } catch (error) {
+    return { ...none, ok: false, text: ProglogError.from(error).message };
+  }
+}

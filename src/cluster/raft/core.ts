@@ -1,0 +1,197 @@
+import { assert, below, randomId, withFields } from "#base";
+import type { EntryType } from "#base";
+import type { Entry, NewEntry, ReplicaId } from "./entry.ts";
+import type { RaftEvent, RefusalReason } from "./event.ts";
+import { RaftLog } from "./log/raft-log.ts";
+import type { HardState, InitialState, Storage } from "./log/storage.ts";
+import { Membership } from "./members/membership.ts";
+import type { Message, StorageResponse } from "./message.ts";
+import type { Settings, NextPlace } from "./options.ts";
+import type { ReadState, SoftState } from "./ready.ts";
+import type { StepResult } from "./result.ts";
+import type { RoleState } from "./role.ts";
+
+const NOTHING = new Uint8Array(0);
+
+/** State of a replica that may have lost acknowledged data (see `damage.ts`). */
+export interface Damage {
+  /** Unique per start, so that messages about an earlier start are ignored. */
+  readonly id: number;
+  /** The driver has restored the missing entries. */
+  repaired: boolean;
+  /**
+   * The leader has confirmed that all earlier acknowledged entries are replicated, and present
+   * here.
+   */
+  cured: boolean;
+}
+
+/** State shared by all roles: term, vote, log, configuration, and outgoing messages. */
+export class Core {
+  readonly settings: Settings;
+  readonly id: ReplicaId;
+  readonly log: RaftLog;
+  term: number;
+  vote: ReplicaId;
+  /** The leader of `term`; 0 if unknown. */
+  leader: ReplicaId = 0;
+  role: RoleState = { name: "follower" };
+  membership: Membership;
+  configurationIndex: number;
+  damage: Damage | undefined;
+  /**
+   * Ticks since the last message from the leader, the start of the campaign, or the last quorum
+   * check.
+   */
+  electionElapsedTicks = 0;
+  randomizedTimeoutTicks = 0;
+  /** Ticks since the oldest unacknowledged storage task began; 0 if there is none. */
+  storageElapsedTicks = 0;
+  /** Sent at once, before anything is durable. */
+  messages: Message[] = [];
+  /** Sent only after the state that they refer to is durable. */
+  messagesAfterAppend: StorageResponse[] = [];
+  readStates: ReadState[] = [];
+  #lastReadId: number;
+
+  constructor(settings: Settings, storage: Storage, applied: number | undefined) {
+    this.settings = settings;
+    this.id = settings.id;
+    this.log = new RaftLog(storage, settings.committedBytesMax);
+    const initial = storage.initialState();
+    const { hardState } = initial;
+    this.term = hardState.term;
+    this.vote = hardState.vote;
+    this.membership = new Membership(initial.configuration);
+    this.configurationIndex = initial.configurationIndex;
+    if (settings.damaged) {
+      this.damage = { id: randomId(settings.random), repaired: false, cured: false };
+    }
+    this.log.commitTo(this.#knownCommit(initial));
+    if (applied !== undefined) this.log.appliedTo(Math.max(applied, this.log.applied), 0);
+    // Ids start at a random number, so that a delayed response to an earlier run matches no
+    // request.
+    this.#lastReadId = settings.random.u32() * 2 ** 20;
+    this.resetElectionTimer();
+  }
+
+  /** Applied entries were committed. A damaged log may be shorter than the commit index. */
+  #knownCommit({ hardState, configurationIndex }: InitialState): number {
+    const known = Math.max(hardState.commit, configurationIndex);
+    if (this.damage !== undefined) return Math.min(known, this.log.lastIndex);
+    assert(known <= this.log.lastIndex, "an undamaged log holds all committed entries");
+    return known;
+  }
+
+  get softState(): SoftState {
+    return { leader: this.leader, role: this.role.name };
+  }
+
+  get hardState(): HardState {
+    return { term: this.term, vote: this.vote, commit: this.log.committed };
+  }
+
+  get damageId(): number {
+    return this.damage?.id ?? 0;
+  }
+
+  /**
+   * Whether this replica may campaign: a voter in the applied configuration, undamaged, with
+   * responsive storage and no snapshot in progress.
+   */
+  get promotable(): boolean {
+    return (
+      this.membership.isVoter(this.id) &&
+      this.log.unstable.snapshot === undefined &&
+      this.damage === undefined &&
+      !this.storageStalled
+    );
+  }
+
+  get storageStalled(): boolean {
+    const { storageTimeoutTicks } = this.settings;
+    return storageTimeoutTicks > 0 && this.storageElapsedTicks >= storageTimeoutTicks;
+  }
+
+  /**
+   * A leader serves reads and decides on appends only after it has committed an entry of its own
+   * term.
+   */
+  get committedInTerm(): boolean {
+    return this.log.term(this.log.committed) === this.term;
+  }
+
+  resetElectionTimer(): void {
+    const { electionTimeoutTicks, random } = this.settings;
+    this.electionElapsedTicks = 0;
+    this.randomizedTimeoutTicks = electionTimeoutTicks + below(random, electionTimeoutTicks);
+  }
+
+  nextReadId(): number {
+    this.#lastReadId += 1;
+    return this.#lastReadId;
+  }
+
+  /** Sends without waiting for storage. */
+  send(message: Message): void {
+    assert(message.to !== this.id, "messages to this replica wait for storage");
+    this.messages.push(message);
+  }
+
+  /** Sends when the current state is durable (thesis 3.8). `message.to` may be this replica. */
+  sendAfterAppend(message: Message): void {
+    this.messagesAfterAppend.push(message);
+  }
+
+  /** Acknowledges the log of `to` up to `index`. */
+  acknowledgeAppend(to: ReplicaId, index: number): void {
+    this.sendAfterAppend({
+      kind: "appendEntriesResponse",
+      from: this.id,
+      to,
+      term: this.term,
+      index,
+      rejected: false,
+      hintIndex: 0,
+      hintTerm: 0,
+      damageId: this.damageId,
+    });
+  }
+
+  /**
+   * Appends to the leader's log in its own term and returns the index of the first entry. The
+   * leader's copy counts for the quorum only when it is durable.
+   */
+  appendOwn(proposals: readonly NewEntry[]): number {
+    const { term } = this;
+    const first = this.log.lastIndex + 1;
+    const entries = proposals.map((proposal, at): Entry => {
+      const { type, baseOffset, appendedAt, recordCount, payload } = proposal;
+      return { index: first + at, term, type, baseOffset, appendedAt, recordCount, payload };
+    });
+    this.log.append(entries);
+    this.acknowledgeAppend(this.id, this.log.lastIndex);
+    return first;
+  }
+
+  /** An entry that the core appends itself. */
+  withoutRecords(type: EntryType, payload: Uint8Array = NOTHING): NewEntry {
+    return withFields(this.nextPlace, { type, recordCount: 0, payload });
+  }
+
+  /** Offset and timestamp of the leader's next entry. */
+  get nextPlace(): NextPlace {
+    return this.settings.nextPlace(this.log.unstable.last);
+  }
+
+  emit(event: RaftEvent): void {
+    this.settings.observe(event);
+  }
+
+  refuse(what: string, from: ReplicaId, reason: RefusalReason): StepResult {
+    this.emit({ kind: "refused", what, from, reason });
+    return { kind: "refused", reason };
+  }
+}
+
+export const ACCEPTED: StepResult = { kind: "accepted" };

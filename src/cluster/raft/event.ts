@@ -1,0 +1,67 @@
+import type { Configuration } from "#base";
+import type { ReplicaId } from "./entry.ts";
+
+/** Why a message or call was refused. None of these is an error of this replica. */
+export type RefusalReason =
+  /**
+   * A field has the wrong type or range, the kind is unknown, or the message is for another
+   * replica.
+   */
+  | "malformed"
+  /** A response from a replica outside the configuration. */
+  | "unknownPeer"
+  /** The term is implausibly far ahead of the local one. */
+  | "termTooFar"
+  /** The entries are not consecutive, or do not follow `previousIndex`. */
+  | "brokenChain"
+  /** The commit index is beyond the local log: acknowledged entries were lost. */
+  | "commitBeyondLog"
+  /** A configuration without voters, or with one replica in two roles. */
+  | "badConfiguration"
+  | "noLeader"
+  | "notLeader"
+  | "notMember"
+  | "transferring"
+  | "uncommittedLimit"
+  | "forwardingDisabled"
+  | "readsLimit"
+  /** With lease-based reads, followers must not forget their leader. */
+  | "leaseBasedReads"
+  /** An earlier configuration change is not applied yet. */
+  | "unappliedChange"
+  | "alreadyJoint"
+  | "notJoint";
+
+/** State changes for logs, metrics and tests, emitted in order. */
+export type RaftEvent =
+  | { readonly kind: "becameFollower"; readonly term: number; readonly leader: ReplicaId }
+  | { readonly kind: "becamePreCandidate"; readonly term: number }
+  | { readonly kind: "becameCandidate"; readonly term: number }
+  | { readonly kind: "becameLeader"; readonly term: number }
+  | { readonly kind: "cannotCampaign"; readonly reason: "unpromotable" | "unappliedChange" }
+  | { readonly kind: "switchedConfiguration"; readonly configuration: Configuration }
+  | { readonly kind: "leavingJointConfiguration" }
+  | { readonly kind: "leaderForgotten"; readonly term: number }
+  | { readonly kind: "quorumLost"; readonly term: number }
+  | { readonly kind: "storageStalled"; readonly term: number }
+  | {
+      readonly kind: "transferStarted" | "transferAborted" | "timeoutNowSent";
+      readonly target: ReplicaId;
+    }
+  | { readonly kind: "snapshotSent"; readonly to: ReplicaId; readonly index: number }
+  | { readonly kind: "snapshotRestored"; readonly index: number; readonly term: number }
+  | { readonly kind: "snapshotIgnored"; readonly index: number; readonly term: number }
+  | { readonly kind: "logTruncated"; readonly fromIndex: number }
+  | { readonly kind: "peerDamaged"; readonly peer: ReplicaId; readonly repairIndex: number }
+  | { readonly kind: "peerRepaired"; readonly peer: ReplicaId }
+  | { readonly kind: "damageCleared"; readonly term: number }
+  | { readonly kind: "staleTerm"; readonly from: ReplicaId; readonly term: number }
+  | {
+      readonly kind: "refused";
+      /** The kind of the message, or the name of the method. */
+      readonly what: string;
+      readonly from: ReplicaId;
+      readonly reason: RefusalReason;
+    };
+
+export type RaftObserver = (event: RaftEvent) => void;

@@ -1,0 +1,98 @@
+/**
+ * A follower answers its leader, forwards requests to it, and campaigns after an election timeout
+ * (paper 5.2).
+ */
+import { withFields } from "#base";
+import { acceptAppend, acceptHeartbeat, acceptSnapshot } from "./accept.ts";
+import { ACCEPTED, type Core } from "./core.ts";
+import { maybeCampaign } from "./election.ts";
+import type { NewEntry, ReplicaId } from "./entry.ts";
+import { accepted, type Handlers, refusedAs, vote, preVote } from "./handlers.ts";
+import type { ProposeResult, StepResult } from "./result.ts";
+import type { FollowerState } from "./role.ts";
+
+export const FOLLOWER: Handlers<FollowerState> = {
+  requestVote: vote,
+  requestPreVote: preVote,
+  // Responses to an earlier campaign or leadership of this replica.
+  requestVoteResponse: accepted,
+  requestPreVoteResponse: accepted,
+  appendEntriesResponse: accepted,
+  heartbeatResponse: accepted,
+  appendEntries: (core, _role, message) => {
+    hearLeader(core, message.from);
+    return acceptAppend(core, message);
+  },
+  heartbeat: (core, _role, message) => {
+    hearLeader(core, message.from);
+    return acceptHeartbeat(core, message);
+  },
+  installSnapshot: (core, _role, message) => {
+    hearLeader(core, message.from);
+    return acceptSnapshot(core, message);
+  },
+  // The leader requested this campaign, so pre-vote and lease do not apply (thesis 3.10).
+  timeoutNow: (core) => {
+    maybeCampaign(core, "transfer");
+    return ACCEPTED;
+  },
+  // Forwarded requests are not forwarded again: two followers that each take the other for the
+  // leader would pass them back and forth.
+  propose: refusedAs("notLeader"),
+  readIndex: refusedAs("notLeader"),
+  transferLeadership: refusedAs("notLeader"),
+  readIndexResponse: (core, _role, { readId, index }) => {
+    core.readStates.push({ readId, index });
+    return ACCEPTED;
+  },
+};
+
+function hearLeader(core: Core, leader: ReplicaId): void {
+  core.electionElapsedTicks = 0;
+  core.leader = leader;
+}
+
+export function forwardProposals(core: Core, proposals: readonly NewEntry[]): ProposeResult {
+  const to = core.leader;
+  if (to === 0) return { kind: "refused", reason: "noLeader" };
+  if (!core.settings.forwardProposals) return { kind: "refused", reason: "forwardingDisabled" };
+  const entries = proposals.map((proposal) => withFields(proposal, { index: 0, term: 0 }));
+  core.send({ kind: "propose", from: core.id, to, term: 0, entries });
+  return { kind: "forwarded", to };
+}
+
+export function forwardRead(core: Core, readId: number): StepResult {
+  if (core.leader === 0) return { kind: "refused", reason: "noLeader" };
+  core.send({ kind: "readIndex", from: core.id, to: core.leader, term: 0, readId });
+  return ACCEPTED;
+}
+
+export function forwardTransfer(core: Core, target: ReplicaId): StepResult {
+  const { id: from, leader: to, term } = core;
+  if (to === 0) return core.refuse("transferLeadership", from, "noLeader");
+  core.send({ kind: "transferLeadership", from, to, term, target });
+  return ACCEPTED;
+}
+
+/**
+ * Clears the leader without changing the term. The driver calls it when it has seen the leader
+ * fail, so that this replica can grant pre-votes before the election timeout.
+ */
+export function forgetLeader(core: Core): StepResult {
+  if (core.settings.reads === "lease") {
+    return core.refuse("forgetLeader", core.id, "leaseBasedReads");
+  }
+  if (core.leader !== 0) {
+    core.leader = 0;
+    core.emit({ kind: "leaderForgotten", term: core.term });
+  }
+  return ACCEPTED;
+}
+
+/** Election timer of followers, pre-candidates and candidates. */
+export function tickElection(core: Core): void {
+  core.electionElapsedTicks += 1;
+  if (!core.promotable || core.electionElapsedTicks < core.randomizedTimeoutTicks) return;
+  core.electionElapsedTicks = 0;
+  maybeCampaign(core, core.settings.preVote ? "preVote" : "vote");
+}

@@ -1,0 +1,61 @@
+import type { Configuration } from "#base";
+import type { Entry, ReplicaId } from "../entry.ts";
+
+/** Persistent state (paper figure 2). */
+export interface HardState {
+  readonly term: number;
+  /** The replica that received this replica's vote in `term`; 0 if none. */
+  readonly vote: ReplicaId;
+  /** May be lost; the replica then learns it again from a leader. */
+  readonly commit: number;
+}
+
+/**
+ * Replaces all entries up to `index`. In proglog it is a *prefix marker*: it contains no records,
+ * only side state; the leader's first entries follow it.
+ */
+export interface Snapshot {
+  readonly index: number;
+  readonly term: number;
+  /** The configuration applied at `index`. */
+  readonly configuration: Configuration;
+  /** Data of the driver; the core does not read it. */
+  readonly data: unknown;
+}
+
+export interface InitialState {
+  readonly hardState: HardState;
+  /** The configuration applied last; without members on a replica that waits to be added. */
+  readonly configuration: Configuration;
+  /**
+   * The index of its entry; 0 for the initial one. Entries up to this index are not applied again.
+   */
+  readonly configurationIndex: number;
+}
+
+/**
+ * The durable log. It excludes entries from `Ready` that storage has not acknowledged. All methods
+ * are synchronous: terms are kept in memory; entries may have to be loaded first.
+ */
+export interface Storage {
+  initialState(): InitialState;
+  /** The first index that is not compacted; `lastIndex() + 1` for an empty log. */
+  firstIndex(): number;
+  lastIndex(): number;
+  /** The term at `index`, including `firstIndex() − 1`; undefined if it is not known. */
+  term(index: number): number | undefined;
+  /**
+   * Entries in `[low, high)`, at most `bytesMax` bytes but at least one entry. `unavailable`: not
+   * in memory; the driver loads them and then calls `Raft.reportEntriesAvailable`.
+   */
+  entries(
+    low: number,
+    high: number,
+    bytesMax: number,
+  ): readonly Entry[] | "compacted" | "unavailable";
+  /**
+   * The newest snapshot; undefined if none is available yet. Its index is at least `firstIndex() −
+   * 1`.
+   */
+  snapshot(): Snapshot | undefined;
+}

@@ -1,0 +1,47 @@
+import type { Configuration, ConfigurationMember } from "#base";
+import type { ReplicaId } from "../entry.ts";
+
+/** A configuration with its ids in ascending order, the order in which messages are sent. */
+export class Membership {
+  readonly configuration: Configuration;
+  readonly incoming: readonly ReplicaId[];
+  readonly outgoing: readonly ReplicaId[];
+  /** Voters of both halves. Candidates request votes from them. */
+  readonly voters: readonly ReplicaId[];
+  /** Voters and learners. Leaders replicate to them. */
+  readonly all: readonly ReplicaId[];
+  readonly #learners: ReadonlySet<ReplicaId>;
+  readonly #all: ReadonlySet<ReplicaId>;
+
+  constructor(configuration: Configuration) {
+    this.configuration = configuration;
+    this.incoming = idsOf(configuration.voters);
+    this.outgoing = idsOf(configuration.votersOutgoing);
+    this.voters = idsOf(configuration.voters, configuration.votersOutgoing);
+    this.all = idsOf(configuration.voters, configuration.votersOutgoing, configuration.learners);
+    this.#learners = new Set(idsOf(configuration.learners));
+    this.#all = new Set(this.all);
+  }
+
+  has(id: ReplicaId): boolean {
+    return this.#all.has(id);
+  }
+
+  isLearner(id: ReplicaId): boolean {
+    return this.#learners.has(id);
+  }
+
+  isVoter(id: ReplicaId): boolean {
+    return this.has(id) && !this.isLearner(id);
+  }
+
+  /** Whether a single voter decides alone. */
+  get isSole(): boolean {
+    return this.incoming.length === 1 && this.outgoing.length === 0;
+  }
+}
+
+function idsOf(...groups: readonly (readonly ConfigurationMember[])[]): ReplicaId[] {
+  const ids = new Set(groups.flatMap((group) => group.map(({ replicaId }) => replicaId)));
+  return [...ids].sort((a, b) => a - b);
+}

@@ -1,0 +1,138 @@
+import { assert, type Random } from "#base";
+import type { Entry, ReplicaId } from "./entry.ts";
+import type { RaftObserver } from "./event.ts";
+import type { Snapshot, Storage } from "./log/storage.ts";
+
+/** Offset and timestamp of a leader's next entry. */
+export type NextPlace = Pick<Entry, "baseOffset" | "appendedAt">;
+
+export interface RaftOptions {
+  readonly id: ReplicaId;
+  readonly storage: Storage;
+  readonly random: Random;
+  /**
+   * Minimum number of ticks without a leader before a campaign; the actual timeout is random, up to
+   * twice as long.
+   */
+  readonly electionTimeoutTicks: number;
+  readonly heartbeatTicks: number;
+  /**
+   * The last index that the driver has applied; entries up to it are not returned again. Default:
+   * the index before the first entry.
+   */
+  readonly applied?: number;
+  /** Storage acknowledges tasks later, through `Ready.storageAppend`. Default: false. */
+  readonly asynchronousStorage?: boolean;
+  /**
+   * Check for a possible majority before raising the term (thesis 9.6), so that a partitioned
+   * replica does not disrupt the leader when it reconnects. Default: false; recommended for
+   * clusters.
+   */
+  readonly preVote?: boolean;
+  /**
+   * A leader without an active quorum steps down, and replicas with an active leader ignore vote
+   * requests. Default: false.
+   */
+  readonly checkQuorum?: boolean;
+  /**
+   * A leader that is removed or demoted to learner steps down when the change is applied. Default:
+   * false.
+   */
+  readonly stepDownOnRemoval?: boolean;
+  /**
+   * `lease` serves reads without a heartbeat round; it relies on clocks and needs `checkQuorum`.
+   * Default: `safe`.
+   */
+  readonly reads?: "safe" | "lease";
+  /** Followers forward proposals to the leader. Default: true. */
+  readonly forwardProposals?: boolean;
+  /**
+   * False only in conformance tests: configuration changes are then not validated when proposed.
+   */
+  readonly validateConfigurationChanges?: boolean;
+  /**
+   * Bytes of entries in one message; at least one entry is sent. This and all following limits
+   * default to no limit.
+   */
+  readonly messageBytesMax?: number;
+  /**
+   * Bytes of committed entries in one `Ready`; at least one entry is returned. Default:
+   * `messageBytesMax`.
+   */
+  readonly committedBytesMax?: number;
+  /** Bytes of uncommitted entries on a leader; further proposals are refused. */
+  readonly uncommittedBytesMax?: number;
+  /** Unacknowledged appends to one follower. */
+  readonly inflightMessagesMax?: number;
+  /** Bytes of entries in unacknowledged appends to one follower. */
+  readonly inflightBytesMax?: number;
+  /**
+   * If a storage task takes longer, a leader steps down and a follower does not campaign. Default:
+   * 0, no timeout.
+   */
+  readonly storageTimeoutTicks?: number;
+  /** This replica may have lost acknowledged entries. Default: false. */
+  readonly damaged?: boolean;
+  /**
+   * Offset and timestamp of the entry after `last`, which storage has not acknowledged yet; if
+   * `last` is undefined, of the entry after the stored log. Default: the offset after `last`, and
+   * its timestamp.
+   */
+  readonly nextPlace?: (last: Entry | Snapshot | undefined) => NextPlace;
+  readonly observe?: RaftObserver;
+}
+
+/** The options with all defaults applied. */
+export type Settings = Required<Omit<RaftOptions, "storage" | "applied">>;
+
+export function settingsOf(options: RaftOptions): Settings {
+  const messageBytesMax = options.messageBytesMax ?? Number.MAX_SAFE_INTEGER;
+  const settings: Settings = {
+    id: options.id,
+    random: options.random,
+    electionTimeoutTicks: options.electionTimeoutTicks,
+    heartbeatTicks: options.heartbeatTicks,
+    asynchronousStorage: options.asynchronousStorage ?? false,
+    preVote: options.preVote ?? false,
+    checkQuorum: options.checkQuorum ?? false,
+    stepDownOnRemoval: options.stepDownOnRemoval ?? false,
+    reads: options.reads ?? "safe",
+    forwardProposals: options.forwardProposals ?? true,
+    validateConfigurationChanges: options.validateConfigurationChanges ?? true,
+    messageBytesMax,
+    committedBytesMax: options.committedBytesMax ?? messageBytesMax,
+    uncommittedBytesMax: options.uncommittedBytesMax ?? Number.MAX_SAFE_INTEGER,
+    inflightMessagesMax: options.inflightMessagesMax ?? Number.MAX_SAFE_INTEGER,
+    inflightBytesMax: options.inflightBytesMax ?? Number.MAX_SAFE_INTEGER,
+    storageTimeoutTicks: options.storageTimeoutTicks ?? 0,
+    damaged: options.damaged ?? false,
+    nextPlace: options.nextPlace ?? placeAfter,
+    observe: options.observe ?? (() => undefined),
+  };
+  checkSettings(settings);
+  return settings;
+}
+
+function placeAfter(last: Entry | Snapshot | undefined): NextPlace {
+  if (last === undefined || "data" in last) return { baseOffset: 0, appendedAt: 0 };
+  return { baseOffset: last.baseOffset + last.recordCount, appendedAt: last.appendedAt };
+}
+
+function checkSettings(settings: Settings): void {
+  assert(
+    Number.isSafeInteger(settings.id) && settings.id > 0,
+    "`id` must be a safe integer above 0",
+  );
+  assert(settings.heartbeatTicks > 0, "`heartbeatTicks` must be above 0");
+  assert(
+    settings.electionTimeoutTicks > settings.heartbeatTicks,
+    "`electionTimeoutTicks` must be greater than `heartbeatTicks`",
+  );
+  assert(settings.inflightMessagesMax > 0, "`inflightMessagesMax` must be above 0");
+  assert(
+    settings.inflightBytesMax >= settings.messageBytesMax ||
+      settings.inflightBytesMax === Number.MAX_SAFE_INTEGER,
+    "`inflightBytesMax` must be at least `messageBytesMax`",
+  );
+  assert(settings.reads === "safe" || settings.checkQuorum, '`reads: "lease"` needs `checkQuorum`');
+}

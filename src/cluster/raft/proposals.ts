@@ -1,0 +1,74 @@
+/** Validates proposals and appends them to the leader's log. */
+import { ENTRY_TYPE, withFields } from "#base";
+import type { Core } from "./core.ts";
+import type { ConfigurationChange, NewEntry } from "./entry.ts";
+import type { RefusalReason } from "./event.ts";
+import { bytesOf } from "./log/raft-log.ts";
+import {
+  decodeConfigurationEntry,
+  encodeConfigurationEntry,
+} from "./members/configuration-entry.ts";
+import { changeConfiguration, isJoint, leavesJoint } from "./members/configuration.ts";
+import { broadcastAppend } from "./replication.ts";
+import type { ProposeResult } from "./result.ts";
+import type { LeaderState } from "./role.ts";
+
+const NOTHING = new Uint8Array(0);
+
+/**
+ * Appends all proposals or none. An invalid configuration change is replaced by a no-op entry, and
+ * the result has the reason.
+ */
+export function proposeAsLeader(
+  core: Core,
+  role: LeaderState,
+  proposals: readonly NewEntry[],
+): ProposeResult {
+  // A removed leader still replicates, but accepts no new proposals.
+  if (!core.membership.has(core.id)) return { kind: "refused", reason: "notMember" };
+  if (role.transferTarget !== 0) return { kind: "refused", reason: "transferring" };
+  const bytes = bytesOf(proposals);
+  // The first proposal and empty ones are always accepted; otherwise the limit could block a
+  // leader.
+  const waits = role.uncommittedBytes;
+  if (waits > 0 && bytes > 0 && waits + bytes > core.settings.uncommittedBytesMax) {
+    return { kind: "refused", reason: "uncommittedLimit" };
+  }
+  const next = core.log.lastIndex + 1;
+  let refusal: RefusalReason | undefined;
+  const allowed = proposals.map((proposal, at) => {
+    if (proposal.type !== ENTRY_TYPE.configuration) return proposal;
+    const checked = checkChange(core, role, decodeConfigurationEntry(proposal.payload));
+    if (typeof checked === "string") {
+      refusal = checked;
+      return withFields(proposal, { type: ENTRY_TYPE.noop, payload: NOTHING });
+    }
+    role.pendingConfigurationIndex = next + at;
+    return withFields(proposal, { payload: encodeConfigurationEntry(checked) });
+  });
+  role.uncommittedBytes += bytesOf(allowed);
+  const index = core.appendOwn(allowed);
+  broadcastAppend(core, role);
+  if (refusal !== undefined) return { kind: "refused", reason: refusal };
+  return { kind: "appended", index, term: core.term };
+}
+
+/**
+ * One change at a time, and only on top of an applied configuration. A new leader treats its whole
+ * log as pending, so it also accepts no change before the first commit of its term, which could be
+ * counted with an outdated configuration (Ongaro's correction of 2015).
+ */
+function checkChange(
+  core: Core,
+  role: LeaderState,
+  change: ConfigurationChange,
+): ConfigurationChange | RefusalReason {
+  if (!core.settings.validateConfigurationChanges) return change;
+  const { configuration } = core.membership;
+  if (role.pendingConfigurationIndex > core.log.applied) return "unappliedChange";
+  if (isJoint(configuration) && !leavesJoint(change)) return "alreadyJoint";
+  if (!isJoint(configuration) && change.operations.length === 0) return "notJoint";
+  const result = changeConfiguration(configuration, change);
+  if (result.kind === "refused") return "badConfiguration";
+  return withFields(change, { configuration: result.configuration });
+}

@@ -1,0 +1,289 @@
+import { assert, type Configuration, ENTRY_TYPE } from "#base";
+import { ACCEPTED, Core } from "./core.ts";
+import { noteRepaired } from "./damage.ts";
+import { maybeCampaign } from "./election.ts";
+import type { ConfigurationChange, Entry, NewEntry, ReplicaId } from "./entry.ts";
+import * as follower from "./follower.ts";
+import * as leader from "./leader.ts";
+import { appliedEntries, appliedSnapshot } from "./log/applied.ts";
+import { encodeConfigurationEntry } from "./members/configuration-entry.ts";
+import { changeConfiguration } from "./members/configuration.ts";
+import { switchConfiguration } from "./members/switch.ts";
+import type { Message, StorageAppendResponse, StorageResponse } from "./message.ts";
+import { type RaftOptions, settingsOf, type NextPlace } from "./options.ts";
+import type { Progress } from "./progress.ts";
+import { proposeAsLeader } from "./proposals.ts";
+import { requestRead } from "./reads.ts";
+import { ReadyQueue } from "./ready-queue.ts";
+import type { Ready, RoleName } from "./ready.ts";
+import { sendAppend } from "./replication.ts";
+import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
+import { stepMessage } from "./step.ts";
+import { reasonToRefuse } from "./validate.ts";
+
+/**
+ * One replica of one log, as a deterministic state machine: inputs are method arguments, outputs
+ * are in `ready()`.
+ */
+export class Raft {
+  readonly id: ReplicaId;
+  readonly #core: Core;
+  readonly #queue: ReadyQueue;
+
+  constructor(options: RaftOptions) {
+    const settings = settingsOf(options);
+    this.id = settings.id;
+    this.#core = new Core(settings, options.storage, options.applied);
+    this.#queue = new ReadyQueue(this.#core);
+    const { term, membership, leader: known } = this.#core;
+    settings.observe({ kind: "switchedConfiguration", configuration: membership.configuration });
+    settings.observe({ kind: "becameFollower", term, leader: known });
+  }
+
+  get role(): RoleName {
+    return this.#core.role.name;
+  }
+
+  get term(): number {
+    return this.#core.term;
+  }
+
+  /** The replica that received this replica's vote in `term`; 0 if none. */
+  get vote(): ReplicaId {
+    return this.#core.vote;
+  }
+
+  /** 0 if no leader is known. */
+  get leader(): ReplicaId {
+    return this.#core.leader;
+  }
+
+  get commitIndex(): number {
+    return this.#core.log.committed;
+  }
+
+  /** The last index that the driver reported as applied. */
+  get appliedIndex(): number {
+    return this.#core.log.applied;
+  }
+
+  /** The last entry, durable or not. */
+  get lastIndex(): number {
+    return this.#core.log.lastIndex;
+  }
+
+  /** The applied configuration. */
+  get configuration(): Configuration {
+    return this.#core.membership.configuration;
+  }
+
+  /** The index of the entry that set `configuration`. */
+  get configurationIndex(): number {
+    return this.#core.configurationIndex;
+  }
+
+  get damaged(): boolean {
+    return this.#core.damage !== undefined;
+  }
+
+  /**
+   * A leader serves reads and decides on appends only after it has committed an entry of its own
+   * term.
+   */
+  get hasCommittedInTerm(): boolean {
+    return this.#core.committedInTerm;
+  }
+
+  /**
+   * The target of the current leadership transfer; 0 if there is none or this replica does not
+   * lead.
+   */
+  get transferTarget(): ReplicaId {
+    const { role } = this.#core;
+    return role.name === "leader" ? role.transferTarget : 0;
+  }
+
+  /** The leader's replication state per member, for inspection; empty on other roles. */
+  get progress(): ReadonlyMap<ReplicaId, Progress> {
+    const { role } = this.#core;
+    return role.name === "leader" ? role.progress : new Map();
+  }
+
+  /**
+   * Handles a message from a link, which has verified `from`. A refused message changes nothing.
+   */
+  step(message: Message): StepResult {
+    const reason = reasonToRefuse(this.#core, message);
+    if (reason !== undefined) return this.#core.refuse(message.kind, message.from, reason);
+    return stepMessage(this.#core, message);
+  }
+
+  /**
+   * Handles the responses in `StorageAppend` and `StorageApply` that are addressed to this replica.
+   */
+  stepLocal(response: StorageResponse): void {
+    assert(response.to === this.id, "the response is addressed to this replica");
+    if (response.kind === "storageAppendResponse") this.#stored(response);
+    else if (response.kind === "storageApplyResponse") appliedEntries(this.#core, response.entries);
+    else stepMessage(this.#core, response);
+  }
+
+  #stored({ term, index, indexTerm, snapshot }: StorageAppendResponse): void {
+    const core = this.#core;
+    // Within one term, no pending storage task can overwrite these entries (see `ReadyQueue`).
+    if (index > 0 && term === core.term) core.log.unstable.stableTo(index, indexTerm);
+    if (snapshot !== undefined) appliedSnapshot(core, snapshot);
+    core.storageElapsedTicks = 0;
+  }
+
+  tick(): void {
+    const core = this.#core;
+    const waits = core.log.unstable.count > 0 || core.log.unstable.snapshot !== undefined;
+    core.storageElapsedTicks = waits ? core.storageElapsedTicks + 1 : 0;
+    if (core.role.name === "leader") leader.tickLeader(core, core.role);
+    else follower.tickElection(core);
+  }
+
+  /** Campaigns now, as after an election timeout. */
+  campaign(): void {
+    maybeCampaign(this.#core, this.#core.settings.preVote ? "preVote" : "vote");
+  }
+
+  /** Appends all proposals consecutively, or none. */
+  propose(proposals: readonly NewEntry[]): ProposeResult {
+    assert(proposals.length > 0, "at least one proposal is required");
+    return this.#propose("propose", proposals);
+  }
+
+  /** If the leader refuses the change, it appends a no-op entry instead. */
+  proposeConfiguration(change: ConfigurationChange): ProposeResult {
+    const payload = encodeConfigurationEntry(change);
+    const proposal = this.#core.withoutRecords(ENTRY_TYPE.configuration, payload);
+    return this.#propose("proposeConfiguration", [proposal]);
+  }
+
+  #propose(what: string, proposals: readonly NewEntry[]): ProposeResult {
+    const core = this.#core;
+    const { role } = core;
+    let result: ProposeResult;
+    if (role.name === "leader") result = proposeAsLeader(core, role, proposals);
+    else if (role.name === "follower") result = follower.forwardProposals(core, proposals);
+    else result = { kind: "refused", reason: "noLeader" };
+    if (result.kind === "refused") core.refuse(what, core.id, result.reason);
+    return result;
+  }
+
+  /**
+   * Applies the configuration entry at `index`. The driver must have made `change.configuration`
+   * durable before. An entry up to `configurationIndex` was applied before a restart and changes
+   * nothing.
+   */
+  applyConfiguration(index: number, change: ConfigurationChange): Configuration {
+    const core = this.#core;
+    assert(index <= core.log.committed, "only committed entries are applied");
+    if (index <= core.configurationIndex) return core.membership.configuration;
+    const result = changeConfiguration(core.membership.configuration, change);
+    const changed = result.kind === "changed" ? result.configuration : undefined;
+    const configuration = change.configuration ?? changed;
+    assert(
+      configuration !== undefined,
+      "a committed change is valid for the configuration before it",
+    );
+    const fresh = result.kind === "changed" ? result.fresh : new Set<ReplicaId>();
+    switchConfiguration(core, index, configuration, fresh);
+    return configuration;
+  }
+
+  /**
+   * Requests the index up to which the log must be applied for a linearizable read (thesis 6.4).
+   */
+  readIndex(): ReadIndexResult {
+    const core = this.#core;
+    const { role } = core;
+    const readId = core.nextReadId();
+    let result: StepResult = { kind: "refused", reason: "noLeader" };
+    if (role.name === "leader") result = requestRead(core, role, { readId, from: core.id });
+    else if (role.name === "follower") result = follower.forwardRead(core, readId);
+    return result.kind === "refused" ? result : { kind: "started", readId };
+  }
+
+  transferLeadership(target: ReplicaId): StepResult {
+    const core = this.#core;
+    if (core.role.name === "leader") return leader.startTransfer(core, core.role, target);
+    if (core.role.name === "follower") return follower.forwardTransfer(core, target);
+    return core.refuse("transferLeadership", core.id, "noLeader");
+  }
+
+  /** A follower clears its leader; the term stays. */
+  forgetLeader(): StepResult {
+    return this.role === "follower" ? follower.forgetLeader(this.#core) : ACCEPTED;
+  }
+
+  /** Reports a broken link: messages in flight may be lost. */
+  reportUnreachable(peer: ReplicaId): void {
+    const { role } = this.#core;
+    if (role.name === "leader") leader.reportUnreachable(role, peer);
+  }
+
+  /** Reports whether a snapshot was delivered. */
+  reportSnapshot(peer: ReplicaId, delivered: boolean): void {
+    const { role } = this.#core;
+    if (role.name === "leader") leader.reportSnapshot(role, peer, delivered);
+  }
+
+  /** Storage has loaded entries that it had reported as `unavailable`. */
+  reportEntriesAvailable(): void {
+    const core = this.#core;
+    core.log.storageAnswers();
+    if (core.role.name !== "leader") return;
+    for (const id of core.role.progress.keys()) {
+      if (id !== core.id) while (sendAppend(core, core.role, id, false));
+    }
+  }
+
+  /**
+   * The driver has restored the missing entries of a damaged log. The damage ends when the leader
+   * confirms it too.
+   */
+  reportRepaired(): void {
+    noteRepaired(this.#core);
+  }
+
+  hasReady(): boolean {
+    return this.#queue.hasReady;
+  }
+
+  /** Returns the pending work. In synchronous mode, call `advance` before the next `ready`. */
+  ready(): Ready {
+    return this.#queue.take();
+  }
+
+  /** Synchronous mode only: everything in the last `Ready` is durable, sent and applied. */
+  advance(): void {
+    for (const response of this.#queue.advance()) this.stepLocal(response);
+  }
+
+  /** Entries in `[low, high)`, durable or not, if they are in memory. */
+  entries(
+    low: number,
+    high: number,
+    bytesMax: number,
+  ): readonly Entry[] | "compacted" | "unavailable" {
+    return this.#core.log.slice(low, high, bytesMax);
+  }
+
+  /** Offset and timestamp of the next entry, if this replica appends it. */
+  get nextPlace(): NextPlace {
+    return this.#core.nextPlace;
+  }
+
+  /** The term at `index`; undefined if the entry is compacted or does not exist. */
+  termAt(index: number): number | undefined {
+    return this.#core.log.term(index);
+  }
+
+  /** For conformance tests: applies until the next change of role or term. */
+  setElectionTimeout(ticks: number): void {
+    this.#core.randomizedTimeoutTicks = ticks;
+  }
+}

@@ -1,0 +1,79 @@
+/** Transitions between roles (paper figure 4). Each creates fresh state for the new role. */
+import { assert, ENTRY_TYPE } from "#base";
+import type { Core } from "./core.ts";
+import type { ReplicaId } from "./entry.ts";
+import { Progress } from "./progress.ts";
+import { ReadIndexQueue } from "./read-index.ts";
+import type { LeaderState } from "./role.ts";
+
+/** The vote is cleared only when the term increases. */
+function enterTerm(core: Core, term: number): void {
+  assert(term >= core.term, "the term never decreases");
+  if (term > core.term) {
+    core.term = term;
+    core.vote = 0;
+  }
+  core.leader = 0;
+  core.resetElectionTimer();
+}
+
+export function becomeFollower(core: Core, term: number, leader: ReplicaId): void {
+  enterTerm(core, term);
+  core.leader = leader;
+  core.role = { name: "follower" };
+  core.emit({ kind: "becameFollower", term: core.term, leader });
+}
+
+/** Keeps term and vote: a pre-vote changes nothing. */
+export function becomePreCandidate(core: Core): void {
+  assert(core.role.name !== "leader", "a leader does not campaign");
+  core.leader = 0;
+  core.role = { name: "preCandidate", votes: new Map() };
+  core.emit({ kind: "becamePreCandidate", term: core.term });
+}
+
+export function becomeCandidate(core: Core): void {
+  assert(core.role.name !== "leader", "a leader does not campaign");
+  enterTerm(core, core.term + 1);
+  core.vote = core.id;
+  core.role = { name: "candidate", votes: new Map() };
+  core.emit({ kind: "becameCandidate", term: core.term });
+}
+
+/**
+ * A new leader appends a no-op entry: only entries of its own term are committed by counting
+ * replicas; earlier entries are committed with them (paper 5.4.2, 8).
+ */
+export function becomeLeader(core: Core): LeaderState {
+  assert(core.role.name === "candidate", "only a candidate becomes leader");
+  enterTerm(core, core.term);
+  core.leader = core.id;
+  const { lastIndex } = core.log;
+  const role: LeaderState = {
+    name: "leader",
+    progress: new Map(
+      core.membership.all.map((id) => [id, new Progress(lastIndex + 1, core.settings)]),
+    ),
+    heartbeatElapsedTicks: 0,
+    transferTarget: 0,
+    // The log may hold an unapplied change. Treating all of it as pending is cheaper than a search.
+    pendingConfigurationIndex: lastIndex,
+    uncommittedBytes: 0,
+    reads: new ReadIndexQueue(),
+  };
+  const own = role.progress.get(core.id);
+  if (own !== undefined) {
+    own.match = lastIndex;
+    own.becomeReplicate();
+    own.recentActive = true;
+  }
+  core.role = role;
+  appendNoop(core);
+  core.emit({ kind: "becameLeader", term: core.term });
+  return role;
+}
+
+/** Appends a no-op entry of the current term and returns its index. */
+export function appendNoop(core: Core): number {
+  return core.appendOwn([core.withoutRecords(ENTRY_TYPE.noop)]);
+}

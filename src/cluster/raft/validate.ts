@@ -1,0 +1,189 @@
+/**
+ * Validates messages before the core handles them. The link has verified the sender, but not the
+ * content.
+ */
+import { ENTRY_TYPE, FILE_ONLY_TYPES, ProglogError } from "#base";
+import type { Configuration, ConfigurationMember } from "#base";
+import type { Core } from "./core.ts";
+import type { Entry } from "./entry.ts";
+import type { RefusalReason } from "./event.ts";
+import * as limits from "./limits.ts";
+import type { Snapshot } from "./log/storage.ts";
+import { decodeConfigurationEntry } from "./members/configuration-entry.ts";
+import type { AppendEntries, Message, MessageKind } from "./message.ts";
+
+type Check<K extends MessageKind> = (
+  message: Extract<Message, { kind: K }>,
+) => RefusalReason | undefined;
+
+/** The types that messages may have. */
+const TYPES: ReadonlySet<unknown> = new Set(
+  Object.values(ENTRY_TYPE).filter((type) => !FILE_ONLY_TYPES.has(type)),
+);
+
+function isIndex(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}
+
+/** Checks that these fields are safe integers from 0: indexes, terms or ids. */
+function indexes<K extends MessageKind>(
+  ...names: readonly (keyof Extract<Message, { kind: K }>)[]
+): Check<K> {
+  return (message) => (names.every((name) => isIndex(message[name])) ? undefined : "malformed");
+}
+
+const CHECKS: { readonly [K in MessageKind]: Check<K> } = {
+  requestVote: (message) =>
+    typeof message.transfer === "boolean"
+      ? indexes<"requestVote">("lastIndex", "lastTerm")(message)
+      : "malformed",
+  requestPreVote: indexes<"requestPreVote">("lastIndex", "lastTerm"),
+  requestVoteResponse: ({ rejected }) => (typeof rejected === "boolean" ? undefined : "malformed"),
+  requestPreVoteResponse: ({ rejected }) =>
+    typeof rejected === "boolean" ? undefined : "malformed",
+  appendEntries: (message) =>
+    indexes<"appendEntries">(
+      "previousIndex",
+      "previousTerm",
+      "commit",
+      "damageId",
+      "repairIndex",
+    )(message) ?? checkChain(message),
+  appendEntriesResponse: (message) =>
+    typeof message.rejected === "boolean"
+      ? indexes<"appendEntriesResponse">("index", "hintIndex", "hintTerm", "damageId")(message)
+      : "malformed",
+  heartbeat: indexes<"heartbeat">("commit", "readRound"),
+  heartbeatResponse: indexes<"heartbeatResponse">("readRound", "damageId"),
+  installSnapshot: ({ term, snapshot }) => checkSnapshot(snapshot, term),
+  timeoutNow: () => undefined,
+  propose: ({ entries }) => checkProposed(entries),
+  readIndex: indexes<"readIndex">("readId"),
+  readIndexResponse: indexes<"readIndexResponse">("readId", "index"),
+  transferLeadership: indexes<"transferLeadership">("target"),
+};
+
+/** Messages that may have term 0. */
+const TERMLESS: ReadonlySet<MessageKind> = new Set(["propose", "readIndex"]);
+/** Responses are accepted only from members. */
+const ANSWERS: ReadonlySet<MessageKind> = new Set([
+  "requestVoteResponse",
+  "requestPreVoteResponse",
+  "appendEntriesResponse",
+  "heartbeatResponse",
+  "readIndexResponse",
+]);
+
+/** The reason to refuse a message from a link; undefined if it is valid. */
+export function reasonToRefuse(core: Core, message: Message): RefusalReason | undefined {
+  if (!Object.hasOwn(CHECKS, message.kind)) return "malformed";
+  const { from, to, term } = message;
+  if (!isIndex(from) || from === 0 || from === core.id || to !== core.id) return "malformed";
+  if (!isIndex(term) || (term === 0) !== TERMLESS.has(message.kind)) return "malformed";
+  const reason = (CHECKS[message.kind] as (message: Message) => RefusalReason | undefined)(message);
+  if (reason !== undefined) return reason;
+  if (ANSWERS.has(message.kind) && !core.membership.has(from)) return "unknownPeer";
+  // Terms grow in small steps. A large jump could exhaust the range of safe integers.
+  return term > core.term + limits.raftTermJumpMax ? "termTooFar" : undefined;
+}
+
+function checkChain({
+  term,
+  previousIndex,
+  previousTerm,
+  entries,
+}: AppendEntries): RefusalReason | undefined {
+  if (!Array.isArray(entries)) return "malformed";
+  if ((previousIndex === 0) !== (previousTerm === 0)) return "brokenChain";
+  let index = previousIndex;
+  let atLeast = previousTerm;
+  for (const entry of entries as readonly Entry[]) {
+    index += 1;
+    const reason = checkEntry(entry);
+    if (reason !== undefined) return reason;
+    if (entry.index !== index || entry.term < atLeast) return "brokenChain";
+    atLeast = entry.term;
+  }
+  return atLeast > term ? "brokenChain" : undefined;
+}
+
+function checkEntry(entry: Entry): RefusalReason | undefined {
+  const whole = isIndex(entry.index) && entry.index > 0 && isIndex(entry.term) && entry.term > 0;
+  return whole ? checkContent(entry) : "malformed";
+}
+
+function checkContent(entry: Entry): RefusalReason | undefined {
+  const { type, payload } = entry;
+  if (!TYPES.has(type) || !(payload instanceof Uint8Array)) return "malformed";
+  return type !== ENTRY_TYPE.configuration || isChange(payload) ? undefined : "badConfiguration";
+}
+
+function isShortList(value: unknown): boolean {
+  return Array.isArray(value) && value.length <= limits.raftMembersMax;
+}
+
+function isChange(payload: Uint8Array): boolean {
+  try {
+    const { operations, configuration } = decodeConfigurationEntry(payload);
+    return (
+      (configuration === undefined || isConfiguration(configuration)) &&
+      isShortList(operations) &&
+      operations.every(({ member }) => isIndex(member.replicaId))
+    );
+  } catch (error) {
+    if (error instanceof ProglogError) return false;
+    throw error;
+  }
+}
+
+function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
+  if (!Array.isArray(entries) || entries.length === 0) return "malformed";
+  for (const entry of entries as readonly Entry[]) {
+    if (entry.type === ENTRY_TYPE.noop) return "malformed";
+    const reason = checkContent(entry);
+    if (reason !== undefined) return reason;
+  }
+  return undefined;
+}
+
+function checkSnapshot(snapshot: Snapshot, term: number): RefusalReason | undefined {
+  if (!isIndex(snapshot.index) || !isIndex(snapshot.term)) return "malformed";
+  if (snapshot.index === 0 || snapshot.term === 0 || snapshot.term > term) return "brokenChain";
+  const { configuration } = snapshot;
+  return isUnknown(configuration) || isConfiguration(configuration)
+    ? undefined
+    : "badConfiguration";
+}
+
+/** A snapshot has no members if its sender never had the initial configuration. See `acceptSnapshot`. */
+function isUnknown({ voters, votersOutgoing, learners, learnersNext }: Configuration): boolean {
+  const groups = [voters, votersOutgoing, learners, learnersNext];
+  return groups.every((group) => Array.isArray(group) && group.length === 0);
+}
+
+/**
+ * At least one voter; no replica is both voter and learner; `learnersNext` are voters of the
+ * outgoing half.
+ */
+export function isConfiguration(configuration: Configuration): boolean {
+  const { voters, votersOutgoing, learners, learnersNext } = configuration;
+  const groups: readonly (readonly ConfigurationMember[])[] = [
+    voters,
+    votersOutgoing,
+    learners,
+    learnersNext,
+  ];
+  const areLists = groups.every((group) => isShortList(group));
+  if (!areLists) return false;
+  const [incoming, outgoing, learning, next] = groups.map(
+    (group) => new Set(group.map(({ replicaId }) => replicaId)),
+  ) as [Set<number>, Set<number>, Set<number>, Set<number>];
+  const ids = [...incoming, ...outgoing, ...learning, ...next];
+  return (
+    incoming.size > 0 &&
+    ids.every((id) => isIndex(id) && id > 0) &&
+    [...learning].every((id) => !incoming.has(id) && !outgoing.has(id)) &&
+    [...next].every((id) => outgoing.has(id) && !incoming.has(id)) &&
+    (outgoing.size > 0 || !configuration.autoLeave)
+  );
+}

@@ -1,0 +1,133 @@
+import { assert, Deque } from "#base";
+import type { ProglogError } from "#base";
+
+import type { Proposal, ProposalQueue } from "./proposals.ts";
+
+/** The committed part of the local log. */
+export interface Committed {
+  readonly commitIndex: number;
+  /** The term of the entry at an index; undefined if it is compacted or does not exist. */
+  readonly termAt: (index: number) => number | undefined;
+}
+
+/**
+ * Decided proposals that cannot be answered yet. An append waits until its entry is committed, a
+ * refusal until the entries that it depends on are committed.
+ *
+ * When leadership ends, pending proposals are *held*, because the next leader may still commit
+ * them. Their outcome is known as soon as an entry of a later term is committed here. An entry of
+ * an earlier term is then either below it in this log, or it can never be committed: terms do not
+ * decrease along a log, and every leader has all committed entries (Raft, sections 5.3 and 5.4).
+ */
+export class Answers {
+  readonly #queue: ProposalQueue;
+  readonly #waiting = new Deque<Proposal>();
+  /** The number of proposals at the front that are held. */
+  #heldCount = 0;
+
+  constructor(queue: ProposalQueue) {
+    this.#queue = queue;
+  }
+
+  [Symbol.iterator](): Iterator<Proposal> {
+    return this.#waiting[Symbol.iterator]();
+  }
+
+  add(proposal: Proposal): void {
+    this.#waiting.push(proposal);
+  }
+
+  /** Answers the caller at once. */
+  tell(proposal: Proposal): void {
+    this.#queue.answered(proposal);
+    proposal.settle();
+  }
+
+  get heldCount(): number {
+    return this.#heldCount;
+  }
+
+  /**
+   * Holds all pending proposals after leadership has ended. Later appends on the same streams are
+   * refused.
+   */
+  hold(refused: ProglogError): void {
+    this.#heldCount = this.#waiting.length;
+    for (const { stream } of this.#waiting) if (stream !== undefined) stream.failed ??= refused;
+  }
+
+  /**
+   * Answers held proposals whose outcome is known. `lost` is for appends whose entry is no longer
+   * in the log.
+   */
+  resolveHeld(committed: Committed, refused: ProglogError, lost: ProglogError): void {
+    while (this.#heldCount > 0) {
+      const head = this.#waiting.peek();
+      assert(head !== undefined, "a held proposal is in the queue");
+      const outcome = outcomeOf(head, committed);
+      if (outcome === "open") return;
+      this.#heldCount--;
+      this.#waiting.shift();
+      if (outcome === "committed") {
+        this.tell(head);
+      } else {
+        this.#queue.answered(head);
+        head.fail(outcome === "dead" ? refused : lost);
+      }
+    }
+  }
+
+  /** Fails all held proposals, because their outcome did not become known in time. */
+  failHeld(lost: ProglogError): void {
+    for (; this.#heldCount > 0; this.#heldCount--) {
+      const head = this.#waiting.shift();
+      assert(head !== undefined, "a held proposal is in the queue");
+      this.#queue.answered(head);
+      head.fail(lost);
+    }
+  }
+
+  /**
+   * Answers the proposals that waited for entries up to `index`, in the order of decision. This is
+   * usually also the order of indexes; only a repeated append may wait for a lower index than its
+   * predecessors, and then it waits for them too.
+   */
+  commit(index: number): void {
+    for (let head = this.#waiting.peek(); head !== undefined; head = this.#waiting.peek()) {
+      if (head.waitIndex > index) return;
+      this.#waiting.shift();
+      this.tell(head);
+    }
+  }
+
+  /**
+   * Fails all pending proposals above `committedIndex`: appends with `error`, refused proposals
+   * with `refused`, because they appended nothing.
+   */
+  fail(committedIndex: number, error: ProglogError, refused: ProglogError): void {
+    this.#heldCount = 0;
+    for (let head = this.#waiting.shift(); head !== undefined; head = this.#waiting.shift()) {
+      if (head.waitIndex <= committedIndex) {
+        this.tell(head);
+        continue;
+      }
+      this.#queue.answered(head);
+      head.fail(head.refusal === undefined ? error : refused);
+    }
+  }
+}
+
+/** The outcome of an append of an earlier leadership, according to the committed log. */
+function outcomeOf(
+  { answer, waitIndex }: Proposal,
+  { commitIndex, termAt }: Committed,
+): "committed" | "dead" | "open" | "gone" {
+  // A refused proposal appended nothing.
+  if (answer === undefined) return "dead";
+  if (waitIndex <= commitIndex) {
+    const term = termAt(waitIndex);
+    if (term === undefined) return "gone";
+    return term === answer.term ? "committed" : "dead";
+  }
+  return (termAt(commitIndex) ?? 0) > answer.term ? "dead" : "open";
+}

@@ -1,0 +1,96 @@
+import { ProglogError } from "#base";
+import type { ProducerStamp, TopicPartition } from "#base";
+import type { ProducerBatch } from "../producers/codec.ts";
+import type { ProducerDecision } from "../producers/producers.ts";
+import { needsSpace } from "./compaction-rules.ts";
+import type { Content, Proposal } from "./proposals.ts";
+
+/** The state that applies to one round of decisions. */
+export interface DecisionRound {
+  readonly term: number;
+  readonly committedIndex: number;
+  /** Milliseconds since 1970; at least the previous entry's timestamp. */
+  readonly appendedAt: number;
+  /** The reason to refuse new data; undefined if there is none. */
+  readonly admission: ProglogError | undefined;
+  /**
+   * Another replica may already lead, so a refusal is sent only after a quorum has confirmed this
+   * leader.
+   */
+  readonly confirmsRefusals: boolean;
+}
+
+/** The end of the log, including uncommitted entries. */
+export interface Tail {
+  readonly lastIndex: number;
+  readonly nextOffset: number;
+}
+
+export type Decision =
+  | { readonly kind: "append" }
+  /**
+   * The log has a batch with the same stamp. If the records are equal, the append gets that batch's
+   * offset.
+   */
+  | { readonly kind: "repeat"; readonly batch: ProducerBatch }
+  /**
+   * The caller is answered after the entry at `waitIndex` is committed, because the decision
+   * depends on it.
+   */
+  | { readonly kind: "refuse"; readonly error: ProglogError; readonly waitIndex: number };
+
+const APPEND: Decision = { kind: "append" };
+
+/**
+ * Decides one proposal; `producerOf` decides on its stamp. Duplicates are accepted even if new data
+ * is refused, because they append nothing. The expected offset is checked last, because it is a
+ * condition for appending.
+ */
+export function decide(
+  proposal: Proposal,
+  round: DecisionRound,
+  { lastIndex, nextOffset }: Tail,
+  producerOf: (stamp: ProducerStamp) => ProducerDecision,
+): Decision {
+  const { content, stamp, expectedOffset, stream } = proposal;
+  if (stream?.failed !== undefined) {
+    return { kind: "refuse", error: followsFailure(stream.failed), waitIndex: 0 };
+  }
+  if (stamp !== undefined) {
+    const known = producerOf(stamp);
+    if (known.kind === "duplicate") return { kind: "repeat", batch: known.batch };
+    if (known.kind === "refuse") {
+      return { kind: "refuse", error: known.error, waitIndex: lastIndex };
+    }
+  }
+  if (round.admission !== undefined && isNewData(content)) {
+    return { kind: "refuse", error: round.admission, waitIndex: 0 };
+  }
+  if (expectedOffset !== undefined && expectedOffset !== nextOffset) {
+    const error = offsetMismatch(expectedOffset, nextOffset);
+    return { kind: "refuse", error, waitIndex: lastIndex };
+  }
+  return APPEND;
+}
+
+/** These changes free space, so they may use the reserved space. */
+function isNewData(content: Content): boolean {
+  if (content.kind === "topic") return content.request.kind !== "delete";
+  if (content.kind === "compaction") return needsSpace(content);
+  return content.kind !== "logStart" && content.kind !== "removal";
+}
+
+export function offsetMismatch(expected: number, next: number, to?: TopicPartition): ProglogError {
+  const where = to === undefined ? "" : ` of partition ${to.partition} of "${to.topic}"`;
+  const which = to && { topic: to.topic, partition: String(to.partition) };
+  return new ProglogError(
+    "OFFSET_MISMATCH",
+    `the next offset${where} is ${next}, and the append was for ${expected}`,
+    { details: { expected: String(expected), next: String(next), ...which }, notAppended: true },
+  );
+}
+
+/** An append after a failed one on the same stream gets the same error, marked as not appended. */
+function followsFailure({ code, message, details }: ProglogError): ProglogError {
+  return new ProglogError(code, message, { details, notAppended: true });
+}

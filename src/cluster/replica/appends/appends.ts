@@ -1,0 +1,667 @@
+import {
+  abortError,
+  admitBatch,
+  assert,
+  AssertionError,
+  checkRecord,
+  isCompressed,
+  labelsBy,
+  limitError,
+  ProglogError,
+  reported,
+  reportLimit,
+  spanErrorOf,
+  validateBatchHeader,
+  withFields,
+} from "#base";
+import type {
+  AbortTransaction,
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  Clock,
+  InflateInPieces,
+  Observer,
+  ProducerIdentity,
+  RecordInput,
+  TargetedBatch,
+} from "#base";
+import type { TopicRequest, TransactionRow } from "#storage/log";
+import type { Consensus } from "../consensus/consensus.ts";
+import type { ReplicaLog } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+import type { AppendAllOptions } from "../options.ts";
+import { checkProducerName } from "../producers/codec.ts";
+import type { ProducerTable } from "../producers/producers.ts";
+import { TableReports } from "../table-reports.ts";
+import { TransactionRules } from "../transactions/rules.ts";
+import type { TransactionRequest } from "../transactions/rules.ts";
+import { TransactionTimeouts } from "../transactions/timeouts.ts";
+import { Answers } from "./answers.ts";
+import type { DecisionRound } from "./append-rules.ts";
+import {
+  batchStamp,
+  checkBatches,
+  checkConditions,
+  notAppended,
+  refuseEarly,
+  uncheckedOf,
+} from "./checks.ts";
+import type { UncheckedBatch } from "./checks.ts";
+import { Comparisons } from "./comparisons.ts";
+import { Decider } from "./decider.ts";
+import { OrderedAppends } from "./ordered-appends.ts";
+import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
+import type {
+  BatchesContent,
+  Content,
+  Hold,
+  ProducerContent,
+  RecordsContent,
+  TransactionContent,
+} from "./proposals.ts";
+import { Refusals } from "./refusals.ts";
+import { TopicCreators } from "./topic-creators.ts";
+import type { OlderServers } from "./topic-rules.ts";
+import { AppendTraces } from "./traces.ts";
+
+const OUTCOME = labelsBy("outcome");
+
+export interface AppendsDeps {
+  readonly log: ReplicaLog;
+  readonly consensus: Consensus;
+  /** The table that was passed to the log when it was opened; the log applies each entry to it. */
+  readonly producers: ProducerTable;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  readonly inflate: InflateInPieces | undefined;
+  /** The names of servers whose version does not know topics. */
+  readonly olderServers: OlderServers;
+  /** Name and address of the leader, for clients that contacted another server. */
+  readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
+}
+
+/**
+ * The appends of a replica: validates them, has them decided (`ProposalQueue`, `Decider`), and
+ * answers them when they are committed.
+ *
+ * Pending proposals are decided when this replica leads and its disk is idle; proposals that arrive
+ * meanwhile share the next turn. Each decision takes the whole local log into account, including
+ * uncommitted entries.
+ *
+ * - Nothing is decided before an entry of the current term is committed.
+ * - An entry of records holds one batch: a client's own, or consecutive single records without a
+ *   stamp or expected offset. Small batches for topics share entries.
+ * - If a repeated batch must be compared with one that has to be read or decompressed, the proposal
+ *   is set aside and decided again after the comparison.
+ * - If leadership ends, uncommitted appends are answered when their outcome is known. After a
+ *   timeout, the outcome is reported as unknown. Proposals without an entry were not appended.
+ * - After the log has failed, nothing is decided or acknowledged.
+ * - Every accepted append is answered exactly once.
+ */
+export class Appends {
+  readonly #log: ReplicaLog;
+  readonly #consensus: Consensus;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #leader: AppendsDeps["leader"];
+  readonly #queue = new ProposalQueue();
+  readonly #answers = new Answers(this.#queue);
+  /**
+   * Refusals that depend on the content of the log; they are sent only after leadership is
+   * confirmed.
+   */
+  readonly #refusals = new Refusals(this.#queue);
+  readonly #decider: Decider;
+  readonly #producers: ProducerTable;
+  readonly #tables: TableReports;
+  readonly #ordered: OrderedAppends;
+  readonly #traces = new AppendTraces();
+  readonly #transactions: TransactionRules;
+  readonly #timeouts: TransactionTimeouts;
+
+  #wasEstablished = false;
+  #closed = false;
+  #failure: ProglogError | undefined;
+  #idleWaiters: (() => void)[] = [];
+  #cancelSweep: (() => void) | undefined;
+  #cancelHold: (() => void) | undefined;
+
+  constructor(deps: AppendsDeps) {
+    const { consensus, inflate } = deps;
+    this.#log = deps.log;
+    this.#consensus = consensus;
+    this.#clock = deps.clock;
+    this.#observer = deps.observer;
+    this.#leader = deps.leader;
+    this.#ordered = new OrderedAppends({
+      inflate,
+      observer: deps.observer,
+      propose: (content, options) => this.propose(content, options),
+    });
+    const comparisons = new Comparisons({
+      canRepair: () => !consensus.isAlone,
+      onOutcome: (proposal) => {
+        this.#queue.restore(proposal);
+        consensus.wake();
+      },
+      ...deps,
+    });
+    const creators = new TopicCreators();
+    this.#producers = deps.producers;
+    this.#tables = new TableReports({ creators, ...deps });
+    this.#producers.transactionOwnerOf = (id) =>
+      this.#log.topics.transactions.ofProducer(id)?.owner;
+    this.#transactions = new TransactionRules(deps.log);
+    this.#transactions.onDropped = ({ owner, transactionalId }) =>
+      reportLimit(deps.observer, "transactional_ids", owner, transactionalId);
+    this.#producers.onDropped = ({ owner, id }) => {
+      // Every replica drops the same producer, and does so again when it replays its log.
+      if (this.isLeading) reportLimit(deps.observer, "producers", owner, String(id));
+    };
+    this.#timeouts = new TransactionTimeouts({
+      expire: (row, request) => void this.#expire(row, request),
+      ...deps,
+    });
+    this.#decider = new Decider({
+      transactions: this.#transactions,
+      creators,
+      queue: this.#queue,
+      answers: this.#answers,
+      refusals: this.#refusals,
+      comparisons,
+      ...deps,
+    });
+  }
+
+  /** Whether this replica decides appends. */
+  get isLeading(): boolean {
+    return this.#failure === undefined && this.#consensus.isEstablished;
+  }
+
+  /** See `Topics.isChanging`. */
+  isChanging(topic: string): boolean {
+    return this.#queue.isChanging(topic);
+  }
+
+  /**
+   * Appends one record and resolves when it is committed. Rejects with `notAppended` if this
+   * attempt certainly wrote nothing: `INVALID_ARGUMENT`, `RECORD_TOO_LARGE`, `OFFSET_MISMATCH`, the
+   * errors of `ProducerTable.decide`, `RESOURCE_EXHAUSTED` (too many pending appends, or a full
+   * disk), `UNAVAILABLE` (closing). Without `notAppended`, the outcome is unknown:
+   * `STORAGE_FAILED`, and `CANCELLED` or `DEADLINE_EXCEEDED` from the signal.
+   */
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+    try {
+      checkRecord(record);
+      checkConditions(options);
+    } catch (error) {
+      return this.#refuseOnArrival(error, options);
+    }
+    return this.#inOrder({ kind: "record", record }, options);
+  }
+
+  /**
+   * Appends single records that fit into one batch, as one proposal: all or none. Each gets the answer
+   * that `append` would give. Rejects like `append`.
+   */
+  async appendRecords(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendAnswer[]> {
+    assert(records.length > 0, "a proposal has records");
+    try {
+      for (const record of records) checkRecord(record);
+      checkConditions(options);
+    } catch (error) {
+      return this.#refuseOnArrival(error, options);
+    }
+    const content: RecordsContent = { kind: "records", records, answers: undefined };
+    await this.#inOrder(content, options);
+    assert(content.answers !== undefined, "appended records have answers");
+    return content.answers;
+  }
+
+  /**
+   * Appends one RecordBatch (magic 2). It is validated here and can also fail with `CORRUPT_BATCH`,
+   * `BATCH_TOO_LARGE` and `UNSUPPORTED_COMPRESSION`. Topics accept all codecs, but only the header
+   * and the checksum of batches with snappy, lz4 or zstd are validated. The log takes ownership of
+   * the buffer and writes base offset, leader epoch and newest time into it. The producer stamp is read from the
+   * batch header.
+   */
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+    try {
+      checkConditions(options);
+      const { transaction } = options;
+      const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
+      const header = check(batch, transaction !== undefined);
+      if (transaction !== undefined && header.producerId < 0) {
+        throw new ProglogError("INVALID_ARGUMENT", "a transactional batch has no producer id");
+      }
+      const { recordCount } = header;
+      const content = { kind: "batch", batch, recordCount, transaction } as const;
+      const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
+      return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
+    } catch (error) {
+      return this.#refuseOnArrival(error, options);
+    }
+  }
+
+  /**
+   * Appends batches to several partitions of topics: all or none. The batches have no producer
+   * stamp, so an append whose outcome is unknown must not simply be repeated.
+   */
+  async appendAll(
+    batches: readonly TargetedBatch[],
+    options: AppendAllOptions = {},
+  ): Promise<readonly AppendedBatch[]> {
+    const content: BatchesContent = { kind: "batches", batches, appended: undefined };
+    let unchecked: readonly UncheckedBatch[];
+    try {
+      unchecked = checkBatches(batches);
+    } catch (error) {
+      throw notAppended(ProglogError.from(error));
+    }
+    await this.#inOrder(content, options, unchecked);
+    assert(content.appended !== undefined, "appended batches have offsets");
+    return content.appended;
+  }
+
+  /**
+   * Lets an append with an expected offset succeed in a busy partition. Returns the function that ends the
+   * hold. Call it soon: the appends behind those that wait, on the same stream, wait too.
+   */
+  hold(hold: Hold): () => void {
+    const release = this.#queue.hold(hold);
+    return () => {
+      release();
+      this.#consensus.wake();
+    };
+  }
+
+  /** Creates, changes or deletes a topic. Rejects with the errors of `planChange`. */
+  async changeTopic(request: TopicRequest, signal?: AbortSignal): Promise<void> {
+    await this.propose({ kind: "topic", request }, { signal });
+  }
+
+  /**
+   * Creates a producer that belongs to the subject of `origin`. If the subject already has a
+   * producer with this name, its id is reused with the next epoch, which fences the earlier
+   * producer.
+   */
+  async createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity> {
+    checkProducerName(name);
+    const content: ProducerContent = { kind: "producer", name, identity: undefined };
+    await this.propose(content, { signal, origin });
+    assert(content.identity !== undefined, "an appended producer has an identity");
+    return content.identity;
+  }
+
+  /** See `ProposeTransaction`. `outcome` is the label of what it ends, in place of the result. */
+  async changeTransaction(
+    asked: TransactionRequest,
+    { origin, signal }: Pick<AppendOptions, "origin" | "signal">,
+    outcome?: string,
+  ): Promise<ProducerIdentity | undefined> {
+    const content: TransactionContent = {
+      kind: "transaction",
+      asked,
+      producer: undefined,
+      ended: [],
+    };
+    await this.propose(content, { origin, signal });
+    for (const result of content.ended) {
+      this.#observer.count("transactions_ended_total", 1, OUTCOME(outcome ?? result));
+    }
+    return content.producer;
+  }
+
+  async #expire({ owner, timeoutMs }: TransactionRow, request: AbortTransaction): Promise<void> {
+    try {
+      const next = await this.changeTransaction({ kind: "abort", request }, {}, "timeout");
+      if (next === undefined) return;
+      const { transactionalId } = request;
+      const subject = owner || undefined;
+      this.#observer.log("warn", "transaction.timed-out", { transactionalId, subject, timeoutMs });
+    } catch (error) {
+      // This leader tries again, or the next one does.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  /** `unchecked` are compressed batches whose records must be validated first. */
+  #inOrder(
+    content: Content,
+    options: AppendOptions,
+    unchecked: readonly UncheckedBatch[] = [],
+  ): Promise<AppendAnswer> {
+    const closed = options.stream?.closed;
+    if (closed !== undefined) return Promise.reject(closed);
+    const mustWait = unchecked.length > 0 || this.#ordered.holdsUp(options);
+    return mustWait
+      ? this.#ordered.propose(content, options, unchecked)
+      : this.propose(content, options);
+  }
+
+  #refuseOnArrival(caught: unknown, options: AppendOptions): Promise<never> {
+    if (caught instanceof AssertionError) throw caught;
+    return this.#ordered.refuse(caught, options);
+  }
+
+  /** Resolves when the proposal is committed; rejects when it is refused. */
+  propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
+    const bytes = proposalBytes(content);
+    const refusal = this.#refusal(content, bytes, options);
+    if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, options));
+    return new Promise((resolve, reject) => {
+      this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
+      if (options.signal !== undefined) this.#watchSignals();
+      if (this.#consensus.isIdle) this.#consensus.wake();
+    });
+  }
+
+  #newProposal(
+    content: Content,
+    bytes: number,
+    options: AppendOptions,
+    resolve: (answer: AppendAnswer) => void,
+    reject: (error: ProglogError) => void,
+  ): Proposal {
+    const { span } = options;
+    if (span === undefined) return new Proposal(content, bytes, options, resolve, reject);
+    const proposal = new Proposal(
+      content,
+      bytes,
+      options,
+      (answer) => {
+        this.#traces.ended(proposal);
+        resolve(answer);
+      },
+      (error) => {
+        this.#traces.ended(proposal, spanErrorOf(error));
+        reject(error);
+      },
+    );
+    this.#traces.begin(proposal, span);
+    return proposal;
+  }
+
+  #refusal(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
+    const { signal, stream, origin } = options;
+    if (signal?.aborted === true) return abortError(signal);
+    if (stream?.failed !== undefined) return stream.failed;
+    if (this.#failure !== undefined) return this.#failure;
+    if (this.#closed) return stopping();
+    if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
+    if (this.#queue.hasRoomFor(content, bytes, options)) return undefined;
+    const full = limitError("pending_appends", "too many appends are pending; retry later");
+    return reported(this.#observer, full, origin?.subject);
+  }
+
+  // --- deciding ------------------------------------------------------------------------------------
+
+  /**
+   * Decides all pending proposals, up to the limits of one round. Called when this replica leads and has nothing
+   * to write.
+   */
+  decide(): void {
+    this.#wasEstablished = true;
+    if (this.#queue.length > 0) {
+      this.#decideRound();
+      this.#traces.decided();
+      this.#tables.report(this.isLeading);
+    }
+    const opening = this.#transactions.takeOpening();
+    if (this.isLeading && !this.#closed) this.#timeouts.watch(opening);
+    this.#refusals.seal(() => this.#confirm());
+  }
+
+  /** Updates the gauges of the tables that clients share, and of open transactions. */
+  reportTables(): void {
+    // Batches cease to be recent also while nothing is appended.
+    if (this.isLeading) this.#producers.beginTurn(this.#consensus.nextPlace.appendedAt);
+    this.#tables.report(this.isLeading);
+    const { open } = this.#log.committedTopics.table.transactions;
+    const [oldest] = open;
+    const ageMs = oldest?.open === undefined ? 0 : this.#clock.now() - oldest.open.startedAt;
+    this.#observer.gauge("transactions_open", open.size);
+    this.#observer.gauge("transaction_oldest_age_seconds", Math.max(0, ageMs) / 1_000);
+  }
+
+  #decideRound(): void {
+    const { term, commitIndex, isAlone, lastIndex, nextPlace } = this.#consensus;
+    const round: DecisionRound = {
+      term,
+      committedIndex: commitIndex,
+      appendedAt: nextPlace.appendedAt,
+      admission: this.#admission(),
+      confirmsRefusals: !isAlone,
+    };
+    try {
+      this.#decider.decide(round);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (error.code === "UNAVAILABLE") this.#abandon(leadershipLost());
+      else this.#consensus.fail(error);
+    }
+    // If the turn wrote nothing, other tasks run before the next turn.
+    const isIdle = this.#consensus.lastIndex === lastIndex;
+    if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
+    this.#resolveIdleWaiters();
+  }
+
+  /** The reason to refuse new data: too little disk space on this replica or on a voter. */
+  #admission(): ProglogError | undefined {
+    const own = this.#log.admission();
+    if (own !== undefined || this.#consensus.isAlone) return own;
+    const freeBytes = this.#consensus.freeBytesOfVoters();
+    if (freeBytes >= this.#log.space.reserveBytes) return undefined;
+    return new ProglogError(
+      "RESOURCE_EXHAUSTED",
+      `the disk of another replica is nearly full (${freeBytes} bytes free); free disk space there or delete old records`,
+      { notAppended: true, details: { free_bytes: String(freeBytes) } },
+    );
+  }
+
+  #confirm(): number | undefined {
+    const result = this.#consensus.readIndex();
+    return result.kind === "started" ? result.readId : undefined;
+  }
+
+  // --- answering -----------------------------------------------------------------------------------
+
+  /** A majority has the log up to `index`; this replica applies it next. */
+  agreed(index: number): void {
+    this.#traces.agreed(index);
+  }
+
+  /** The commit index has advanced: answers the proposals that waited for it. */
+  committed(): void {
+    const { commitIndex } = this.#consensus;
+    if (this.#answers.heldCount > 0) this.#resolveHeld();
+    this.#answers.commit(commitIndex);
+    this.#refusals.commit(commitIndex);
+    this.#resolveIdleWaiters();
+  }
+
+  /**
+   * A quorum has confirmed that this replica was still the leader when the read `readId` started.
+   */
+  confirmed(readId: number): void {
+    this.#refusals.confirmed(readId, this.#consensus.commitIndex);
+    this.#resolveIdleWaiters();
+  }
+
+  /** Called when this replica became or ceased to be leader. */
+  roleChanged(): void {
+    const { isLeader, isAlone } = this.#consensus;
+    if (isLeader) return;
+    if (!isAlone) this.#timeouts.stop();
+    this.#wasEstablished = false;
+    if (!isAlone) this.#ordered.refuseAll(this.notLeader());
+    if (this.#queue.unanswered === 0) return;
+    if (isAlone) {
+      this.#abandon(leadershipLost());
+      return;
+    }
+    this.#refusals.fail(notAppended(leadershipLost()));
+    this.#hold();
+    this.#refuseAll(this.notLeader());
+  }
+
+  /**
+   * The next leader may commit or discard uncommitted entries. Holds them until that is known, or a
+   * timeout.
+   */
+  #hold(): void {
+    this.#answers.hold(this.notLeader());
+    if (this.#answers.heldCount === 0) return;
+    this.#cancelHold ??= this.#clock.after(limits.outcomeWaitMs, () => {
+      this.#cancelHold = undefined;
+      this.#answers.failHeld(leadershipLost());
+      this.#resolveIdleWaiters();
+    });
+  }
+
+  #resolveHeld(): void {
+    const { commitIndex } = this.#consensus;
+    const termAt = (index: number): number | undefined => this.#consensus.termAt(index);
+    this.#answers.resolveHeld({ commitIndex, termAt }, overwritten(), leadershipLost());
+    if (this.#answers.heldCount > 0) return;
+    this.#cancelHold?.();
+    this.#cancelHold = undefined;
+  }
+
+  /**
+   * The disk was full, and the log truncated its undurable end. Other replicas may still hold those
+   * entries, unless this one is alone.
+   */
+  diskFull(error: ProglogError): void {
+    const refused = notAppended(error);
+    const { isAlone, commitIndex } = this.#consensus;
+    this.#timeouts.stop();
+    // A sole voter leads again only for a proposal. Without clients, that is the abort.
+    if (isAlone && !this.#closed) this.#timeouts.watch([]);
+    this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
+    this.#refusals.fail(refused);
+    this.#observer.log("error", "replica.append-failed", { code: error.code });
+    if (!isAlone || !this.#wasEstablished) this.#refuseAll(refused);
+    this.#wasEstablished = false;
+    if (this.#queue.length > 0) this.#consensus.campaign();
+    this.#resolveIdleWaiters();
+  }
+
+  /** The log has failed and accepts no more entries. */
+  logFailed(error: ProglogError): void {
+    const refused = notAppended(error);
+    this.#failure = refused;
+    this.#timeouts.stop();
+    this.#answers.fail(this.#consensus.commitIndex, error, refused);
+    this.#refusals.fail(refused);
+    this.#observer.log("error", "replica.append-failed", { code: error.code });
+    this.#refuseAll(refused);
+    this.#resolveIdleWaiters();
+  }
+
+  /** Lets a sole voter campaign again if it could not lead because its disk was full. */
+  campaignIfWanted(): void {
+    if (this.#queue.length === 0 || this.#consensus.isLeader || !this.#consensus.isAlone) return;
+    this.#consensus.campaign();
+  }
+
+  /** Refuses new proposals and waits until the accepted ones are answered, with a timeout. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#timeouts.stop();
+    this.#ordered.refuseAll(stopping());
+    if (this.#queue.unanswered > 0) {
+      await new Promise<void>((resolve) => {
+        this.#idleWaiters.push(resolve);
+        if (this.#consensus.isAlone) return;
+        const cancel = this.#clock.after(limits.leaderDrainTimeoutMs, () => {
+          this.#abandon(leadershipLost());
+          this.#refuseAll(notAppended(stopping()));
+        });
+        this.#idleWaiters.push(cancel);
+      });
+    }
+    this.#cancelSweep?.();
+    this.#cancelHold?.();
+  }
+
+  /** The error for a request that only the leader can serve. */
+  notLeader(): ProglogError {
+    const leader = this.#leader();
+    if (leader === undefined) {
+      return new ProglogError("NOT_LEADER", "no leader is known", { notAppended: true });
+    }
+    const { name, rpcAddress } = leader;
+    const details = { leader: name, ...(rpcAddress !== "" && { leader_rpc_addr: rpcAddress }) };
+    const message = `this server is not the leader; the leader is ${name}`;
+    return new ProglogError("NOT_LEADER", message, { details, notAppended: true });
+  }
+
+  /** The outcome of proposed entries is unknown. Refused proposals appended nothing. */
+  #abandon(error: ProglogError): void {
+    const refused = notAppended(error);
+    this.#answers.fail(this.#consensus.commitIndex, error, refused);
+    this.#refusals.fail(refused);
+    this.#resolveIdleWaiters();
+  }
+
+  /** Refuses all proposals that are not decided yet. */
+  #refuseAll(error: ProglogError): void {
+    this.#queue.restoreAll();
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+      this.#queue.answered(next);
+      next.fail(error);
+    }
+    this.#resolveIdleWaiters();
+  }
+
+  #resolveIdleWaiters(): void {
+    if (this.#idleWaiters.length === 0 || this.#queue.unanswered > 0) return;
+    const waiters = this.#idleWaiters;
+    this.#idleWaiters = [];
+    for (const resolve of waiters) resolve();
+  }
+
+  /**
+   * Checks periodically for aborted signals. A listener on every signal would cost more than the
+   * rest of an append.
+   */
+  #watchSignals(): void {
+    this.#cancelSweep ??= this.#clock.after(limits.abandonedSweepIntervalMs, () => {
+      this.#cancelSweep = undefined;
+      let watched = false;
+      for (const proposals of [this.#answers, this.#refusals, this.#queue]) {
+        for (const proposal of proposals) {
+          if (proposal.signal !== undefined && !proposal.abandonIfAborted()) watched = true;
+        }
+      }
+      if (watched) this.#watchSignals();
+    });
+  }
+}
+
+function stopping(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the server is stopping");
+}
+
+function leadershipLost(): ProglogError {
+  const message =
+    "leadership was lost before the append was committed; the append may or may not be in the log";
+  return new ProglogError("UNAVAILABLE", message);
+}
+
+function overwritten(): ProglogError {
+  const message =
+    "another leader was elected before the append was replicated to a majority; the append is not in the log";
+  return new ProglogError("UNAVAILABLE", message, { notAppended: true });
+}

@@ -1,0 +1,182 @@
+import {
+  admitBatch,
+  BATCH_CODEC,
+  batchCodec,
+  DEFAULT_TOPIC,
+  gapBatch,
+  invalid,
+  isCompressed,
+  isGapBatch,
+  lacksNewestTime,
+  ProglogError,
+  readBatchHeader,
+  stampBatch,
+  unknownPartition,
+  unsupportedCompression,
+  validateBatchHeader,
+} from "#base";
+import type {
+  AppendOptions,
+  AppendTarget,
+  BatchHeader,
+  ProducerStamp,
+  TargetedBatch,
+  TopicPartition,
+} from "#base";
+import { PART_HEAD_BYTES } from "#storage/log";
+import * as limits from "../limits.ts";
+import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
+
+const SEQUENCE_MAX = 2_147_483_647;
+
+/**
+ * The target of an append as the leader gets it: none for `default`. Its records have entries of their
+ * own, and a leader of 0.1.0 rejects a forwarded target.
+ */
+export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
+  return isForDefault(to) ? undefined : to;
+}
+
+function isForDefault(to: TopicPartition | undefined): boolean {
+  return to === undefined || to.topic === DEFAULT_TOPIC;
+}
+
+/**
+ * Throws `INVALID_ARGUMENT` if the expected offset or the stamp is out of range, and `UNKNOWN_LOG` for
+ * a partition that `default` does not have.
+ */
+export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): void {
+  if (to !== undefined && to.partition !== 0 && isForDefault(to)) {
+    throw unknownPartition(to, 1);
+  }
+  if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
+    throw invalid(`expected offset ${expectedOffset} is invalid: an offset is an integer from 0`);
+  }
+  if (stamp === undefined) return;
+  const { id, epoch, sequence } = stamp;
+  const fits =
+    isWhole(id, Number.MAX_SAFE_INTEGER) &&
+    isWhole(epoch, PRODUCER_EPOCH_MAX) &&
+    isWhole(sequence, SEQUENCE_MAX);
+  if (!fits) {
+    throw invalid(
+      `producer stamp (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
+    );
+  }
+}
+
+const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
+  BATCH_CODEC.snappy,
+  BATCH_CODEC.lz4,
+  BATCH_CODEC.zstd,
+]);
+
+/**
+ * Whether the records of a batch must be decompressed and validated before it is appended. Topics
+ * store batches with snappy, lz4 and zstd as they came; `default` refuses them, because released
+ * clients cannot read them.
+ */
+function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
+  const isTopic = !isForDefault(to);
+  return isCompressed(batch) && !(isTopic && UNCHECKED_CODECS.has(batchCodec(batch)));
+}
+
+/** A compressed batch whose records must be read before it is appended. */
+export interface UncheckedBatch {
+  readonly batch: Uint8Array;
+  readonly header: BatchHeader;
+  /** They are read only for their newest time, and the batch is appended also if that fails. */
+  readonly isOnlyForTime?: boolean;
+}
+
+/** The batch, if its records must be validated, or if its header needs their newest time. */
+export function uncheckedOf(
+  batch: Uint8Array,
+  header: BatchHeader,
+  to: TopicPartition | undefined,
+): UncheckedBatch[] {
+  if (mustInflate(batch, to)) return [{ batch, header }];
+  const isOnlyForTime = isCompressed(batch) && lacksNewestTime(header);
+  return isOnlyForTime ? [{ batch, header, isOnlyForTime }] : [];
+}
+
+/**
+ * Checks an append to several topics, and returns the batches that must still be decompressed and
+ * validated. Throws `INVALID_ARGUMENT` or the errors of `validateBatch`.
+ */
+export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[] {
+  if (batches.length === 0) throw invalid("an append to several topics needs at least one batch");
+  let bytes = 0;
+  const unchecked: UncheckedBatch[] = [];
+  for (const { to, batch, expectedOffset } of batches) {
+    if (isForDefault(to)) {
+      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
+    }
+    checkConditions({ expectedOffset });
+    bytes += PART_HEAD_BYTES + batch.length;
+    if (isGapBatch(batch)) {
+      checkGap(batch, expectedOffset);
+      continue;
+    }
+    const header = isCompressed(batch) ? validateBatchHeader(batch) : admitBatch(batch);
+    if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
+    if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
+    unchecked.push(...uncheckedOf(batch, header, to));
+  }
+  if (bytes <= limits.batchBytesMax) return unchecked;
+  throw new ProglogError(
+    "BATCH_TOO_LARGE",
+    `an append to several topics has ${bytes} bytes; at most ${limits.batchBytesMax} are allowed`,
+  );
+}
+
+/** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */
+function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
+  if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
+  const count = readBatchHeader(batch).lastOffsetDelta + 1;
+  if (count < 1 || count > limits.batchRecordsMax) {
+    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${limits.batchRecordsMax}`);
+  }
+  const wanted = gapBatch(0, count);
+  // The leader writes the base offset and the leader epoch.
+  const stamped = new Uint8Array(batch);
+  for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
+  if (Buffer.compare(wanted, stamped) === 0) return;
+  throw new ProglogError("CORRUPT_BATCH", "a batch without records is no valid gap batch");
+}
+
+/** The stamp from the batch header. A stamp in the request must be the same. */
+export function batchStamp(
+  header: BatchHeader,
+  beside: ProducerStamp | undefined,
+): ProducerStamp | undefined {
+  const { producerId: id, producerEpoch: epoch, baseSequence: sequence } = header;
+  const same =
+    beside === undefined ||
+    (beside.id === id && beside.epoch === epoch && beside.sequence === sequence);
+  if (!same) throw invalid("the producer stamps of the request and of the batch header differ");
+  return id < 0 ? undefined : { id, epoch, sequence };
+}
+
+export function checkOffset(offset: number): void {
+  if (!isWhole(offset, Number.MAX_SAFE_INTEGER))
+    throw invalid(`offset ${offset} is invalid: an offset is an integer from 0`);
+}
+
+/** The same error, marked as not appended. */
+export function notAppended(error: ProglogError): ProglogError {
+  if (error.notAppended) return error;
+  const { code, message, details } = error;
+  return new ProglogError(code, message, { cause: error, details, notAppended: true });
+}
+
+/** Marks the error as not appended and refuses later appends on the same stream. */
+export function refuseEarly(caught: unknown, { stream }: AppendOptions): ProglogError {
+  const error = notAppended(ProglogError.from(caught));
+  if (stream !== undefined) stream.failed ??= error;
+  return error;
+}
+
+function isWhole(value: number, max: number): boolean {
+  return Number.isSafeInteger(value) && value >= 0 && value <= max;
+}

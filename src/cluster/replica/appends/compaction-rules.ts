@@ -1,0 +1,73 @@
+/** The leader's rules for the entries of a round of compaction. */
+import { ProglogError, withFields } from "#base";
+import { checkCompaction, encodeCompaction, ENTRY_TYPE } from "#storage/log";
+import type { CompactionStep, EntryType, PartitionId, TopicTable } from "#storage/log";
+
+/** Batches that continue the unfinished copy. */
+export interface CopyAppend {
+  readonly kind: "batches";
+  readonly copyId: number;
+  /** The first offset of the first one. */
+  readonly offset: number;
+  /** As by `encodeParts`. */
+  readonly payload: Uint8Array;
+}
+
+/** One entry of a round. */
+export interface CompactionContent {
+  readonly kind: "compaction";
+  readonly step: CompactionStep | CopyAppend;
+  /** The term of the round. In another one, the id of its copy can belong to another entry. */
+  readonly term: number;
+  /** For `begin`: the result of `basisOf` before marking. */
+  readonly basis?: string | undefined;
+  /** For `switch`: the time of its tombstones starts with this entry. */
+  readonly startsTombstones?: boolean | undefined;
+}
+
+/**
+ * Everything about a partition that marks depend on; undefined if it does not exist. From `begin` on,
+ * the table deletes the copy at such a change.
+ */
+export function basisOf(topics: TopicTable, id: PartitionId): string | undefined {
+  const partition = topics.partition(id);
+  if (partition === undefined) return undefined;
+  const { lowestOffset, ownLowestOffset, copy, topic } = partition;
+  const erased = topics.erasures.within(id, { from: lowestOffset, to: Infinity });
+  const settings = Object.entries(topic.settings).sort(([a], [b]) => (a < b ? -1 : 1));
+  return JSON.stringify([lowestOffset, ownLowestOffset, copy?.topicId, erased, settings]);
+}
+
+/** A switch and a cancel free space, so they may use the reserve. */
+export function needsSpace({ step }: CompactionContent): boolean {
+  return step.kind === "begin" || step.kind === "batches";
+}
+
+/** The entry for a proposal. Throws the reason to refuse it. The log must have all earlier entries. */
+export function compactionEntry(
+  content: CompactionContent,
+  { term, appendedAt }: { readonly term: number; readonly appendedAt: number },
+  topics: TopicTable,
+): { readonly type: EntryType; readonly payload: Uint8Array } {
+  const { step } = content;
+  if (content.term !== term) throw stale("the round began in an earlier term");
+  if (step.kind === "batches") {
+    const copy = topics.unfinishedCopy;
+    if (copy?.topicId !== step.copyId) throw stale("the copy was deleted");
+    if (copy.nextOffset !== step.offset) throw stale("earlier batches of the copy were refused");
+    return { type: ENTRY_TYPE.topicRecords, payload: step.payload };
+  }
+  checkCompaction(step, topics);
+  const hasChanged = step.kind === "begin" && basisOf(topics, step) !== content.basis;
+  if (hasChanged) throw stale("the partition has changed since it was marked");
+  const timed =
+    step.kind === "switch" && content.startsTombstones === true
+      ? withFields(step, { tombstones: { offset: step.offset, sinceMs: appendedAt } })
+      : step;
+  return { type: ENTRY_TYPE.compaction, payload: encodeCompaction(timed) };
+}
+
+function stale(why: string): ProglogError {
+  const message = `a round of compaction cannot continue: ${why}`;
+  return new ProglogError("CANCELLED", message, { notAppended: true });
+}

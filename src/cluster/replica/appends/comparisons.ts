@@ -1,0 +1,230 @@
+import {
+  assert,
+  BATCH_OVERHEAD_BYTES,
+  batchCodec,
+  encodeBatch,
+  isCompressed,
+  isIncompleteBatch,
+  ProglogError,
+  readBatchHeader,
+  Semaphore,
+} from "#base";
+import type { Clock, InflateInPieces } from "#base";
+import type { Partition, PartitionReads } from "#storage/log";
+import type { ReplicaLog } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+import type { ProducerBatch } from "../producers/codec.ts";
+import type { Content, Outcome, Proposal } from "./proposals.ts";
+import { digestOf, digestOfPlain } from "./records-digest.ts";
+
+export interface ComparisonsDeps {
+  readonly log: Pick<ReplicaLog, "lowestOffset" | "partition" | "readBatches" | "readCached">;
+  readonly clock: Clock;
+  readonly inflate: InflateInPieces | undefined;
+  /** Whether other servers may hold records that this server's disk has lost. */
+  readonly canRepair: () => boolean;
+  /** Called when a comparison that `compare` started has an outcome. */
+  readonly onOutcome: (proposal: Proposal) => void;
+}
+
+/**
+ * Compares repeated batches with the originals in the log, so that only true repetitions are
+ * acknowledged as duplicates.
+ *
+ * Usually both are in memory and have equal bytes. Comparisons that need the disk or decompression
+ * run concurrently with other appends, for at most `limits.comparisonMsMax`.
+ */
+export class Comparisons {
+  readonly #deps: ComparisonsDeps;
+  readonly #originals: Originals;
+
+  constructor(deps: ComparisonsDeps) {
+    this.#deps = deps;
+    this.#originals = new Originals(deps.log);
+  }
+
+  /**
+   * Returns undefined if the comparison has started; `onOutcome` is called when it ends. `appended`
+   * is the original if it was appended in this turn, because the log does not return it yet.
+   * `partition` is that of a topic; undefined for `default`.
+   */
+  compare(
+    proposal: Proposal,
+    batch: ProducerBatch,
+    appended: Uint8Array | undefined,
+    partition?: Partition,
+  ): Outcome | undefined {
+    const { comparison } = proposal;
+    if (comparison?.index === batch.index && comparison.term === batch.term) {
+      return comparison.outcome;
+    }
+    // The original was deleted, so only the stamps can be compared.
+    const place = { batch, partition };
+    if (this.#originals.isDeleted(place)) return "same";
+    const original = appended ?? this.#originals.cached(place);
+    const outcome = original && compareNow(original, batchOf(proposal.content));
+    if (outcome === undefined) void this.#compareLater(proposal, place, original);
+    return outcome;
+  }
+
+  async #compareLater(
+    proposal: Proposal,
+    place: Place,
+    cached: Uint8Array | undefined,
+  ): Promise<void> {
+    const late = new AbortController();
+    let cancel = (): void => undefined;
+    const limit = new Promise<never>((_, reject) => {
+      cancel = this.#deps.clock.after(limits.comparisonMsMax, () => {
+        const error = new ProglogError("UNAVAILABLE", "the comparison timed out");
+        late.abort(error);
+        reject(error);
+      });
+    });
+    let outcome: Outcome;
+    try {
+      // Two separate waits, so that during the disk read only the proposal keeps the repeated batch
+      // in memory.
+      const original =
+        cached ?? (await Promise.race([limit, this.#originals.read(place, proposal.subject)]));
+      const comparison = this.#haveSameRecords(original, batchOf(proposal.content), late.signal);
+      outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
+    } catch (caught) {
+      if (!(caught instanceof ProglogError)) throw caught;
+      outcome = this.#originals.isDeleted(place) ? "same" : this.#unknown(caught);
+    } finally {
+      cancel();
+    }
+    const { index, term } = place.batch;
+    proposal.comparison = { index, term, outcome };
+    this.#deps.onOutcome(proposal);
+  }
+
+  async #haveSameRecords(a: Uint8Array, b: Uint8Array, signal: AbortSignal): Promise<boolean> {
+    const outcome = compareNow(a, b);
+    if (outcome !== undefined) return outcome === "same";
+    const { inflate } = this.#deps;
+    return (await digestOf(a, inflate, signal)) === (await digestOf(b, inflate, signal));
+  }
+
+  /** The error has no `notAppended`: an earlier attempt has probably appended these records. */
+  #unknown(cause: ProglogError): ProglogError {
+    const isLost = cause.code === "DATA_LOSS" && !this.#deps.canRepair();
+    const message =
+      "the log already has a batch with this sequence, but the records could not be compared: " +
+      cause.message;
+    const { details } = cause;
+    return new ProglogError(isLost ? "DATA_LOSS" : "UNAVAILABLE", message, { cause, details });
+  }
+}
+
+/** Returns undefined if a batch must be decompressed first. */
+function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other" | undefined {
+  // The headers can differ, because the log sets times in them.
+  const areEqual =
+    batchCodec(original) === batchCodec(repeated) &&
+    Buffer.compare(
+      original.subarray(BATCH_OVERHEAD_BYTES),
+      repeated.subarray(BATCH_OVERHEAD_BYTES),
+    ) === 0;
+  // Without its removed or erased records, only the stamps can be compared.
+  if (areEqual || isIncompleteBatch(original)) return "same";
+  if (isCompressed(original) || isCompressed(repeated)) return undefined;
+  return digestOfPlain(original) === digestOfPlain(repeated) ? "same" : "other";
+}
+
+function batchOf(content: Content): Uint8Array {
+  if (content.kind === "batch") return content.batch;
+  assert(content.kind === "record", "only records have a sequence");
+  return encodeBatch([content.record], { nowMs: 0 });
+}
+
+/** The batch of a producer, and its partition of a topic; undefined for `default`. */
+interface Place {
+  readonly batch: ProducerBatch;
+  readonly partition: Partition | undefined;
+}
+
+type Range = Parameters<PartitionReads["readBatches"]>;
+
+/**
+ * Reads the batches of the producer table from the log. It caches the last ones read from disk,
+ * because a client may repeat a batch many times.
+ */
+class Originals {
+  readonly #log: ComparisonsDeps["log"];
+  readonly #turns = new Semaphore(limits.originalsMax);
+  /** Running and queued reads; at most one for each batch in the table. */
+  readonly #reading = new Map<string, Promise<Uint8Array>>();
+  /** Batches read from disk, oldest first. */
+  readonly #kept = new Map<string, Uint8Array>();
+
+  constructor(log: ComparisonsDeps["log"]) {
+    this.#log = log;
+  }
+
+  /** Whether retention or compaction has deleted the batch. */
+  isDeleted(place: Place): boolean {
+    return place.batch.baseOffset + place.batch.recordCount <= this.#lowestOffset(place);
+  }
+
+  /** Returns the batch if it is in memory. */
+  cached(place: Place): Uint8Array | undefined {
+    const [cached] = this.#readsOf(place).readCached(...this.#rangeOf(place)) ?? [];
+    return cached ?? this.#kept.get(keyOf(place));
+  }
+
+  /** Reads the batch from disk. Rejects with the errors of `Log.readBatches`. */
+  read(place: Place, subject: string | undefined): Promise<Uint8Array> {
+    const key = keyOf(place);
+    const known = this.#reading.get(key);
+    if (known !== undefined) return known;
+    const reading = this.#turns
+      .run(() => this.#readNow(place), subject)
+      .finally(() => this.#reading.delete(key));
+    this.#reading.set(key, reading);
+    return reading;
+  }
+
+  async #readNow(place: Place): Promise<Uint8Array> {
+    const [read] = await this.#readsOf(place).readBatches(...this.#rangeOf(place));
+    if (read === undefined || readBatchHeader(read).leaderEpoch !== (place.batch.term | 0)) {
+      throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
+    }
+    // Copied, because the batch is a view of a larger buffer.
+    const original = new Uint8Array(read);
+    this.#kept.set(keyOf(place), original);
+    const [oldest] = this.#kept.keys();
+    if (this.#kept.size > limits.originalsMax && oldest !== undefined) this.#kept.delete(oldest);
+    return original;
+  }
+
+  /**
+   * Retention may have deleted the first records, but the batch remains until its last one is
+   * deleted.
+   */
+  #rangeOf(place: Place): Range {
+    const { batch } = place;
+    const limitOffset = batch.baseOffset + batch.recordCount;
+    return [
+      Math.max(batch.baseOffset, this.#lowestOffset(place)),
+      { maxBytes: 1, limitOffset, isolation: "uncommitted" },
+    ];
+  }
+
+  #lowestOffset({ partition }: Place): number {
+    return partition?.ownLowestOffset ?? this.#log.lowestOffset;
+  }
+
+  #readsOf({ partition }: Place): Pick<PartitionReads, "readBatches" | "readCached"> {
+    return partition === undefined ? this.#log : this.#log.partition(partition);
+  }
+}
+
+/** Index and term identify an entry in all logs of the cluster, also after truncation. */
+function keyOf({ batch, partition }: Place): string {
+  const entry = `${batch.index}/${batch.term}`;
+  return partition === undefined
+    ? entry
+    : `${entry}/${partition.topicId}/${partition.partition}/${batch.baseOffset}`;
+}

@@ -1,0 +1,246 @@
+import {
+  abortError,
+  BATCH_ATTRIBUTES,
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  batchCodec,
+  claimedInflatedBytes,
+  correctNewestTime,
+  limitError,
+  PiecewiseCheck,
+  problemOf,
+  ProglogError,
+  Quota,
+  reported,
+  unsupportedCompression,
+} from "#base";
+import type { AppendAnswer, AppendOptions, AppendStream, InflateInPieces, Observer } from "#base";
+import * as limits from "../limits.ts";
+import { notAppended } from "./checks.ts";
+import type { UncheckedBatch } from "./checks.ts";
+import { proposalBytes } from "./proposals.ts";
+import type { Content } from "./proposals.ts";
+
+export interface OrderedAppendsDeps {
+  readonly observer: Observer;
+  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  readonly inflate: InflateInPieces | undefined;
+  /** Receives appends in the order in which they are to be decided. */
+  readonly propose: (content: Content, options: AppendOptions) => Promise<AppendAnswer>;
+}
+
+/** Identifies appends whose order must be kept: a connection, a stream, or a producer. */
+type Source = string | AppendStream;
+/** The source of this process's own appends without a stream. */
+const THIS_PROCESS = "";
+
+/** An accepted append that is neither proposed nor refused yet. */
+interface Waiting {
+  readonly content: Content;
+  readonly options: AppendOptions;
+  readonly unchecked: readonly UncheckedBatch[];
+  readonly resolve: (answer: Promise<AppendAnswer>) => void;
+  readonly reject: (error: ProglogError) => void;
+  refusal: ProglogError | undefined;
+}
+
+/**
+ * Validates compressed batches off the event loop and keeps the order of appends meanwhile. An
+ * append waits for the latest earlier one of its connection or stream, and of its producer. Other
+ * appends are not delayed; if no batch is being decompressed, all are proposed at once.
+ *
+ * - Each source is a chain: an append is validated and proposed after its predecessor was proposed
+ *   or refused. A source therefore decompresses one batch at a time, and sources share the thread
+ *   pool fairly.
+ * - A refusal ends its stream: `stream.closed` refuses later arrivals, `#refused` refuses appends
+ *   that are already waiting. Earlier appends of the stream are not affected.
+ * - Appends refused here were never proposed, so their errors have `notAppended`.
+ * - `InflationBacklog` limits the waiting appends.
+ */
+export class OrderedAppends {
+  readonly #deps: OrderedAppendsDeps;
+  readonly #waiting = new Set<Waiting>();
+  /** The last append of each chain; resolves when it was proposed or refused. */
+  readonly #newest = new Map<Source, Promise<void>>();
+  /** Streams with a refused append that had waited. */
+  readonly #refused = new WeakMap<AppendStream, ProglogError>();
+  readonly #backlog = new InflationBacklog();
+
+  constructor(deps: OrderedAppendsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether an append must wait for an earlier one. */
+  holdsUp(options: AppendOptions): boolean {
+    return this.#newest.size > 0 && sourcesOf(options).some((source) => this.#newest.has(source));
+  }
+
+  /**
+   * Proposes an append after the earlier ones of its sources, when its unchecked batches are
+   * validated. Rejects with the errors of `validateBatch`, and with `RESOURCE_EXHAUSTED` if too many
+   * appends are waiting.
+   */
+  propose(
+    content: Content,
+    options: AppendOptions,
+    unchecked: readonly UncheckedBatch[] = [],
+  ): Promise<AppendAnswer> {
+    const sources = sourcesOf(options);
+    const subject = options.origin?.subject;
+    const leave = this.#backlog.enter(sources[0], content, subject);
+    if (leave === undefined) {
+      return this.refuse(reported(this.#deps.observer, tooMuchWaits(), subject), options);
+    }
+    return new Promise((resolve, reject) => {
+      const waiting = { content, options, unchecked, resolve, reject, refusal: undefined };
+      this.#waiting.add(waiting);
+      const earlier = sources.map((source) => this.#newest.get(source));
+      const done = this.#proposeAfter(earlier, waiting).then(() => {
+        this.#waiting.delete(waiting);
+        leave();
+        for (const source of sources) {
+          if (this.#newest.get(source) === done) this.#newest.delete(source);
+        }
+      });
+      for (const source of sources) this.#newest.set(source, done);
+    });
+  }
+
+  /** Refuses an append on arrival, and all later ones on its stream. */
+  refuse(caught: unknown, { stream }: AppendOptions): Promise<never> {
+    return Promise.reject(closeStream(stream, ProglogError.from(caught)));
+  }
+
+  /** Refuses all waiting appends, because another server leads or this one stops. */
+  refuseAll(error: ProglogError): void {
+    for (const waiting of this.#waiting) this.#refuse(waiting, error);
+  }
+
+  async #proposeAfter(earlier: readonly unknown[], waiting: Waiting): Promise<void> {
+    await Promise.all(earlier);
+    const { content, options, resolve } = waiting;
+    try {
+      await this.#check(waiting);
+      if (waiting.refusal === undefined) resolve(this.#deps.propose(content, options));
+    } catch (caught) {
+      this.#refuse(waiting, problemOf(caught));
+    }
+  }
+
+  /** Throws the reason if the append cannot be proposed. */
+  async #check(waiting: Waiting): Promise<void> {
+    const { signal, stream } = waiting.options;
+    const refusal = waiting.refusal ?? (stream && (stream.failed ?? this.#refused.get(stream)));
+    if (refusal !== undefined) throw refusal;
+    if (signal?.aborted === true) throw abortError(signal);
+    for (const unchecked of waiting.unchecked) {
+      await this.#inflate(unchecked, waiting).catch((error: unknown) => {
+        if (unchecked.isOnlyForTime !== true || !(error instanceof ProglogError)) throw error;
+      });
+    }
+  }
+
+  async #inflate(
+    { batch, header, isOnlyForTime = false }: UncheckedBatch,
+    waiting: Waiting,
+  ): Promise<void> {
+    const { inflate } = this.#deps;
+    const codec = header.attributes & BATCH_ATTRIBUTES.codecMask;
+    const isAllowed = isOnlyForTime || codec === BATCH_CODEC.gzip;
+    if (inflate === undefined || !isAllowed) throw unsupportedCompression(codec);
+    let newestMs = -Infinity;
+    const check = new PiecewiseCheck(header, ({ timestampMs }) => {
+      if (timestampMs > newestMs) newestMs = timestampMs;
+    });
+    const take = (piece: Uint8Array): void => {
+      if (waiting.refusal !== undefined) throw waiting.refusal;
+      check.add(piece);
+    };
+    // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
+    const bytesMax = isOnlyForTime ? limits.smallInflatedBytesMax : limits.inflatedBatchBytesMax;
+    const subject = waiting.options.origin?.subject;
+    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
+    check.end();
+    correctNewestTime(batch, header, newestMs);
+  }
+
+  /** Rejects the caller, unless it was answered before. */
+  #refuse(waiting: Waiting, error: ProglogError): void {
+    if (waiting.refusal !== undefined) return;
+    const { stream } = waiting.options;
+    waiting.refusal = closeStream(stream, error);
+    if (stream !== undefined) this.#refused.set(stream, waiting.refusal);
+    waiting.reject(waiting.refusal);
+  }
+}
+
+/** Returns the error for a refused append and closes its stream. */
+function closeStream(stream: AppendStream | undefined, caught: ProglogError): ProglogError {
+  const error = notAppended(caught);
+  if (stream !== undefined) stream.closed ??= error;
+  return error;
+}
+
+function sourcesOf({ origin, stream, stamp }: AppendOptions): readonly Source[] {
+  // A caller without known origin has no order to keep, so it gets a unique source.
+  const caller = origin?.connection ?? stream ?? (origin === undefined ? THIS_PROCESS : {});
+  // Includes the subject: another subject that uses this producer's id must not delay its owner.
+  return stamp === undefined ? [caller] : [caller, `${stamp.id} ${origin?.subject ?? ""}`];
+}
+
+function tooMuchWaits(): ProglogError {
+  const message =
+    "too many compressed batches are waiting for validation; send fewer at once, or use a lower compression ratio";
+  return limitError("compressed_appends", message);
+}
+
+/**
+ * Limits the appends that wait for decompression. Each is charged with the decompressed size that
+ * its batch claims, and at least with `inflationChargePerHeldByte` for each byte that it holds in
+ * memory.
+ *
+ * An owner may use at most as much as remains free after it, so that there is always room for
+ * another owner. A subject can have many owners, so it has a share too.
+ */
+export class InflationBacklog {
+  readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
+  readonly #bytesOf = new Map<unknown, number>();
+
+  /**
+   * Charges the owner. Returns a function that releases the charge, or undefined if there is no
+   * room.
+   */
+  enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
+    const bytes = chargeOf(content);
+    const ownBytes = this.#bytesOf.get(owner) ?? 0;
+    if (ownBytes + bytes > this.#bytes.max - this.#bytes.total) return undefined;
+    if (!this.#bytes.admits(subject, bytes)) return undefined;
+    this.#charge(owner, subject, bytes);
+    return () => this.#charge(owner, subject, -bytes);
+  }
+
+  #charge(owner: unknown, subject: string, bytes: number): void {
+    this.#bytes.add(subject, bytes);
+    const ownBytes = (this.#bytesOf.get(owner) ?? 0) + bytes;
+    if (ownBytes === 0) this.#bytesOf.delete(owner);
+    else this.#bytesOf.set(owner, ownBytes);
+  }
+}
+
+function chargeOf(content: Content): number {
+  const heldBytes = limits.inflationChargePerHeldByte * proposalBytes(content);
+  // Batches are decompressed one after the other.
+  return Math.max(heldBytes, ...batchesIn(content).map(claimedBytes));
+}
+
+function batchesIn(content: Content): readonly Uint8Array[] {
+  if (content.kind === "batch") return [content.batch];
+  return content.kind === "batches" ? content.batches.map(({ batch }) => batch) : [];
+}
+
+function claimedBytes(batch: Uint8Array): number {
+  // Only gzip claims a size.
+  if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
+  const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
+  return Math.min(claimed, limits.inflatedBatchBytesMax);
+}

@@ -1,0 +1,385 @@
+import { assert, isInternalName, ProglogError, recordSize, Shares, Turns } from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendStream,
+  AppendTarget,
+  ProducerIdentity,
+  ProducerStamp,
+  RecordInput,
+  TargetedBatch,
+  TransactionalAppend,
+  TransactionResult,
+} from "#base";
+import { OPEN_BYTES } from "#storage/log";
+import type { LogStart, TopicRequest } from "#storage/log";
+import * as limits from "../limits.ts";
+import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
+import type { TransactionRequest } from "../transactions/rules.ts";
+import { leaderTarget } from "./checks.ts";
+import type { CompactionContent } from "./compaction-rules.ts";
+import { PendingAppends, turnsOfAppend } from "./pending.ts";
+
+/** The content of a proposal. */
+export type Content =
+  | RecordContent
+  | RecordsContent
+  | BatchContent
+  | BatchesContent
+  | ProducerContent
+  | LogStartContent
+  | TopicContent
+  | RemovalContent
+  | TransactionContent
+  | CompactionContent;
+
+/** A single record; the server creates the batch. */
+export interface RecordContent {
+  readonly kind: "record";
+  readonly record: RecordInput;
+}
+
+/** Single records for one partition, without stamps and expected offsets. They fit into one batch. */
+export interface RecordsContent {
+  readonly kind: "records";
+  readonly records: readonly RecordInput[];
+  /** In the same order, set when the proposal is decided. */
+  answers: readonly AppendAnswer[] | undefined;
+}
+
+/** A validated batch from a client. */
+export interface BatchContent {
+  readonly kind: "batch";
+  readonly batch: Uint8Array;
+  readonly recordCount: number;
+  /** With this, the batch has a stamp and the attribute of transactions. */
+  readonly transaction?: TransactionalAppend | undefined;
+}
+
+/** A request about a transaction. */
+export interface TransactionContent {
+  readonly kind: "transaction";
+  readonly asked: TransactionRequest;
+  /** Set when the proposal is decided: see `TransactionStep`. */
+  producer: ProducerIdentity | undefined;
+  /** The results of the open transactions that its entries end. */
+  readonly ended: TransactionResult[];
+}
+
+/** Validated batches for several partitions of topics. All of them are appended, or none. */
+export interface BatchesContent {
+  readonly kind: "batches";
+  readonly batches: readonly TargetedBatch[];
+  /** In the same order, set when the proposal is decided. */
+  appended: readonly AppendedBatch[] | undefined;
+}
+
+/** Creates, changes or deletes a topic. */
+export interface TopicContent {
+  readonly kind: "topic";
+  readonly request: TopicRequest;
+}
+
+/** Removes the oldest records of partitions, or erases records. */
+export interface RemovalContent {
+  readonly kind: "removal";
+  /** As by `encodeRemovals`. */
+  readonly payload: Uint8Array;
+}
+
+/** Creates a producer. */
+export interface ProducerContent {
+  readonly kind: "producer";
+  readonly name: string;
+  /** Set when the proposal is decided. */
+  identity: ProducerIdentity | undefined;
+}
+
+/** A new log start or retention rule. */
+export interface LogStartContent {
+  readonly kind: "logStart";
+  /** Called when the proposal is decided, so that it takes earlier decisions into account. */
+  readonly plan: () => LogStart;
+}
+
+/** Whether a repeated batch has the same records as the original, or why this is unknown. */
+export type Outcome = "same" | "other" | ProglogError;
+
+/** The overhead of a proposal in bytes: entry, batch and object. */
+const PROPOSAL_BYTES = 128;
+
+/** An append from its arrival until its answer. */
+export class Proposal {
+  readonly content: Content;
+  /** As `ProducerTable` knows it: see `TRANSACTIONAL_EPOCHS`. */
+  readonly stamp: ProducerStamp | undefined;
+  readonly expectedOffset: number | undefined;
+  /** The partition of a topic; undefined for `default`. */
+  readonly to: AppendTarget | undefined;
+  readonly stream: AppendStream | undefined;
+  /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
+  readonly adoptsProducer: boolean;
+  /** The caller's subject, to which its producers and its new topics count. */
+  readonly subject: string | undefined;
+  /** The size as used by all limits. */
+  readonly bytes: number;
+  /** The number of appends that it stands for in all limits. */
+  readonly count: number;
+  /** Removed after the caller was answered because of an abort. */
+  signal: AbortSignal | undefined;
+
+  /** The result. It is sent when the entry at `waitIndex` is committed. */
+  answer: AppendAnswer | undefined = undefined;
+  refusal: ProglogError | undefined = undefined;
+  waitIndex = 0;
+  /** The result of comparing the records with those of the entry with the same producer stamp. */
+  comparison:
+    { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
+    undefined;
+
+  readonly #resolve: (answer: AppendAnswer) => void;
+  readonly #reject: (error: ProglogError) => void;
+
+  constructor(
+    content: Content,
+    bytes: number,
+    options: AppendOptions,
+    resolve: (answer: AppendAnswer) => void,
+    reject: (error: ProglogError) => void,
+  ) {
+    this.content = content;
+    const { stamp } = options;
+    this.stamp =
+      stamp !== undefined && content.kind === "batch" && content.transaction !== undefined
+        ? { id: stamp.id, epoch: stamp.epoch + TRANSACTIONAL_EPOCHS, sequence: stamp.sequence }
+        : stamp;
+    this.expectedOffset = options.expectedOffset;
+    this.to = leaderTarget(options.to);
+    this.stream = options.stream;
+    this.adoptsProducer = options.adoptsProducer === true;
+    this.subject = options.origin?.subject;
+    this.signal = options.signal;
+    this.bytes = bytes;
+    this.count = content.kind === "records" ? content.records.length : 1;
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  /** Whether its records may share a batch with others: there is no stamp and no expected offset. */
+  get isPackable(): boolean {
+    return (
+      (this.content.kind === "record" || this.content.kind === "records") &&
+      this.stamp === undefined &&
+      this.expectedOffset === undefined &&
+      this.stream?.failed === undefined
+    );
+  }
+
+  /** Refuses the proposal, and from now on all later ones on the same stream. */
+  refuse(error: ProglogError, waitIndex: number): void {
+    this.refusal = error;
+    this.waitIndex = waitIndex;
+    if (this.stream !== undefined) this.stream.failed ??= error;
+  }
+
+  /** Answers the caller with the decided result. */
+  settle(): void {
+    if (this.refusal !== undefined) this.#reject(this.refusal);
+    else if (this.answer !== undefined) this.#resolve(this.answer);
+  }
+
+  /** Rejects the caller because the decided result did not take effect. */
+  fail(error: ProglogError): void {
+    if (this.stream !== undefined) this.stream.failed ??= error;
+    this.#reject(error);
+  }
+
+  /** Rejects a caller whose signal was aborted. The append itself continues. */
+  abandonIfAborted(): boolean {
+    if (this.signal?.aborted !== true) return false;
+    this.#reject(ProglogError.from(this.signal.reason, "CANCELLED"));
+    this.signal = undefined;
+    return true;
+  }
+}
+
+/** Whether two appends are for the same partition. */
+export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | undefined): boolean {
+  return (
+    a === b ||
+    (a?.topic === b?.topic &&
+      a?.partition === b?.partition &&
+      a?.partitionCount === b?.partitionCount)
+  );
+}
+
+/** The size of a content as used by all limits. */
+export function proposalBytes(content: Content): number {
+  switch (content.kind) {
+    case "record":
+      return PROPOSAL_BYTES + recordSize(content.record);
+    case "records":
+      return content.records.reduce((sum, record) => sum + PROPOSAL_BYTES + recordSize(record), 0);
+    case "batch":
+      return PROPOSAL_BYTES + content.batch.length;
+    case "producer":
+      return PROPOSAL_BYTES + limits.producerNameBytesMax;
+    case "batches":
+      return content.batches.reduce((sum, { batch }) => sum + PROPOSAL_BYTES + batch.length, 0);
+    case "transaction":
+      return PROPOSAL_BYTES + requestBytes(content.asked);
+    case "compaction":
+      return PROPOSAL_BYTES + (content.step.kind === "batches" ? content.step.payload.length : 0);
+    case "logStart":
+    case "topic":
+    case "removal":
+      return PROPOSAL_BYTES;
+  }
+}
+
+function requestBytes({ kind, request }: TransactionRequest): number {
+  const { length } = request.transactionalId;
+  if (kind === "add") return length + request.partitions.length * OPEN_BYTES.partition;
+  return kind === "offsets" ? length + request.entry.length : length;
+}
+
+/**
+ * Undecided appends. Subjects take turns, and the appends of each keep their order of arrival. The queue
+ * also counts unanswered appends that were removed from it, in `PendingAppends`.
+ *
+ * An append that cannot be decided yet is set aside, with the later appends that must not overtake
+ * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
+ * may overtake each other, because the producer's sequences define the order.
+ */
+export class ProposalQueue {
+  readonly #waiting = new Turns<Proposal>();
+  readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
+  readonly #pending = new PendingAppends();
+  /** The unanswered deletions of topics and changes of their partitions, by name. */
+  readonly #changes = new Shares();
+  /** Each has the proposals that it has set aside. */
+  readonly #holds = new Map<Hold, Proposal[]>();
+
+  /** The number of queued proposals, without those set aside. */
+  get length(): number {
+    return this.#waiting.length;
+  }
+
+  /** The number of appends without an answer, in the queue or not. */
+  get unanswered(): number {
+    return this.#pending.count;
+  }
+
+  hasRoomFor(content: Content, bytes: number, options: AppendOptions): boolean {
+    return (
+      isOfServer(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
+    );
+  }
+
+  isChanging(topic: string): boolean {
+    return this.#changes.of(topic) > 0;
+  }
+
+  push(proposal: Proposal): void {
+    this.#waiting.push(proposal.subject ?? "", proposal);
+    this.#count(proposal, 1);
+  }
+
+  peek(): Proposal | undefined {
+    return this.#waiting.peek();
+  }
+
+  /** Removes the first proposal. It counts as unanswered until `answered`. */
+  shift(): Proposal | undefined {
+    const first = this.#waiting.peek();
+    return first && this.#waiting.shift(turnsOfAppend(first.count, first.bytes));
+  }
+
+  /** Whether a proposal must be set aside: it must not overtake one that was, or a hold applies to it. */
+  isHeldUp(proposal: Proposal): boolean {
+    if (this.#aside.size > 0 && this.#aside.has(rowOf(proposal))) return true;
+    if (this.#holds.size === 0) return false;
+    const { to, content, stream } = proposal;
+    const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
+    for (const [{ topic, partition, except }, held] of this.#holds) {
+      const isThere = targets.some((each) => each?.topic === topic && each.partition === partition);
+      if (!isThere || stream === except) continue;
+      held.push(proposal);
+      return true;
+    }
+    return false;
+  }
+
+  /** Returns the function that ends the hold. */
+  hold(hold: Hold): () => void {
+    const held: Proposal[] = [];
+    this.#holds.set(hold, held);
+    return () => {
+      this.#holds.delete(hold);
+      for (const proposal of held.splice(0).reverse()) this.restore(proposal);
+    };
+  }
+
+  /** Sets the first proposal aside until `restore`. */
+  setAside(): void {
+    const proposal = this.shift();
+    assert(proposal !== undefined, "the queue is not empty");
+    const row = this.#aside.get(rowOf(proposal));
+    if (row === undefined) this.#aside.set(rowOf(proposal), [proposal]);
+    else row.push(proposal);
+  }
+
+  /**
+   * Returns a proposal and those behind it to the front of the queue. Ignored if it was answered
+   * meanwhile.
+   */
+  restore(proposal: Proposal): void {
+    const row = this.#aside.get(rowOf(proposal));
+    if (row?.[0] !== proposal) return;
+    this.#aside.delete(rowOf(proposal));
+    for (const each of row.reverse()) this.#waiting.unshift(each.subject ?? "", each);
+  }
+
+  restoreAll(): void {
+    for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
+  }
+
+  answered(proposal: Proposal): void {
+    this.#count(proposal, -1);
+  }
+
+  *[Symbol.iterator](): Generator<Proposal, void> {
+    for (const row of this.#aside.values()) yield* row;
+    yield* this.#waiting;
+  }
+
+  #count({ subject = "", count, bytes, content }: Proposal, sign: 1 | -1): void {
+    this.#pending.add(subject, sign * count, sign * bytes);
+    if (content.kind !== "topic") return;
+    const { request } = content;
+    const isReshaped = request.kind === "set" && request.partitions !== undefined;
+    if (isReshaped || request.kind === "delete") this.#changes.add(request.name, sign);
+  }
+}
+
+/**
+ * Rounds of compaction and the state of groups have limits of their own. A refusal would discard all the
+ * work of a round, or fail the groups of all subjects.
+ */
+function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
+  if (content.kind === "compaction") return true;
+  const target = content.kind === "batches" ? content.batches[0]?.to : to;
+  return origin === undefined && target !== undefined && isInternalName(target.topic);
+}
+
+/** The appends to a partition wait, except those of one stream. */
+export interface Hold {
+  readonly topic: string;
+  readonly partition: number;
+  readonly except: AppendStream;
+}
+
+function rowOf({ stream, stamp }: Proposal): AppendStream | number | undefined {
+  return stream ?? stamp?.id;
+}

@@ -1,0 +1,82 @@
+import type { ProglogError } from "#base";
+import type { Proposal, ProposalQueue } from "./proposals.ts";
+
+interface Round {
+  /** The id of the confirming round; undefined until the round has started. */
+  readId: number | undefined;
+  confirmed: boolean;
+  readonly proposals: Proposal[];
+}
+
+/**
+ * Refusals that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the
+ * entries that they depend on are committed, and a quorum has confirmed that this replica was still
+ * the leader after the request arrived. The same holds for answers about transactions that need no entry.
+ */
+export class Refusals {
+  readonly #queue: ProposalQueue;
+  #rounds: Round[] = [];
+  /** Refused in this turn; one round confirms them all. */
+  #fresh: Proposal[] = [];
+
+  constructor(queue: ProposalQueue) {
+    this.#queue = queue;
+  }
+
+  add(proposal: Proposal): void {
+    this.#fresh.push(proposal);
+  }
+
+  /**
+   * Called at the end of a turn. `begin` starts a round and returns its id, or undefined if this is
+   * not possible now.
+   */
+  seal(begin: () => number | undefined): void {
+    if (this.#fresh.length > 0) {
+      this.#rounds.push({ readId: undefined, confirmed: false, proposals: this.#fresh });
+      this.#fresh = [];
+    }
+    for (const round of this.#rounds) round.readId ??= begin();
+  }
+
+  confirmed(readId: number, committedIndex: number): void {
+    for (const round of this.#rounds) if (round.readId === readId) round.confirmed = true;
+    this.commit(committedIndex);
+  }
+
+  /** Sends the refusals that are confirmed and committed. */
+  commit(committedIndex: number): void {
+    if (this.#rounds.length === 0) return;
+    for (const { confirmed, proposals } of this.#rounds) {
+      if (!confirmed) continue;
+      const left = proposals.filter((proposal) => proposal.waitIndex > committedIndex);
+      for (const proposal of proposals) {
+        if (proposal.waitIndex <= committedIndex) this.#tell(proposal);
+      }
+      proposals.splice(0, proposals.length, ...left);
+    }
+    this.#rounds = this.#rounds.filter(({ proposals }) => proposals.length > 0);
+  }
+
+  /**
+   * Leadership was lost: nothing was appended, and the reason for the refusal may no longer hold.
+   */
+  fail(error: ProglogError): void {
+    const proposals = [...this.#rounds.flatMap((round) => round.proposals), ...this.#fresh];
+    this.#rounds = [];
+    this.#fresh = [];
+    for (const proposal of proposals) {
+      this.#queue.answered(proposal);
+      proposal.fail(error);
+    }
+  }
+
+  *[Symbol.iterator](): Generator<Proposal, void> {
+    for (const { proposals } of this.#rounds) yield* proposals;
+  }
+
+  #tell(proposal: Proposal): void {
+    this.#queue.answered(proposal);
+    proposal.settle();
+  }
+}

@@ -1,0 +1,59 @@
+import { Shares } from "#base";
+import type { TopicTable } from "#storage/log";
+import * as limits from "../limits.ts";
+
+/** More than a topic without settings needs in the state of the log. */
+const TOPIC_BYTES_MAX = 512;
+
+type TableSize = Pick<TopicTable, "partitionCount" | "encodedBytes">;
+
+/** The used part of the table of topics: of its partitions or of its bytes, whichever is larger. */
+export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): number {
+  return Math.max(partitionCount / limits.partitionsMax, encodedBytes / limits.topicStateBytesMax);
+}
+
+/**
+ * Counts the topics that each subject has created on first use under this leader, and divides the
+ * reserve beyond the limit of topics among them. The log does not store who created a topic.
+ */
+export class TopicCreators {
+  readonly #creatorByTopic = new Map<string, string>();
+  readonly #countByCreator = new Shares();
+
+  created(topic: string, subject: string): void {
+    this.#creatorByTopic.set(topic, subject);
+    this.#countByCreator.add(subject, 1);
+  }
+
+  deleted(topic: string): void {
+    const subject = this.#creatorByTopic.get(topic);
+    if (subject === undefined) return;
+    this.#creatorByTopic.delete(topic);
+    this.#countByCreator.add(subject, -1);
+  }
+
+  clear(): void {
+    this.#creatorByTopic.clear();
+    this.#countByCreator.clear();
+  }
+
+  countOf(subject: string): number {
+    return this.#countByCreator.of(subject);
+  }
+
+  largest(): string | undefined {
+    return this.#countByCreator.largest;
+  }
+
+  /**
+   * Whether a subject may create a topic in a full table: it has created fewer than are left in the
+   * reserve. So the subject that filled the table gets none, and every other leaves half.
+   */
+  mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
+    const beyond = Math.max(
+      partitionCount - limits.partitionsMax,
+      (encodedBytes - limits.topicStateBytesMax) / TOPIC_BYTES_MAX,
+    );
+    return this.countOf(subject) < limits.topicsReserved - beyond;
+  }
+}

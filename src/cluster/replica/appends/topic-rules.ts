@@ -1,0 +1,275 @@
+import {
+  COMPACTION_LEVEL,
+  CONSUMERS_LEVEL,
+  CONSUMERS_TOPIC,
+  CONSUMERS_TOPIC_SETTINGS,
+  isInternalName,
+  otherPartitionCount,
+  ProglogError,
+  settingsOfClient,
+  TOPICS_LEVEL,
+  TRANSACTIONS_LEVEL,
+  unknownPartition,
+  unknownTopic,
+  withFields,
+} from "#base";
+import type { AppendTarget } from "#base";
+import { ENTRY_TYPE, planChange } from "#storage/log";
+import type { EntryType, Partition, TopicChange, TopicRequest } from "#storage/log";
+import type { ReplicaLog } from "../dependencies.ts";
+import { ownerOf } from "../producers/codec.ts";
+import type { DecisionRound } from "./append-rules.ts";
+import { compactionEntry } from "./compaction-rules.ts";
+import type { CompactionContent } from "./compaction-rules.ts";
+import type { Proposal, RemovalContent } from "./proposals.ts";
+import type { TopicCreators } from "./topic-creators.ts";
+
+export interface OlderServer {
+  readonly name: string;
+  /** False if it has not named any level to this process, so that it may well be new enough. */
+  readonly hasAnswered: boolean;
+}
+
+/** The servers that have not said that their version supports a feature level. */
+export type OlderServers = (level: number) => readonly OlderServer[];
+
+export type CleanupContent = RemovalContent | CompactionContent;
+
+export interface TopicRulesDeps {
+  readonly log: Pick<ReplicaLog, "control" | "topics">;
+  readonly olderServers: OlderServers;
+  readonly creators: TopicCreators;
+}
+
+/** Finds the topics of appends, and decides whether a topic can be created. */
+export class TopicRules {
+  readonly #deps: TopicRulesDeps;
+  /** An unknown topic was compared with the others in this turn. */
+  #hasCompared = false;
+  #term = 0;
+
+  constructor(deps: TopicRulesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this before the decisions of a turn. */
+  beginTurn(term: number): void {
+    // Other leaders may have deleted topics meanwhile.
+    if (term !== this.#term) this.#deps.creators.clear();
+    this.#term = term;
+    this.#hasCompared = false;
+  }
+
+  /**
+   * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
+   * data, if there is one. The number of partitions of a batch that `mayRepeat` an earlier one is
+   * not checked: call `misplacement` once it is known to be new.
+   */
+  partitionFor(
+    to: AppendTarget,
+    subject: string | undefined,
+    admission?: ProglogError,
+    mayRepeat = false,
+  ): Partition | ProglogError {
+    const { topics } = this.#deps.log;
+    const topic = topics.named(to.topic);
+    if (topic !== undefined) {
+      const partition = topic.partitions[to.partition];
+      if (mayRepeat && partition !== undefined) return partition;
+      const count = topic.partitions.length;
+      return misplacement(to, count) ?? partition ?? unknownPartition(to, count);
+    }
+    if (to.create === true) {
+      const created = admission ?? this.#creation(to.topic, subject);
+      if (created instanceof ProglogError) return created;
+      if (to.partition !== 0) return needsPartitions(to);
+    }
+    // A turn can refuse thousands of appends, and looking for a similar name takes milliseconds.
+    const names = this.#hasCompared ? [] : topics.names;
+    this.#hasCompared = true;
+    return unknownTopic(to.topic, names);
+  }
+
+  /**
+   * The entries that create the missing topics of an append that asks for it. The log must get each
+   * before the next one is taken, so that the limits count it.
+   */
+  *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
+    const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
+    const names = new Set<string>();
+    for (const each of targets) if (each?.create === true) names.add(each.topic);
+    // A new topic has only partition 0, so an append to another one is refused, and creates nothing.
+    // If keys chose the partition, the refusal names the new number, and they are placed again.
+    for (const each of targets) {
+      if (each === undefined || each.partitionCount !== undefined) continue;
+      if (each.partition !== 0) names.delete(each.topic);
+    }
+    for (const name of names) {
+      if (this.#deps.log.topics.named(name) !== undefined) continue;
+      const created = this.#creation(name, subject);
+      if (created instanceof ProglogError) continue;
+      if (ownerOf(subject) !== "") this.#deps.creators.created(name, ownerOf(subject));
+      yield created;
+    }
+  }
+
+  /** The entry for an operator's request. Throws the errors of `planChange`. */
+  plan(request: TopicRequest): TopicChange | undefined {
+    const planned = this.#planned(request);
+    const change = planned && this.#allowed(planned);
+    if (change?.kind === "delete") this.#deps.creators.deleted(request.name);
+    const creator = request.kind === "create" ? ownerOf(request.creator) : "";
+    if (creator !== "") this.#deps.creators.created(request.name, creator);
+    return change;
+  }
+
+  /** The server's own topics may use the reserve, and only its requests change its notes. */
+  #planned(request: TopicRequest): TopicChange | undefined {
+    const { topics } = this.#deps.log;
+    if (request.kind === "delete") return planChange(request, topics);
+    const { kind, name, settings = {}, creator } = request;
+    if (request.isOfServer !== true) {
+      const present = kind === "set" ? topics.named(name)?.settings : undefined;
+      const allowed = settingsOfClient(name, settings, present);
+      return planChange(withFields(request, { settings: allowed }), topics);
+    }
+    try {
+      return planChange(request, topics);
+    } catch (caught) {
+      const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
+      if (kind !== "create" || !isFull || !this.#mayUseReserve(name, creator)) throw caught;
+      return { kind, name, partitions: 1, settings };
+    }
+  }
+
+  /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */
+  cleanupEntry(
+    content: CleanupContent,
+    round: DecisionRound,
+  ): { readonly level: number; readonly type: EntryType; readonly payload: Uint8Array } {
+    // Records of `default` can be erased before there is a topic.
+    const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
+    this.checkAllowed(level);
+    if (content.kind === "removal") {
+      return { level, type: ENTRY_TYPE.removal, payload: content.payload };
+    }
+    return { level, ...compactionEntry(content, round, this.#deps.log.topics) };
+  }
+
+  /** The change as it is stored. Throws unless all servers support it. */
+  #allowed(change: TopicChange): TopicChange {
+    // Deleting must always be possible, because it makes room.
+    if (change.kind === "delete") return change;
+    this.checkAllowed(levelOf(change));
+    if (change.kind !== "create" || change.name !== CONSUMERS_TOPIC) return change;
+    return { kind: "create", name: change.name, partitions: 1, settings: CONSUMERS_TOPIC_SETTINGS };
+  }
+
+  #creation(name: string, subject: string | undefined): TopicChange | ProglogError {
+    try {
+      return this.#planCreation(name, subject);
+    } catch (caught) {
+      return ProglogError.from(caught);
+    }
+  }
+
+  #planCreation(name: string, subject: string | undefined): TopicChange {
+    try {
+      return this.plan({ kind: "create", name }) as TopicChange;
+    } catch (caught) {
+      const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
+      if (!isFull || !this.#mayUseReserve(name, subject)) throw caught;
+      return this.#allowed({
+        kind: "create",
+        name,
+        partitions: 1,
+        settings: settingsOfClient(name, {}),
+      });
+    }
+  }
+
+  /** Clients without an identity cannot be told apart, so they have no share. */
+  #mayUseReserve(name: string, subject: string | undefined): boolean {
+    if (isInternalName(name)) return true;
+    const { creators, log } = this.#deps;
+    const owner = ownerOf(subject);
+    return owner !== "" && creators.mayUseReserve(owner, log.topics);
+  }
+
+  /** See `levelRefusal`. */
+  refusalOf(level: number): ProglogError | undefined {
+    return levelRefusal(level, this.#deps);
+  }
+
+  /** Throws unless all servers support the feature level. */
+  checkAllowed(level: number): void {
+    const refusal = this.refusalOf(level);
+    if (refusal !== undefined) throw refusal;
+  }
+}
+
+/** The reason to refuse keys that were placed for another number of partitions, if they were. */
+export function misplacement(
+  to: AppendTarget | undefined,
+  count: number,
+): ProglogError | undefined {
+  if (to?.partitionCount === undefined || to.partitionCount === count) return undefined;
+  return otherPartitionCount(to.topic, to.partitionCount, count);
+}
+
+/** The feature level that a log needs for a change. */
+export function levelOf(change: TopicChange): number {
+  const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
+  return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
+}
+
+/** Why the log cannot be raised to a feature level; undefined if it can, or has it. */
+export function levelRefusal(
+  level: number,
+  { log, olderServers }: Pick<TopicRulesDeps, "log" | "olderServers">,
+): ProglogError | undefined {
+  const older = log.control.featureLevel < level ? olderServers(level) : [];
+  if (older.length === 0) return undefined;
+  const names = older.map(({ name }) => name);
+  const isTooOld = older.some(({ hasAnswered }) => hasAnswered);
+  return isTooOld ? needsUpgrade(level, names) : needsAnswer(level, names);
+}
+
+function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
+  return new ProglogError(
+    "UNKNOWN_LOG",
+    `there is no topic "${topic}", and an append creates only partition 0: to use partition ${partition}, create the topic with its number of partitions first`,
+    { details: { topic, partition: String(partition) }, notAppended: true },
+  );
+}
+
+const FEATURES: Readonly<Record<number, string>> = {
+  [TOPICS_LEVEL]: "topics",
+  [CONSUMERS_LEVEL]: "consumers",
+  [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
+  [COMPACTION_LEVEL]: "rounds of compaction",
+};
+
+function featureOf(level: number): string {
+  return FEATURES[level] ?? "newer features";
+}
+
+/** It can be repeated: the servers may only be starting. */
+function needsAnswer(level: number, names: readonly string[]): ProglogError {
+  const servers = names.toSorted();
+  return new ProglogError(
+    "UNAVAILABLE",
+    `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start or remove the absent servers`,
+    { details: { servers: servers.join(",") }, notAppended: true },
+  );
+}
+
+/** A feature is refused as long as a server would not understand it. */
+export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
+  const servers = names.toSorted();
+  return new ProglogError(
+    "UNAVAILABLE",
+    `${featureOf(level)} need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
+    { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
+  );
+}

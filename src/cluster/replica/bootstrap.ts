@@ -1,0 +1,153 @@
+import { ProglogError } from "#base";
+import type { Configuration, ConfigurationMember } from "#base";
+import * as limits from "./limits.ts";
+
+/** A proposed cluster: its id and initial members. */
+export interface Proposal {
+  /** 128 random bits as 32 hexadecimal digits; also identifies the proposal. */
+  readonly clusterId: string;
+  readonly proposer: ConfigurationMember;
+  /** Sorted by name; includes the proposer. */
+  readonly members: readonly ConfigurationMember[];
+}
+
+/**
+ * The durable bootstrap state of a server. `proposed`: it has sent a proposal and not decided yet.
+ * `granted`: it has accepted another server's proposal and waits for the outcome.
+ */
+export type BootstrapState =
+  | { readonly kind: "idle" }
+  | { readonly kind: "proposed" | "granted" | "committed"; readonly proposal: Proposal };
+
+export const IDLE: BootstrapState = { kind: "idle" };
+
+export type Outcome = "committed" | "aborted" | "open";
+
+/** A server that waits for a cluster, as reported by itself. */
+export interface Waiting {
+  readonly member: ConfigurationMember;
+  /** The number of servers that it expects; 0 if it waits to be added to a cluster. */
+  readonly expect: number;
+  /** The server belongs to a cluster or has a log. */
+  readonly hasState: boolean;
+}
+
+/** The next step: create a cluster, let another server create it, or wait for the given reason. */
+export type BootstrapPlan =
+  | { readonly kind: "propose" | "follow"; readonly members: readonly ConfigurationMember[] }
+  | { readonly kind: "wait"; readonly reason: string };
+
+/**
+ * Decides whether the visible servers, including this one, form a cluster. The servers with the
+ * lowest names are its members. If any visible server has state, a cluster exists already, and this
+ * server waits to be added.
+ */
+export function planBootstrap(own: Waiting, others: readonly Waiting[]): BootstrapPlan {
+  const there = others.find(({ hasState }) => hasState);
+  if (there !== undefined)
+    return wait(`${there.member.name} belongs to a cluster; waiting to be added to it`);
+  const { expect } = own;
+  const other = others.find((each) => each.expect !== 0 && each.expect !== expect);
+  if (other !== undefined) {
+    return wait(
+      `${other.member.name} expects ${other.expect} servers, but this server expects ${expect}`,
+    );
+  }
+  const all = [own, ...others.filter((each) => each.expect === expect)].map(({ member }) => member);
+  const names = new Set(all.map(({ name }) => name));
+  if (names.size < all.length) return wait("two servers have the same name");
+  if (all.length < expect) return wait(`${all.length} of ${expect} expected servers are present`);
+  const members = all.toSorted((a, b) => (a.name < b.name ? -1 : 1)).slice(0, expect);
+  const isFirst = members[0]?.replicaId === own.member.replicaId;
+  return { kind: isFirst ? "propose" : "follow", members };
+}
+
+function wait(reason: string): BootstrapPlan {
+  return { kind: "wait", reason };
+}
+
+/** All members are voters. The result is the same on every server. */
+export function initialConfiguration({ members }: Proposal): Configuration {
+  const voters = members.map(({ replicaId, name }) => ({ replicaId, name }));
+  return { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+}
+
+/**
+ * The response to a proposal, with the state that must be durable before the response is sent. A
+ * server grants one proposal until it learns that the proposal was aborted.
+ */
+export function grant(
+  state: BootstrapState,
+  proposal: Proposal,
+  own: { readonly replicaId: number; readonly hasState: boolean },
+): { readonly granted: boolean; readonly state: BootstrapState } {
+  const isMeant = proposal.members.some(({ replicaId }) => replicaId === own.replicaId);
+  // A repeated request: the response was lost.
+  const isSame = state.kind === "granted" && state.proposal.clusterId === proposal.clusterId;
+  if (isSame) return { granted: true, state };
+  if (!isMeant || own.hasState || state.kind !== "idle") return { granted: false, state };
+  return { granted: true, state: { kind: "granted", proposal } };
+}
+
+/** The state of a server that granted a proposal, after it learned the outcome. */
+export function decide(state: BootstrapState, clusterId: string, outcome: Outcome): BootstrapState {
+  if (state.kind !== "granted" || state.proposal.clusterId !== clusterId) return state;
+  if (outcome === "open") return state;
+  return outcome === "aborted" ? IDLE : { kind: "committed", proposal: state.proposal };
+}
+
+/** The proposer's answer to a question about the outcome. An unknown proposal was aborted. */
+export function outcomeOf(state: BootstrapState, clusterId: string): Outcome {
+  if (state.kind === "idle" || state.proposal.clusterId !== clusterId) return "aborted";
+  if (state.kind === "committed") return "committed";
+  return state.kind === "proposed" ? "open" : "aborted";
+}
+
+/** The format of `bootstrap.json` and of bootstrap messages. */
+export function encodeBootstrap(value: BootstrapState | Proposal): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify(value));
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the bytes are invalid. */
+export function decodeBootstrapState(bytes: Uint8Array): BootstrapState {
+  const { kind, proposal } = objectOf(bytes);
+  if (kind === "idle") return IDLE;
+  if (kind !== "proposed" && kind !== "granted" && kind !== "committed") throw malformed();
+  return { kind, proposal: proposalOf(proposal) };
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the bytes are invalid. */
+export function decodeProposal(bytes: Uint8Array): Proposal {
+  return proposalOf(objectOf(bytes));
+}
+
+function proposalOf(value: unknown): Proposal {
+  const { clusterId, proposer, members } = (value ?? {}) as Partial<Record<string, unknown>>;
+  if (typeof clusterId !== "string" || !/^[0-9a-f]{32}$/.test(clusterId)) throw malformed();
+  if (!Array.isArray(members) || members.length > limits.raftMembersMax) throw malformed();
+  return { clusterId, proposer: memberOf(proposer), members: members.map(memberOf) };
+}
+
+function memberOf(value: unknown): ConfigurationMember {
+  const { replicaId, name } = (value ?? {}) as Partial<Record<string, unknown>>;
+  const isId = typeof replicaId === "number" && Number.isSafeInteger(replicaId) && replicaId > 0;
+  if (!isId || typeof name !== "string" || name === "") throw malformed();
+  return { replicaId, name };
+}
+
+function objectOf(bytes: Uint8Array): Partial<Record<string, unknown>> {
+  try {
+    const value: unknown = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    if (typeof value === "object" && value !== null) return value;
+  } catch {
+    // Reported below.
+  }
+  throw malformed();
+}
+
+function malformed(): ProglogError {
+  return new ProglogError(
+    "UNSUPPORTED_FORMAT",
+    "a bootstrap proposal cannot be decoded; it may come from a newer version",
+  );
+}

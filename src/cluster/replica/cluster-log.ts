@@ -1,0 +1,470 @@
+import {
+  AssertionError,
+  ProglogError,
+  readBatchHeader,
+  silentObserver,
+  spanErrorOf,
+  systemClock,
+  systemRandom,
+  withFields,
+} from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  AppendOutcome,
+  Clock,
+  Labels,
+  Observer,
+  Isolation,
+  ProducerIdentity,
+  Random,
+  ReclaimStatus,
+  RecordInput,
+  ServersInfo,
+  Span,
+  TargetedBatch,
+  TopicPartition,
+  TopicState,
+} from "#base";
+import { partitionNamed, topicNamed, topicWithId } from "#storage/log";
+import type { PartitionId, PartitionRecords, TopicTable } from "#storage/log";
+import type { ReplicaId } from "#cluster/raft";
+import { leaderTarget, refuseEarly } from "./appends/checks.ts";
+import { LeaderWait } from "./forward/leader-wait.ts";
+import { ForwardedAppends } from "./forward/receiver.ts";
+import type { ResumeTrace } from "./forward/receiver.ts";
+import { Forwarder } from "./forward/sender.ts";
+import type { AskLeader } from "./forward/sender.ts";
+import type { AppendAllOptions } from "./options.ts";
+import type { Replica } from "./replica.ts";
+import type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
+
+const FROM_MEMORY: Labels = { from: "memory" };
+const FROM_DISK: Labels = { from: "disk" };
+
+/** Controls whether this server accepts appends, and counts the unanswered ones. */
+export interface AppendGate {
+  /**
+   * Returns the reason to refuse an append. If undefined, the append is accepted and counted until
+   * `leave`. `count`: the number of appends, by default one.
+   */
+  enter(count?: number): ProglogError | undefined;
+  leave(count?: number): void;
+}
+
+export interface ClusterLogOptions {
+  readonly ask: AskLeader;
+  readonly gate: AppendGate;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  readonly observer?: Observer | undefined;
+  /**
+   * Creates the span of an append below the span of its call; returns undefined if it is not
+   * traced.
+   */
+  readonly trace?: ((call: Span) => Span | undefined) | undefined;
+  readonly resumeTrace?: ResumeTrace | undefined;
+  /** See `Topics.readRefusal`. Default: reads are always answered. */
+  readonly readRefusal?: (() => ProglogError | undefined) | undefined;
+  /** Default: `setImmediate`. */
+  readonly schedule?: ((task: () => void) => void) | undefined;
+}
+
+/**
+ * The topics of the cluster for the clients of this server: `Topics` of the services. Appends are
+ * forwarded to the leader; reads are served locally. Both are measured.
+ *
+ * An append that fails because of an election is retried for a short time (`LeaderWait`).
+ */
+export class ClusterLog {
+  /** Changes are not forwarded, because only the leader has connections of transactional producers. */
+  readonly transactions: ReplicaTransactions;
+  readonly readRefusal: () => ProglogError | undefined;
+  readonly #replica: Replica;
+  readonly #gate: AppendGate;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #trace: (call: Span) => Span | undefined;
+  readonly #forwarder: Forwarder;
+  readonly #forwarded: ForwardedAppends;
+  readonly #wait: LeaderWait;
+  readonly #partitionDeps: PartitionDeps;
+  /** One object for each partition, so that its readers share their work. */
+  readonly #partitions = new WeakMap<PartitionId, ReplicaPartition>();
+
+  constructor(replica: Replica, options: ClusterLogOptions) {
+    const { ask, gate, clock = systemClock, observer = silentObserver } = options;
+    const {
+      random = systemRandom,
+      schedule = (task: () => void): void => void setImmediate(task),
+    } = options;
+    this.#replica = replica;
+    this.#gate = gate;
+    this.readRefusal = options.readRefusal ?? (() => undefined);
+    this.#clock = clock;
+    this.#observer = observer;
+    this.#trace = options.trace ?? (() => undefined);
+    this.#forwarder = new Forwarder({ local: replica, ask, clock, random, observer, schedule });
+    this.#forwarded = new ForwardedAppends({
+      local: replica,
+      clock,
+      observer,
+      resumeTrace: options.resumeTrace,
+    });
+    this.transactions = replica.transactions.through((propose) => (asked, call) => {
+      const refusal = gate.enter();
+      if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, {}));
+      return propose(asked, call).finally(() => gate.leave());
+    });
+    this.#wait = new LeaderWait(replica, clock);
+    this.#partitionDeps = { replica, clock, observer };
+  }
+
+  isChanging(topic: string): boolean {
+    return this.#replica.appends.isChanging(topic);
+  }
+
+  /** Answers appends that another server has forwarded. */
+  answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
+    return this.#forwarded.answer(payload, from);
+  }
+
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+    return this.#append(bytesOf(record), options, (traced) => this.#attempt(record, traced));
+  }
+
+  /**
+   * Like `append` for each record. On the leader they are one proposal, so they must be valid and fit
+   * into one batch. A follower forwards them separately, which leaders of all versions understand.
+   */
+  async appendEach(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendOutcome[]> {
+    const refusal = this.#enter(options, records.length);
+    if (refusal !== undefined) return records.map(() => refusal);
+    const startedAt = this.#clock.monotonic();
+    const forward = (record: RecordInput): Promise<AppendOutcome> =>
+      this.#withLeader(options, () => this.#attempt(record, options)).catch(errorOf);
+    let outcomes: readonly AppendOutcome[];
+    try {
+      outcomes = await this.#withLeader<readonly AppendOutcome[]>(options, () =>
+        this.#forwarder.isNeeded(options)
+          ? Promise.all(records.map(forward))
+          : this.#replica.appends.appendRecords(records, options),
+      );
+    } catch (caught) {
+      const error = errorOf(caught);
+      outcomes = records.map(() => error);
+    }
+    this.#gate.leave(records.length);
+    this.#countEach(records, outcomes, secondsSince(this.#clock, startedAt));
+    return outcomes;
+  }
+
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+    return this.#append(batch.length, options, (traced) =>
+      traced.adoptsProducer !== true &&
+      traced.transaction === undefined &&
+      this.#forwarder.isNeeded(traced)
+        ? this.#forwarder.appendBatch(batch, traced)
+        : this.#replica.appends.appendBatch(batch, traced),
+    );
+  }
+
+  /**
+   * Appends batches to several partitions of topics, all or none. See `Appends.appendAll`; the
+   * outcome of a failed append can be unknown.
+   */
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: AppendAllOptions = {},
+  ): Promise<readonly AppendedBatch[]> {
+    const refusal = this.#replica.topicsRefusal ?? this.#gate.enter();
+    if (refusal !== undefined) {
+      this.#countFailure(refusal);
+      return Promise.reject(refuseEarly(refusal, {}));
+    }
+    const startedAt = this.#clock.monotonic();
+    const appended = this.#withLeader(options, () =>
+      this.#forwarder.isNeeded(options)
+        ? this.#forwarder.appendAll(batches, options)
+        : this.#replica.appends.appendAll(batches, options),
+    );
+    void appended.then(
+      () => {
+        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
+        for (const { batch } of batches) {
+          this.#countAppended(readBatchHeader(batch).recordCount, batch.length);
+        }
+      },
+      (caught: unknown) => this.#countFailure(ProglogError.from(caught)),
+    );
+    return appended.finally(() => this.#gate.leave());
+  }
+
+  named(name: string): TopicState | undefined {
+    return topicNamed(this.#replica.topicTable, name);
+  }
+
+  withId(id: number): TopicState | undefined {
+    return topicWithId(this.#replica.topicTable, id);
+  }
+
+  /** The committed topics besides `default`. */
+  get listed(): TopicTable {
+    return this.#replica.topicTable;
+  }
+
+  partition(of: TopicPartition): ReplicaPartition | undefined {
+    const id = partitionNamed(this.#replica.topicTable, of);
+    if (id === undefined) return undefined;
+    let reader = this.#partitions.get(id);
+    if (reader === undefined) {
+      const records = this.#replica.partitions.recordsOf(id);
+      reader = new ReplicaPartition(of.topic, records, this.#partitionDeps);
+      this.#partitions.set(id, reader);
+    }
+    return reader;
+  }
+
+  countRecords(of: PartitionId, from: number, to: number = Infinity): number {
+    return this.#replica.partitions.countRecords(of, from, to);
+  }
+
+  deferredUntilMs(of: PartitionId): number | undefined {
+    return this.#replica.compaction.deferredUntilMs(of);
+  }
+
+  get retention(): Replica["retention"] {
+    return this.#replica.retention;
+  }
+
+  get reclaimStatus(): ReclaimStatus {
+    return this.#replica.reclaimStatus;
+  }
+
+  get isLeading(): boolean {
+    return this.#replica.isLeading;
+  }
+
+  get isPlacementAlwaysChecked(): boolean {
+    return this.#replica.isPlacementAlwaysChecked;
+  }
+
+  readBarrier(signal?: AbortSignal): Promise<void> {
+    return this.#replica.readBarrier(signal);
+  }
+
+  servers(): ServersInfo {
+    return this.#replica.servers();
+  }
+
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity> {
+    const options = { signal, origin };
+    const refusal = this.#gate.enter();
+    if (refusal !== undefined) return Promise.reject(refusal);
+    const created = this.#withLeader(options, () =>
+      this.#forwarder.isNeeded(options)
+        ? this.#forwarder.createProducer(name, signal, origin)
+        : this.#replica.appends.createProducer(name, signal, origin),
+    );
+    return created.finally(() => this.#gate.leave());
+  }
+
+  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+    return this.#forwarder.isNeeded(options)
+      ? this.#forwarder.append(record, options)
+      : this.#replica.appends.append(record, options);
+  }
+
+  /** Lets appends pass the gate, or returns the reason to refuse them. */
+  #enter(options: AppendOptions, count: number): ProglogError | undefined {
+    // A leader of an older version could not read the forwarded append.
+    const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
+    const refusal = tooEarly ?? this.#gate.enter(count);
+    if (refusal === undefined) return undefined;
+    this.#countFailure(refusal, count);
+    return refuseEarly(refusal, options);
+  }
+
+  #append(
+    bytes: number,
+    options: AppendOptions,
+    attempt: (options: AppendOptions) => Promise<AppendAnswer>,
+  ): Promise<AppendAnswer> {
+    const refusal = this.#enter(options, 1);
+    if (refusal !== undefined) return Promise.reject(refusal);
+    const startedAt = this.#clock.monotonic();
+    const span = options.span && this.#trace(options.span);
+    const traced = span === undefined ? options : withFields(options, { span });
+    const answer = this.#withLeader(traced, () => attempt(traced));
+    answer.then(
+      ({ recordCount, duplicate }) => {
+        this.#gate.leave();
+        span?.end();
+        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
+        if (!duplicate) this.#countAppended(recordCount, bytes);
+      },
+      (caught: unknown) => {
+        const error = ProglogError.from(caught);
+        this.#gate.leave();
+        span?.end(spanErrorOf(error));
+        this.#countFailure(error);
+      },
+    );
+    return answer;
+  }
+
+  #countAppended(records: number, bytes: number): void {
+    this.#observer.count("appended_records_total", records);
+    this.#observer.count("appended_bytes_total", bytes);
+  }
+
+  #countEach(
+    records: readonly RecordInput[],
+    outcomes: readonly AppendOutcome[],
+    seconds: number,
+  ): void {
+    let count = 0;
+    let bytes = 0;
+    outcomes.forEach((outcome, at) => {
+      if (outcome instanceof ProglogError) {
+        this.#countFailure(outcome);
+        return;
+      }
+      this.#observer.measure("append_duration_seconds", seconds);
+      count += 1;
+      bytes += bytesOf(records[at] as RecordInput);
+    });
+    this.#countAppended(count, bytes);
+  }
+
+  #countFailure({ code }: ProglogError, count = 1): void {
+    this.#observer.count("append_failures_total", count, { code });
+  }
+
+  /** Retries during an election, if the attempt certainly appended nothing. */
+  #withLeader<T>(options: AppendOptions, attempt: () => Promise<T>): Promise<T> {
+    const seen = this.#wait.changes;
+    return attempt().catch((error: unknown) => this.#wait.again(error, seen, attempt, options));
+  }
+}
+
+interface PartitionDeps {
+  readonly replica: Replica;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+/** The committed records of a partition on this server: `PartitionReader` of the services. */
+export class ReplicaPartition {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partition: number;
+  readonly #records: PartitionRecords;
+  readonly #deps: PartitionDeps;
+
+  constructor(topic: string, records: PartitionRecords, deps: PartitionDeps) {
+    this.topic = topic;
+    this.topicId = records.topicId;
+    this.partition = records.partition;
+    this.#records = records;
+    this.#deps = deps;
+  }
+
+  get lowestOffset(): number {
+    return this.#records.lowestOffset;
+  }
+
+  get highWatermark(): number {
+    return this.#records.highWatermark;
+  }
+
+  get stableOffset(): number {
+    return this.#records.stableOffset;
+  }
+
+  get visibleEnd(): number | undefined {
+    return this.#records.visibleEnd;
+  }
+
+  get erasures(): number {
+    return this.#deps.replica.erasures;
+  }
+
+  hasChanged(erasures: number, from: number, to: number): boolean {
+    return this.#deps.replica.hasChanged(erasures, this, { from, to });
+  }
+
+  get isCompacted(): boolean {
+    return this.#records.isCompacted;
+  }
+
+  get lastErasure(): number | undefined {
+    return this.#deps.replica.topicTable.erasures.lastIndexIn(this) || undefined;
+  }
+
+  erasedFrom(offset: number): number {
+    const { erasures } = this.#deps.replica.topicTable;
+    const ranges = erasures.within(this, { from: offset, to: Infinity });
+    return ranges.reduce((sum, { from, to }) => sum + to - from, 0);
+  }
+
+  isErased(offset: number): boolean {
+    const { erasures } = this.#deps.replica.topicTable;
+    return erasures.within(this, { from: offset, to: offset + 1 }).length > 0;
+  }
+
+  async read(
+    offset: number,
+    maxBytes: number,
+    signal?: AbortSignal,
+    isolation?: Isolation,
+  ): Promise<readonly Uint8Array[]> {
+    const { replica, clock, observer } = this.#deps;
+    const startedAt = clock.monotonic();
+    const batches = await replica.read(offset, maxBytes, signal, this.#records, isolation);
+    observer.measure("read_duration_seconds", secondsSince(clock, startedAt));
+    observer.count("reads_total", 1, FROM_DISK);
+    return batches;
+  }
+
+  readCached(
+    offset: number,
+    maxBytes: number,
+    isolation?: Isolation,
+  ): readonly Uint8Array[] | undefined {
+    const { replica, observer } = this.#deps;
+    const batches = replica.readCached(offset, maxBytes, this.#records, isolation);
+    if (batches !== undefined) observer.count("reads_total", 1, FROM_MEMORY);
+    return batches;
+  }
+
+  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
+    return this.#deps.replica.offsetAtTime(timestampMs, signal, this.#records);
+  }
+
+  onCommit(listener: () => void): () => void {
+    return this.#records.onCommit(listener);
+  }
+}
+
+function bytesOf({ key, value }: RecordInput): number {
+  return (value?.length ?? 0) + (key?.length ?? 0);
+}
+
+function errorOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) throw caught;
+  return ProglogError.from(caught);
+}
+
+function secondsSince(clock: Clock, startedAt: number): number {
+  return (clock.monotonic() - startedAt) / 1_000;
+}

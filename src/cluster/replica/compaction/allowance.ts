@@ -1,0 +1,82 @@
+/**
+ * Bounds what rounds copy. A copy goes through the log, so all servers and the archive get it, and the
+ * settings of a topic could make each small change copy all its records.
+ */
+import type { CommittedTopics, Partition } from "#storage/log";
+import * as limits from "../limits.ts";
+
+/** A round may copy this multiple of what clients have appended since the last one, beside that itself. */
+const COPIED_PER_APPENDED = 3;
+/** Topics up to this size have no limit, so that a trial shows its rounds at once. */
+const SMALL_BYTES = 1024 * 1024;
+const HOUR_MS = 3_600_000;
+
+type Topic = Partition["topic"];
+
+/** What unfinished rounds have copied since the last switch. A change of settings can cancel each round. */
+interface Waste {
+  readonly copyId: number | undefined;
+  readonly sinceMs: number;
+  readonly lastMs: number;
+  readonly bytes: number;
+}
+
+/** The time of the last switch is stored, so a new leader grants no second allowance. */
+export class Allowance {
+  readonly #bytesPerHour: number;
+  readonly #topics: Pick<CommittedTopics, "removals">;
+  readonly #waste = new WeakMap<Partition, Waste>();
+  readonly #copyBytes = new WeakMap<Topic, { readonly removals: number; readonly bytes: number }>();
+
+  /** `bytesPerHour`: what the rounds of each topic may copy beyond that multiple; 0: no limit. */
+  constructor(bytesPerHour: number, topics: Pick<CommittedTopics, "removals">) {
+    this.#bytesPerHour = bytesPerHour;
+    this.#topics = topics;
+  }
+
+  /** How long the next round of a partition must wait, unless clients append more. */
+  waitMs(partition: Partition, nowMs: number): number {
+    const bytesPerHour = this.#bytesPerHour;
+    const { copy, ownBytes, topic } = partition;
+    const waste = this.#wasteOf(partition);
+    const copyBytes = copy?.ownBytes ?? 0;
+    const lackingBytes = copyBytes + (waste?.bytes ?? 0) - COPIED_PER_APPENDED * ownBytes;
+    if (bytesPerHour === 0 || lackingBytes <= 0) return 0;
+    const topicBytes = this.#copyBytesOf(topic);
+    if (topicBytes + (waste === undefined ? 0 : ownBytes) <= SMALL_BYTES) return 0;
+    const share = copyBytes > 0 ? copyBytes / topicBytes : 1 / topic.partitions.length;
+    const neededMs = (HOUR_MS * lackingBytes) / (share * bytesPerHour);
+    // The clock of the last leader may have been ahead.
+    const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
+    // The default settings give each topic a round after this time.
+    const restedMs = waste === undefined ? passedMs : Math.abs(nowMs - waste.lastMs);
+    const waitMs = Math.min(neededMs - passedMs, limits.compactionWaitMsMax - restedMs);
+    return Math.max(0, Math.ceil(waitMs));
+  }
+
+  /** For a round that has ended without a switch. */
+  wasted(partition: Partition, bytes: number, nowMs: number): void {
+    if (bytes === 0) return;
+    const { sinceMs = nowMs, bytes: earlier = 0 } = this.#wasteOf(partition) ?? {};
+    this.#waste.set(partition, {
+      copyId: partition.copy?.topicId,
+      sinceMs,
+      lastMs: nowMs,
+      bytes: earlier + bytes,
+    });
+  }
+
+  #wasteOf(partition: Partition): Waste | undefined {
+    const waste = this.#waste.get(partition);
+    return waste?.copyId === partition.copy?.topicId ? waste : undefined;
+  }
+
+  #copyBytesOf(topic: Topic): number {
+    const { removals } = this.#topics;
+    const known = this.#copyBytes.get(topic);
+    if (known?.removals === removals) return known.bytes;
+    const bytes = topic.partitions.reduce((sum, { copy }) => sum + (copy?.ownBytes ?? 0), 0);
+    this.#copyBytes.set(topic, { removals, bytes });
+    return bytes;
+  }
+}

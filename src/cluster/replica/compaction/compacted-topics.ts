@@ -1,0 +1,73 @@
+import { compactionOf } from "#base";
+import type { TopicCompaction } from "#base";
+import type { CommittedTopics, Topic } from "#storage/log";
+
+/** A topic whose compaction is enabled. The same object as long as its settings are the same. */
+export interface CompactedTopic {
+  readonly topic: Topic;
+  readonly compaction: Extract<TopicCompaction, { state: "enabled" | "invalid" }>;
+}
+
+interface Known {
+  readonly settings: Topic["settings"];
+  readonly compacted: CompactedTopic | "none" | "disabled";
+}
+
+/** Finds the compacted topics among up to 100,000. Settings are parsed once. */
+export class CompactedTopics {
+  readonly #committed: Pick<CommittedTopics, "removals" | "table">;
+  readonly #known = new WeakMap<Topic, Known>();
+  #removals = -1;
+  #all: readonly CompactedTopic[] = [];
+  #disabledCount = 0;
+
+  constructor(committed: Pick<CommittedTopics, "removals" | "table">) {
+    this.#committed = committed;
+  }
+
+  get all(): readonly CompactedTopic[] {
+    this.#update();
+    return this.#all;
+  }
+
+  /** The topics that have the policy `compact`, and keep all records. */
+  get disabledCount(): number {
+    this.#update();
+    return this.#disabledCount;
+  }
+
+  /** Whether the topic still exists with these settings. */
+  isCurrent(compacted: CompactedTopic): boolean {
+    const { topic } = compacted;
+    return this.#committed.table.withId(topic.id) === topic && this.#of(topic) === compacted;
+  }
+
+  #update(): void {
+    // It also counts each creation, change and deletion of a topic.
+    const { removals, table } = this.#committed;
+    if (removals === this.#removals) return;
+    this.#removals = removals;
+    const all: CompactedTopic[] = [];
+    this.#disabledCount = 0;
+    for (const topic of table.all) {
+      const compacted = this.#of(topic);
+      if (compacted === "disabled") this.#disabledCount += 1;
+      else if (compacted !== "none") all.push(compacted);
+    }
+    this.#all = all;
+  }
+
+  #of(topic: Topic): Known["compacted"] {
+    const { settings } = topic;
+    if (settings["cleanup.policy"] === undefined) return "none";
+    const known = this.#known.get(topic);
+    if (known?.settings === settings) return known.compacted;
+    const compaction = compactionOf(settings);
+    const compacted =
+      compaction.state === "none" || compaction.state === "disabled"
+        ? compaction.state
+        : { topic, compaction };
+    this.#known.set(topic, { settings, compacted });
+    return compacted;
+  }
+}

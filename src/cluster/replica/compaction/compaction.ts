@@ -1,0 +1,129 @@
+/**
+ * Compaction by key. The leader reads a partition, marks the records that later ones replace, appends the
+ * others to a hidden copy, and switches all replicas to it with one entry. One round runs at a time.
+ *
+ *     due.ts, compactor.ts    which partition is next
+ *     allowance.ts            how often it may be copied
+ *     marking.ts, copying.ts  functions of batches, without clock or disk
+ *     round.ts, pace.ts       reading, appending and waiting
+ */
+import { compactionOf } from "#base";
+import type { PartitionId } from "#storage/log";
+import { Allowance } from "./allowance.ts";
+import { CompactedTopics } from "./compacted-topics.ts";
+import { Compactor } from "./compactor.ts";
+import type { CompactorDeps, ReplicaParts } from "./dependencies.ts";
+import { limitsOf } from "./options.ts";
+import type { CompactionOptions } from "./options.ts";
+
+/** The rounds of compaction on a replica. Without options, there are none. */
+export class Compaction {
+  readonly #deps: CompactorDeps;
+  readonly #topics: CompactedTopics;
+  #isOn: boolean;
+  readonly #allowance: Allowance;
+  readonly #compactor: Compactor;
+  /** The partitions that get a round at the next look, by `keyOf`. */
+  readonly #relocations = new Set<string>();
+  #looking: Promise<void> = Promise.resolve();
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(parts: ReplicaParts, options: CompactionOptions | undefined) {
+    const { codecs, memory } = options ?? {};
+    this.#deps = { limits: limitsOf(options ?? {}), codecs, memory, ...parts };
+    this.#topics = new CompactedTopics(parts.log.committedTopics);
+    this.#allowance = new Allowance(options?.extraBytesPerHour ?? 0, parts.log.committedTopics);
+    this.#compactor = new Compactor(this.#deps, this.#topics, this.#allowance);
+    this.#isOn = options !== undefined;
+  }
+
+  start(): void {
+    if (!this.#isOn) return;
+    const { observer } = this.#deps;
+    for (const outcome of ["finished", "skipped", "cancelled", "stopped"]) {
+      observer.count("compaction_rounds_total", 0, { outcome });
+    }
+    observer.count("compaction_removed_records_total", 0);
+    observer.count("compaction_removed_bytes_total", 0);
+    const topics = this.#topics.disabledCount;
+    if (topics > 0) {
+      const reason =
+        "these topics have cleanup.policy=compact, and keep all records: `proglog topic list` marks them, and `proglog topic set NAME --compact` enables compaction";
+      observer.log("warn", "compaction.not-enabled", { topics, reason });
+    }
+    this.#lookLater();
+  }
+
+  /** Looks for due rounds now, after any that are running. Resolves when they have ended. */
+  look(): Promise<void> {
+    return (this.#looking = this.#looking.then(() => this.#look()));
+  }
+
+  /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
+  isRunningOn(id: PartitionId): boolean {
+    const running = this.#compactor.running;
+    return running?.topicId === id.topicId && running.partition === id.partition;
+  }
+
+  /** Schedules a round even if it removes nothing. It moves the records to the end of the log. */
+  relocate(id: PartitionId): void {
+    if (this.#isOn) this.#relocations.add(keyOf(id));
+  }
+
+  /** See `PartitionCompaction.deferredUntilMs`. It follows from the table, so every replica can answer. */
+  deferredUntilMs(id: PartitionId): number | undefined {
+    const partition = this.#deps.log.committedTopics.table.partition(id);
+    if (partition === undefined || partition.ownBytes === 0) return undefined;
+    const nowMs = this.#deps.clock.now();
+    const untilMs = Math.floor(nowMs) + this.#allowance.waitMs(partition, nowMs);
+    const compaction = untilMs > nowMs ? compactionOf(partition.topic.settings) : undefined;
+    if (compaction?.state !== "enabled") return undefined;
+    // A follower assumes that records have waited since the last round.
+    const sinceMs =
+      this.#compactor.waitingSinceMs(partition) ?? partition.lastRound?.timeMs ?? nowMs;
+    return untilMs > sinceMs + compaction.rule.lagMsMax ? untilMs : undefined;
+  }
+
+  /** Updates the gauges. */
+  collect(): void {
+    const { observer, appends } = this.#deps;
+    let dirtyBytes = 0;
+    for (const { topic } of this.#topics.all) {
+      for (const { ownBytes } of topic.partitions) dirtyBytes += ownBytes;
+    }
+    const dueMs = appends.isLeading ? this.#compactor.oldestDueMs : 0;
+    observer.gauge("compaction_dirty_bytes", dirtyBytes);
+    observer.gauge("compaction_oldest_due_seconds", dueMs / 1_000);
+    observer.gauge(
+      "compaction_deferred_topics",
+      appends.isLeading ? this.#compactor.lateTopics : 0,
+    );
+  }
+
+  /** Ends the running round. Resolves after its last read, and after the answer to its last proposal. */
+  close(): Promise<void> {
+    this.#isOn = false;
+    this.#cancelTimer?.();
+    this.#compactor.close();
+    return this.#looking;
+  }
+
+  #lookLater(): void {
+    if (!this.#isOn) return;
+    const { clock, limits } = this.#deps;
+    this.#cancelTimer = clock.after(limits.intervalMs, () => {
+      void this.look().then(() => this.#lookLater());
+    });
+  }
+
+  async #look(): Promise<void> {
+    const relocations = new Set(this.#relocations);
+    this.#relocations.clear();
+    if (!this.#isOn || !this.#deps.appends.isLeading) return;
+    await this.#compactor.look((id) => relocations.size > 0 && relocations.has(keyOf(id)));
+  }
+}
+
+function keyOf({ topicId, partition }: PartitionId): string {
+  return `${topicId}/${partition}`;
+}

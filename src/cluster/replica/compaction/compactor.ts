@@ -1,0 +1,426 @@
+import { backoffMs, labelsBy, problemOf, ProglogError } from "#base";
+import type { CompactionRule, Fields } from "#base";
+import type { Partition, PartitionId } from "#storage/log";
+import { basisOf } from "../appends/compaction-rules.ts";
+import * as limits from "../limits.ts";
+import type { Allowance } from "./allowance.ts";
+import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
+import type { CompactorDeps } from "./dependencies.ts";
+import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
+import type { Cause, Skipped, Waiting } from "./due.ts";
+import { Pace } from "./pace.ts";
+import { Round } from "./round.ts";
+import type { RoundPlan, RoundResult } from "./round.ts";
+
+const OUTCOME = labelsBy("outcome");
+/** Looking at a partition, and a read for it, take as long as these numbers of bytes in a round. */
+const LOOK_WORK_BYTES = 256;
+const READ_WORK_BYTES = 64 * 1024;
+
+/** What a leader knows about a partition. It is discarded after a change of settings or an erasure. */
+interface Notes {
+  readonly compacted: CompactedTopic;
+  /** The index of its last erasure. */
+  readonly erasedAt: number;
+  /** The append time of the batch at an own lowest offset. */
+  first?: { readonly offset: number; readonly appendedAt: number } | undefined;
+  skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
+  /** The last problem, the rounds in a row that had one, and the monotonic time of the next attempt. */
+  retry?: { readonly code: string; readonly count: number; readonly atMs: number } | undefined;
+}
+
+interface Candidate {
+  readonly compacted: CompactedTopic;
+  readonly partition: Partition;
+  readonly relocates: boolean;
+}
+
+interface Due {
+  readonly cause: Cause;
+  readonly waiting: Waiting;
+}
+
+interface Plan extends RoundPlan {
+  readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
+}
+
+/** Finds the partitions that are due, runs their rounds, and reports the results. Only on a leader. */
+export class Compactor {
+  readonly #deps: CompactorDeps;
+  readonly #topics: CompactedTopics;
+  readonly #allowance: Allowance;
+  /** The ids of topics that are behind their lag for lack of an allowance: at the last look, and at this one. */
+  #late = new Set<number>();
+  #lateNow = new Set<number>();
+  readonly #notes = new WeakMap<Partition, Notes>();
+  /** Invalid settings that were reported. */
+  readonly #reported = new WeakSet<CompactedTopic>();
+  /**
+   * Since when partitions are due, in monotonic time, oldest first. It outlasts a term, so that a round
+   * that elections always end becomes visible.
+   */
+  readonly #dueSince = new Map<
+    Partition,
+    { readonly atMs: number; readonly copyId: number | undefined }
+  >();
+  /** The index of the last erasure of each topic, during one look. */
+  #erasedAt = new Map<number, number>();
+  #pace: Pace | undefined;
+  #round: Round | undefined;
+  #isClosed = false;
+
+  constructor(deps: CompactorDeps, topics: CompactedTopics, allowance: Allowance) {
+    this.#allowance = allowance;
+    this.#deps = deps;
+    this.#topics = topics;
+  }
+
+  /** The partition of the running round. */
+  get running(): PartitionId | undefined {
+    return this.#round?.of;
+  }
+
+  /** How long the oldest due round has waited, or has run. */
+  get oldestDueMs(): number {
+    const { log, clock } = this.#deps;
+    for (const [partition, { atMs, copyId }] of this.#dueSince) {
+      const exists = log.committedTopics.table.partition(partition) === partition;
+      // Another leader may have finished the round.
+      if (exists && partition.copy?.topicId === copyId) return clock.monotonic() - atMs;
+    }
+    return 0;
+  }
+
+  /** The topics whose allowance keeps them behind `max.compaction.lag.ms`. */
+  get lateTopics(): number {
+    return this.#late.size;
+  }
+
+  /** When the oldest record without a round was appended, if this replica has read that as a leader. */
+  waitingSinceMs(partition: Partition): number | undefined {
+    const first = this.#notes.get(partition)?.first;
+    return first?.offset === partition.ownLowestOffset ? first.appendedAt : undefined;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#round?.close();
+    this.#pace?.stop();
+  }
+
+  /** Runs one round for each partition that is due, in the order in which they became due. */
+  async look(relocates: (id: PartitionId) => boolean): Promise<void> {
+    const pace = (this.#pace = new Pace(this.#deps));
+    await this.#cancelLeftover();
+    this.#lateNow = new Set();
+    const due = await this.#findDue(relocates, pace);
+    if (due === undefined) return;
+    this.#late = this.#lateNow;
+    for (const partition of [...this.#dueSince.keys()]) {
+      if (!this.#mayContinue) return;
+      const candidate = due.get(partition);
+      if (candidate === undefined) this.#dueSince.delete(partition);
+      else if (!this.#isWaiting(candidate)) await this.#compact(candidate, pace);
+    }
+  }
+
+  get #mayContinue(): boolean {
+    return !this.#isClosed && this.#deps.appends.isLeading;
+  }
+
+  /** Deletes the copy of a round that an election, a crash or a full disk has ended. */
+  async #cancelLeftover(): Promise<void> {
+    const { log, appends, consensus, observer } = this.#deps;
+    const copy = log.topics.unfinishedCopy;
+    if (copy === undefined) return;
+    const { topicId, partition } = copy.origin;
+    const step = { kind: "cancel", topicId, partition, copyId: copy.topicId } as const;
+    try {
+      await appends.propose({ kind: "compaction", term: consensus.term, step }, {});
+      const reason = "an earlier round has left its copy unfinished";
+      observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
+    } catch (error) {
+      // The next look tries again.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  // --- choosing ------------------------------------------------------------------------------------
+
+  /** Resolves with undefined if this replica has ceased to lead. */
+  async #findDue(
+    relocates: (id: PartitionId) => boolean,
+    pace: Pace,
+  ): Promise<Map<Partition, Candidate> | undefined> {
+    const { log, clock } = this.#deps;
+    this.#erasedAt = new Map();
+    for (const { topicId, index } of log.committedTopics.table.erasures.all) {
+      this.#erasedAt.set(topicId, Math.max(index, this.#erasedAt.get(topicId) ?? 0));
+    }
+    const due = new Map<Partition, Candidate>();
+    const firstReads = { left: limits.compactionFirstReadsMax };
+    for (const compacted of this.#topics.all) {
+      this.#reportInvalid(compacted);
+      for (const partition of compacted.topic.partitions) {
+        pace.count(LOOK_WORK_BYTES);
+        if (pace.isDue) await pace.pause();
+        if (!this.#mayContinue) return undefined;
+        const candidate = { compacted, partition, relocates: relocates(partition) };
+        if (!this.#mayBeDue(candidate, firstReads)) continue;
+        const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, pace));
+        // Planning can have failed.
+        if (!isDue && !this.#isWaiting(candidate)) continue;
+        due.set(partition, candidate);
+        const copyId = partition.copy?.topicId;
+        const known = this.#dueSince.get(partition);
+        if (known !== undefined && known.copyId === copyId) continue;
+        this.#dueSince.delete(partition);
+        this.#dueSince.set(partition, { atMs: clock.monotonic(), copyId });
+      }
+    }
+    return due;
+  }
+
+  /** Rules out most partitions at little cost. Planning decides on the others. */
+  #mayBeDue(candidate: Candidate, firstReads: { left: number }): boolean {
+    const { compacted, partition, relocates } = candidate;
+    const { compaction } = compacted;
+    const { ownLowestOffset, stableOffset } = partition;
+    const hasWaiting = stableOffset > ownLowestOffset;
+    if (compaction.state === "invalid") return hasWaiting;
+    const { rule } = compaction;
+    const nowMs = this.#deps.clock.now();
+    const sinceMs = partition.copy?.state.tombstones?.sinceMs ?? nowMs;
+    if (relocates || Math.abs(nowMs - sinceMs) > rule.deleteRetentionMs) return true;
+    if (!hasWaiting) return false;
+    const { first, retry } = this.#notesOf(candidate);
+    if (retry !== undefined) return true;
+    if (first === undefined)
+      return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
+    if (first.offset !== ownLowestOffset) return true;
+    return this.#dueUpTo(candidate, rule, first.appendedAt, stableOffset) !== undefined;
+  }
+
+  #reportInvalid(compacted: CompactedTopic): void {
+    const { topic, compaction } = compacted;
+    if (compaction.state !== "invalid" || this.#reported.has(compacted)) return;
+    this.#reported.add(compacted);
+    const fields = { topic: topic.name, code: "INVALID_ARGUMENT", reason: compaction.problem };
+    this.#deps.observer.log("warn", "compaction.stopped", fields);
+  }
+
+  /** Whether a problem keeps a partition from its round for now. It counts as due meanwhile. */
+  #isWaiting(candidate: Candidate): boolean {
+    if (candidate.compacted.compaction.state === "invalid") return true;
+    const { retry } = this.#notesOf(candidate);
+    return retry !== undefined && this.#deps.clock.monotonic() < retry.atMs;
+  }
+
+  #notesOf({ compacted, partition }: Candidate): Notes {
+    const erasedAt = this.#erasedAt.get(partition.topicId) ?? 0;
+    const known = this.#notes.get(partition);
+    if (known?.compacted === compacted && known.erasedAt === erasedAt) return known;
+    const notes = { compacted, erasedAt };
+    this.#notes.set(partition, notes);
+    return notes;
+  }
+
+  async #tryPlan(candidate: Candidate, pace: Pace): Promise<Plan | undefined> {
+    const { compacted, partition } = candidate;
+    if (compacted.compaction.state !== "enabled") return undefined;
+    const { lowestOffset, ownLowestOffset, copy } = partition;
+    const isSame = (): boolean =>
+      this.#topics.isCurrent(compacted) &&
+      partition.copy === copy &&
+      partition.lowestOffset === lowestOffset &&
+      partition.ownLowestOffset === ownLowestOffset;
+    try {
+      const plan = isSame()
+        ? await this.#plan(candidate, compacted.compaction.rule, pace)
+        : undefined;
+      if (plan === undefined || !isSame()) return undefined;
+      return { basis: basisOf(this.#deps.log.committedTopics.table, partition), ...plan };
+    } catch (caught) {
+      const error = problemOf(caught);
+      if (isSame() && this.#mayContinue) this.#noteProblem(candidate, error, 0);
+      return undefined;
+    }
+  }
+
+  async #plan(
+    candidate: Candidate,
+    rule: CompactionRule,
+    pace: Pace,
+  ): Promise<Omit<Plan, "basis"> | undefined> {
+    const { log, clock, limits: given } = this.#deps;
+    const { partition, relocates } = candidate;
+    const nowMs = clock.now();
+    const tombstones = partition.copy?.state.tombstones;
+    const state =
+      tombstones &&
+      tombstoneState(tombstones.sinceMs, log.olderThan(rule.deleteRetentionMs, nowMs), nowMs);
+    const appendedBefore = log.olderThan(lagMsOf(rule, relocates ? 0 : given.recentMs), nowMs).to;
+    const due = await this.#dueByRecords(candidate, rule, appendedBefore, pace);
+    const isOver = state === "expired" || state === "doubtful";
+    const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
+    if (cause === undefined) return undefined;
+    // The operator's limit of the size causes relocations, and no setting of the topic.
+    const waitMs = relocates ? 0 : this.#allowance.waitMs(partition, nowMs);
+    if (waitMs > 0) {
+      if ((due?.waiting.ageMs ?? 0) >= rule.lagMsMax) this.#noteLate(partition, waitMs);
+      return undefined;
+    }
+    const endOffset = Math.max(partition.ownLowestOffset, partition.stableOffset);
+    return {
+      partition,
+      cause,
+      endOffset,
+      appendedBefore,
+      keptTombstones: state === "kept" ? tombstones : undefined,
+      expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
+      waiting: due?.waiting ?? { bytes: 0, endOffset },
+    };
+  }
+
+  #noteLate(partition: Partition, waitMs: number): void {
+    const { topicId } = partition;
+    const isKnown = this.#late.has(topicId) || this.#lateNow.has(topicId);
+    this.#lateNow.add(topicId);
+    if (isKnown) return;
+    const reason =
+      "the topic is behind max.compaction.lag.ms, because its rounds copy much more than clients append: raise that setting, or the servers' compaction-extra-bytes-per-hour";
+    const fields = fieldsOf(partition, { wait_ms: waitMs, reason });
+    this.#deps.observer.log("warn", "compaction.deferred", fields);
+  }
+
+  /** Reads one batch after each round, and searches by time only if a round may be due. */
+  async #dueByRecords(
+    candidate: Candidate,
+    rule: CompactionRule,
+    appendedBefore: number,
+    pace: Pace,
+  ): Promise<Due | undefined> {
+    const { log } = this.#deps;
+    const { partition } = candidate;
+    const { ownLowestOffset: offset, stableOffset, nextOffset } = partition;
+    if (stableOffset <= offset) return undefined;
+    const notes = this.#notesOf(candidate);
+    if (notes.first?.offset !== offset) {
+      pace.count(READ_WORK_BYTES);
+      notes.first = { offset, appendedAt: await this.#appendedAt(partition, offset) };
+    }
+    const { appendedAt } = notes.first;
+    if (appendedAt >= appendedBefore) return undefined;
+    const due = this.#dueUpTo(candidate, rule, appendedAt, stableOffset);
+    if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
+    pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
+    const young = await log.partition(partition).offsetAtTime(appendedBefore);
+    const endOffset = Math.max(offset, Math.min(stableOffset, young ?? Infinity));
+    return this.#dueUpTo(candidate, rule, appendedAt, endOffset);
+  }
+
+  /** Whether the records below an offset make a round due. Their size is estimated by their number. */
+  #dueUpTo(
+    candidate: Candidate,
+    rule: CompactionRule,
+    firstAppendedAt: number,
+    endOffset: number,
+  ): Due | undefined {
+    const { clock, limits: given } = this.#deps;
+    const { ownLowestOffset, nextOffset, ownBytes, copy } = candidate.partition;
+    const { skipped } = this.#notesOf(candidate);
+    const bytes = (ownBytes * (endOffset - ownLowestOffset)) / (nextOffset - ownLowestOffset);
+    const ageMs = clock.now() - firstAppendedAt;
+    const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
+    const inVain = skipped?.copyId === copy?.topicId ? skipped : undefined;
+    const cause = causeOf(rule, waiting, given, inVain, clock.monotonic());
+    return cause && { cause, waiting };
+  }
+
+  async #appendedAt(partition: Partition, offset: number): Promise<number> {
+    const records = this.#deps.log.partition(partition);
+    const [first] = await records.readFound(offset, { maxBytes: 1, limitOffset: offset + 1 });
+    return first?.appendedAt ?? this.#deps.clock.now();
+  }
+
+  // --- rounds --------------------------------------------------------------------------------------
+
+  async #compact(candidate: Candidate, pace: Pace): Promise<void> {
+    const { clock, observer } = this.#deps;
+    const { partition } = candidate;
+    // Earlier rounds can have taken hours.
+    const plan = await this.#tryPlan(candidate, pace);
+    if (plan === undefined || !this.#mayContinue) return;
+    const startedAt = clock.monotonic();
+    const round = (this.#round = new Round(this.#deps, plan, pace));
+    const result = await round.run().finally(() => (this.#round = undefined));
+    const durationMs = clock.monotonic() - startedAt;
+    observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));
+    this.#report(partition, result, durationMs);
+    if (result.outcome !== "finished")
+      this.#allowance.wasted(partition, round.copiedBytes, clock.now());
+    if (result.outcome === "cancelled") return;
+    if (round.problem !== undefined) {
+      this.#noteProblem(candidate, round.problem, durationMs);
+      return;
+    }
+    const notes = this.#notesOf(candidate);
+    const { bytes, endOffset } = plan.waiting;
+    const copyId = partition.copy?.topicId;
+    const skipped = {
+      cause: plan.cause,
+      bytes,
+      endOffset,
+      durationMs,
+      copyId,
+      atMs: clock.monotonic(),
+    };
+    notes.skipped = result.outcome === "skipped" ? skipped : undefined;
+    notes.retry = undefined;
+    this.#dueSince.delete(partition);
+  }
+
+  #report(partition: Partition, result: RoundResult, durationMs: number): void {
+    const { observer } = this.#deps;
+    if (result.outcome === "skipped")
+      observer.log("debug", "compaction.skipped", fieldsOf(partition));
+    if (result.outcome === "cancelled") {
+      observer.log("info", "compaction.cancelled", fieldsOf(partition, { reason: result.reason }));
+    }
+    if (result.outcome !== "finished") return;
+    const { keptRecords, removedRecords, newKeylessRecords, passes } = result.tally;
+    const removedBytes = result.round?.removedBytes ?? 0;
+    observer.count("compaction_removed_records_total", removedRecords);
+    observer.count("compaction_removed_bytes_total", removedBytes);
+    const fields = {
+      end_offset: result.endOffset,
+      kept_count: keptRecords,
+      removed_count: removedRecords,
+      removed_bytes: removedBytes,
+      passes,
+      duration_ms: Math.round(durationMs),
+    };
+    observer.log("info", "compaction.finished", fieldsOf(partition, fields));
+    if (newKeylessRecords === 0) return;
+    const keyless = fieldsOf(partition, { record_count: newKeylessRecords });
+    observer.log("warn", "compaction.keyless-records-kept", keyless);
+  }
+
+  /** Warns once of each kind of problem, and delays the next round. */
+  #noteProblem(candidate: Candidate, { code, message }: ProglogError, durationMs: number): void {
+    const { clock, observer, limits: given } = this.#deps;
+    const notes = this.#notesOf(candidate);
+    if (notes.retry?.code !== code) {
+      const fields = fieldsOf(candidate.partition, { code, reason: message });
+      observer.log("warn", "compaction.stopped", fields);
+    }
+    const count = notes.retry?.count ?? 0;
+    const delayMs = backoffMs(count + 1, given.retryMs, limits.compactionRetryMsMax);
+    const atMs = clock.monotonic() + Math.max(delayMs, REST_FACTOR * durationMs);
+    notes.retry = { code, count: count + 1, atMs };
+  }
+}
+
+function fieldsOf({ topic, partition }: Partition, more: Fields = {}): Fields {
+  return { topic: topic.name, partition, ...more };
+}

@@ -1,0 +1,140 @@
+import { BATCH_ATTRIBUTES, CopyBatchBuilder, gapBatches, isGapBatch, stampAppendTime } from "#base";
+import type { RecordCursor } from "#base";
+import type { Bitmap } from "./bitmap.ts";
+import type { CompactionLimits } from "./options.ts";
+
+/** What the copy keeps of a batch that it takes records from. */
+export interface Source {
+  /** The term in which the records were appended. */
+  readonly leaderEpoch: number;
+  readonly appendedAt: number;
+  readonly attributes: number;
+}
+
+/** A batch of the copy, before compression. */
+export interface CopyBatch {
+  readonly batch: Uint8Array;
+  /** That of its newest source. */
+  readonly appendedAt: number;
+  /** One of its sources was compressed. */
+  readonly wantsCompression: boolean;
+}
+
+export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "stepBytes"> {
+  readonly lowestOffset: number;
+  readonly removed: Bitmap;
+  /**
+   * Sources share a batch only if their append times are in the same period of this length. Retention
+   * sees only the newest time of a batch, and each round would give old records a newer one.
+   */
+  readonly periodMs: number;
+}
+
+/**
+ * Builds the batches of a copy from the surviving records. They cover all offsets. Removed ones belong to
+ * the batch after them, so that a batch never ends behind its term: Kafka's consumers would take that for
+ * a truncation.
+ */
+export class Copying {
+  readonly #rules: CopyingRules;
+  readonly #builder: CopyBatchBuilder;
+  #finished: CopyBatch[] = [];
+  /** The source and the time of the last record. */
+  #source: Source = { leaderEpoch: 0, appendedAt: 0, attributes: 0 };
+  #timestampMs = 0;
+  #wantsCompression = false;
+  #recordCount = 0;
+  #firstTombstone = Infinity;
+
+  constructor(rules: CopyingRules) {
+    this.#rules = rules;
+    this.#builder = new CopyBatchBuilder(rules.lowestOffset, rules.batchBytesMax);
+  }
+
+  /** The records in the copy so far. */
+  get recordCount(): number {
+    return this.#recordCount;
+  }
+
+  /** The offset of the first tombstone in the copy; `Infinity` without one. */
+  get firstTombstone(): number {
+    return this.#firstTombstone;
+  }
+
+  get hasFinished(): boolean {
+    return this.#finished.length > 0;
+  }
+
+  /** The batches that were finished since the last call. */
+  takeFinished(): CopyBatch[] {
+    const finished = this.#finished;
+    this.#finished = [];
+    return finished;
+  }
+
+  /**
+   * Copies the survivors of a batch whose first record has the number `firstRecord`. Yields its work in
+   * bytes.
+   */
+  *take(cursor: RecordCursor, firstRecord: number, source: Source): Generator<number, void> {
+    const { removed, stepBytes } = this.#rules;
+    let record = firstRecord;
+    let workBytes = 0;
+    for (let unread = cursor.unreadBytes; cursor.next(); unread = cursor.unreadBytes) {
+      if (!removed.has(record++)) this.#add(cursor, source);
+      workBytes += unread - cursor.unreadBytes;
+      if (workBytes < stepBytes) continue;
+      yield workBytes;
+      workBytes = 0;
+    }
+    yield workBytes;
+  }
+
+  /** Covers the rest of the offsets. `last` is the batch that ends at `endOffset`. */
+  finish(endOffset: number, { leaderEpoch, appendedAt }: Source): void {
+    if (this.#builder.count > 0) this.#close();
+    for (const batch of gapBatches(this.#builder.nextOffset, endOffset, leaderEpoch)) {
+      this.#finished.push({ batch, appendedAt, wantsCompression: false });
+    }
+  }
+
+  #add(cursor: RecordCursor, source: Source): void {
+    const builder = this.#builder;
+    const isNewSource = source !== this.#source;
+    if (isNewSource && builder.count > 0 && !this.#canJoin(cursor, source)) this.#close();
+    while (!builder.add(cursor)) this.#close();
+    this.#source = source;
+    this.#timestampMs = cursor.timestampMs;
+    this.#wantsCompression ||= (source.attributes & BATCH_ATTRIBUTES.codecMask) !== 0;
+    this.#recordCount += 1;
+    const isTombstone = cursor.valueStart < 0 && cursor.keyStart >= 0;
+    if (isTombstone && cursor.offset < this.#firstTombstone) this.#firstTombstone = cursor.offset;
+  }
+
+  #canJoin({ timestampMs }: RecordCursor, source: Source): boolean {
+    const { periodMs } = this.#rules;
+    const last = this.#source;
+    return (
+      source.leaderEpoch === last.leaderEpoch &&
+      Math.floor(source.appendedAt / periodMs) === Math.floor(last.appendedAt / periodMs) &&
+      hasOneTime(source) === hasOneTime(last) &&
+      (!hasOneTime(source) || timestampMs === this.#timestampMs)
+    );
+  }
+
+  #close(): void {
+    const { leaderEpoch, appendedAt } = this.#source;
+    for (const batch of this.#builder.finish(leaderEpoch)) {
+      const hasRecords = !isGapBatch(batch);
+      if (hasRecords && hasOneTime(this.#source)) stampAppendTime(batch, this.#timestampMs);
+      const wantsCompression = hasRecords && this.#wantsCompression;
+      this.#finished.push({ batch, appendedAt, wantsCompression });
+    }
+    this.#wantsCompression = false;
+  }
+}
+
+/** Whether all records have the time of their append, which Kafka's consumers see as its type. */
+function hasOneTime({ attributes }: Source): boolean {
+  return (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
+}

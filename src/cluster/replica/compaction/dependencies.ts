@@ -1,0 +1,20 @@
+import type { Appends } from "../appends/appends.ts";
+import type { Consensus } from "../consensus/consensus.ts";
+import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { ProglogError } from "#base";
+import type { CompactionCodecs, CompactionLimits, CompactionMemory } from "./options.ts";
+
+/** What compaction uses of its replica. */
+export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
+  readonly log: ReplicaLog;
+  readonly appends: Pick<Appends, "isLeading" | "propose">;
+  readonly consensus: Pick<Consensus, "freeBytesOfVoters" | "term">;
+  /** Why the log cannot have entries of compaction yet. */
+  readonly levelRefusal: () => ProglogError | undefined;
+}
+
+export interface CompactorDeps extends ReplicaParts {
+  readonly limits: CompactionLimits;
+  readonly codecs: CompactionCodecs | undefined;
+  readonly memory: CompactionMemory | undefined;
+}

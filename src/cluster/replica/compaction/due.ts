@@ -1,0 +1,86 @@
+/** When a partition gets a round. These functions only decide; `Compactor` finds the facts. */
+import type { CompactionRule } from "#base";
+import * as limits from "../limits.ts";
+import type { CompactionLimits } from "./options.ts";
+
+/**
+ * Why a round is due. After marking, one for `size` must remove a quarter, and one for `age` anything.
+ * One for `tombstones` or `relocation` always copies.
+ */
+export type Cause = "size" | "age" | "tombstones" | "relocation";
+
+const REMOVED_SHARE_MIN = 1 / 4;
+/** Marking without a result is repeated after at least this multiple of its duration. */
+export const REST_FACTOR = 4;
+
+/** The records of a partition that no round has had, as far as one may take them now. */
+export interface Waiting {
+  readonly bytes: number;
+  readonly endOffset: number;
+  /** The age of the first one. */
+  readonly ageMs: number;
+  /** The size of the present copy. */
+  readonly copyBytes: number;
+}
+
+/** A round that ended after marking, because it would have removed too little. */
+export interface Skipped extends Pick<Waiting, "bytes" | "endOffset"> {
+  readonly cause: Cause;
+  readonly durationMs: number;
+  /** In monotonic time. */
+  readonly atMs: number;
+}
+
+/** Records of at most this age stay as they are. */
+export function lagMsOf(rule: CompactionRule, recentMs: number): number {
+  return Math.max(rule.lagMsMin, Math.min(recentMs, rule.segmentMs, rule.lagMsMax));
+}
+
+export function causeOf(
+  rule: CompactionRule,
+  { bytes, endOffset, ageMs, copyBytes }: Waiting,
+  { smallCopyBytes }: Pick<CompactionLimits, "smallCopyBytes">,
+  skipped: Skipped | undefined,
+  monotonicMs: number,
+): "size" | "age" | undefined {
+  const isDirty = bytes >= rule.dirtyRatioMin * (bytes + copyBytes);
+  // Applications set `segment.ms` to minutes. Each round writes all live data, however little has changed.
+  const isCheap = isDirty || copyBytes <= smallCopyBytes;
+  const segmentMs = Math.max(rule.segmentMs, isCheap ? 0 : limits.compactionWaitMsMax);
+  const ageMsMax = Math.min(rule.lagMsMax, rule.lagMsMin + segmentMs);
+  const hasDoubled = skipped === undefined || bytes > 2 * skipped.bytes;
+  if (ageMs >= ageMsMax) {
+    if (hasDoubled || skipped.cause === "size") return "age";
+    const restMs = Math.max(ageMsMax, REST_FACTOR * skipped.durationMs);
+    if (endOffset > skipped.endOffset && monotonicMs - skipped.atMs >= restMs) return "age";
+  }
+  return hasDoubled && isDirty && bytes >= rule.segmentBytes ? "size" : undefined;
+}
+
+/** What a round would change. */
+export interface Gain {
+  readonly bytes: number;
+  readonly removedBytes: number;
+  /** The time of a tombstone runs only in a copy. */
+  readonly hasNewTombstone: boolean;
+}
+
+export function isWorthCopying(cause: Cause, gain: Gain): boolean {
+  if (cause === "size") return gain.removedBytes >= gain.bytes * REMOVED_SHARE_MIN;
+  return cause !== "age" || gain.removedBytes > 0 || gain.hasNewTombstone;
+}
+
+/**
+ * The state of the tombstones that have been in a copy since `sinceMs`. `old` are the times that are
+ * certainly older than `delete.retention.ms`. A wrong clock has written a `doubtful` time: it starts again.
+ */
+export function tombstoneState(
+  sinceMs: number,
+  old: { readonly from: number; readonly to: number },
+  nowMs: number,
+): "kept" | "expired" | "doubtful" {
+  // The present clock is not trusted.
+  if (old.to === -Infinity) return "kept";
+  if (sinceMs < old.from || sinceMs > nowMs + limits.clockErrorMsMin) return "doubtful";
+  return sinceMs < old.to ? "expired" : "kept";
+}

@@ -1,0 +1,290 @@
+import { assert, ProglogError } from "#base";
+import type { Random } from "#base";
+
+/** Results of `put` that are no number of a record. */
+export const NO_EARLIER = -1;
+export const TABLE_FULL = -2;
+
+/** The hashes that divide the keys into shares are below this. */
+const HASHES = 2 ** 30;
+/** An entry in words of 32 bits: the number of the record, its size, the size of the key, the key. */
+const ENTRY = { record: 0, recordBytes: 1, keyBytes: 2, key: 3 } as const;
+const SLOTS_FIRST = 1_024;
+const WORDS_FIRST = 4_096;
+/** The share of used slots at which their number grows, and at which the largest table is full. */
+const LOAD_TO_GROW = 0.5;
+const LOAD_MAX = 0.75;
+/** A full table keeps this part of its share. */
+const KEPT_SHARE = 0.75;
+/** A later share is chosen to fill the table this far. */
+const PLANNED_USE = 0.9;
+/** Moving an entry takes as long as reading this number of bytes, and clearing a slot as one byte. */
+const ENTRY_WORK_BYTES = 32;
+const ENTRIES_PER_STEP = 1_024;
+const SLOTS_PER_STEP = 64 * 1_024;
+
+/**
+ * The last record of each key, in a limited amount of memory. It stores whole keys, so a collision of
+ * hashes cannot delete a record, and the hashes are seeded, so a client cannot cause collisions.
+ *
+ * The table takes only the keys whose hash is in its _share_. At first that is all of them. If it is
+ * full, it drops a part of the share, which is left for a later pass over the records.
+ */
+export class KeyTable {
+  readonly #slotsMax: number;
+  readonly #wordsMax: number;
+  /** The bits of a slot with the position of its entry, plus 1. The others are bits of the hash. */
+  readonly #positionMask: number;
+  readonly #seeds: Int32Array;
+  readonly #slotMemory: ResizableWords;
+  readonly #wordMemory: ResizableWords;
+  #slots: Int32Array;
+  #words: Int32Array;
+  /** The same memory as `#words`. */
+  #bytes: Uint8Array;
+  #usedWords = 0;
+  #count = 0;
+  #countMax = 0;
+  #shareFrom = 0;
+  #shareTo = HASHES;
+  /** The second result of `#hash`. */
+  #slotHash = 0;
+  #recordBytes = 0;
+
+  constructor(bytesMax: number, random: Random) {
+    assert(bytesMax >= 64 && bytesMax <= 2 ** 30, "the table of keys has a usable size");
+    this.#slotsMax = 2 ** Math.floor(Math.log2(bytesMax / 16));
+    this.#wordsMax = Math.floor(bytesMax / 4) - this.#slotsMax;
+    this.#positionMask = -1 >>> Math.clz32(this.#wordsMax);
+    this.#seeds = Int32Array.of(random.u32(), random.u32());
+    this.#slotMemory = new ResizableWords(this.#slotsMax);
+    this.#wordMemory = new ResizableWords(this.#wordsMax);
+    this.#slots = this.#slotMemory.growTo(Math.min(SLOTS_FIRST, this.#slotsMax));
+    this.#words = this.#wordMemory.growTo(Math.min(WORDS_FIRST, this.#wordsMax));
+    this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
+    this.#limitCount();
+  }
+
+  /** The memory in use. The system provides the rest of a large array only when it is written. */
+  get usedBytes(): number {
+    return this.#slots.byteLength + 4 * this.#usedWords;
+  }
+
+  /** The size of the last records of all keys in the table. */
+  get recordBytes(): number {
+    return this.#recordBytes;
+  }
+
+  /** Whether no keys are left for another pass. */
+  get isLastShare(): boolean {
+    return this.#shareTo === HASHES;
+  }
+
+  /**
+   * Stores `record` as the last one of the key from `start` to `end`, and returns the one before it.
+   * Returns `NO_EARLIER` for a new key and for one outside the share. After `TABLE_FULL`, call
+   * `makeRoom` and try again.
+   */
+  put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
+    const share = this.#hash(source, start, end);
+    if (share < this.#shareFrom || share >= this.#shareTo) return NO_EARLIER;
+    const slots = this.#slots;
+    const words = this.#words;
+    const positionMask = this.#positionMask;
+    const tag = this.#slotHash & ~positionMask;
+    const slotMask = slots.length - 1;
+    const keyBytes = end - start;
+    let at = this.#slotHash & slotMask;
+    for (let slot = slots[at] as number; slot !== 0; slot = slots[at] as number) {
+      at = (at + 1) & slotMask;
+      if ((slot & ~positionMask) !== tag) continue;
+      const entry = (slot & positionMask) - 1;
+      if (words[entry + ENTRY.keyBytes] !== keyBytes || !this.#has(entry, source, start)) continue;
+      const earlier = words[entry + ENTRY.record] as number;
+      this.#recordBytes += recordBytes - (words[entry + ENTRY.recordBytes] as number);
+      words[entry + ENTRY.record] = record;
+      words[entry + ENTRY.recordBytes] = recordBytes;
+      return earlier;
+    }
+    const entry = this.#usedWords;
+    const entryEnd = entry + entryWords(keyBytes);
+    if (this.#count >= this.#countMax || entryEnd > words.length) return TABLE_FULL;
+    words[entry + ENTRY.record] = record;
+    words[entry + ENTRY.recordBytes] = recordBytes;
+    words[entry + ENTRY.keyBytes] = keyBytes;
+    const bytes = this.#bytes;
+    const keyAt = 4 * (entry + ENTRY.key);
+    for (let i = 0; i < keyBytes; i++) bytes[keyAt + i] = source[start + i] as number;
+    slots[at] = tag | (entry + 1);
+    this.#usedWords = entryEnd;
+    this.#count += 1;
+    this.#recordBytes += recordBytes;
+    return NO_EARLIER;
+  }
+
+  /**
+   * Grows, or drops a part of the share. Yields its work in bytes. Throws `RESOURCE_EXHAUSTED` if no
+   * share can have room for a key of this size.
+   */
+  *makeRoom(keyBytes: number): Generator<number, void> {
+    const needsSlots = this.#count >= this.#countMax;
+    if (!needsSlots && this.#words.length < this.#wordsMax) {
+      this.#words = this.#wordMemory.growTo(Math.min(2 * this.#words.length, this.#wordsMax));
+      this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
+      return;
+    }
+    if (needsSlots && this.#slots.length < this.#slotsMax) {
+      this.#slots = this.#slotMemory.growTo(Math.min(4 * this.#slots.length, this.#slotsMax));
+      this.#limitCount();
+    } else {
+      const width = Math.floor((this.#shareTo - this.#shareFrom) * KEPT_SHARE);
+      if (width === 0 || entryWords(keyBytes) > this.#wordsMax) throw noRoomFor(keyBytes);
+      this.#shareTo = this.#shareFrom + width;
+    }
+    yield* this.#clearSlots();
+    yield* this.#insertAgain();
+  }
+
+  /** Empties the table for the next pass. Yields its work in bytes. */
+  *nextShare(): Generator<number, void> {
+    assert(!this.isLastShare, "keys are left");
+    const slotsUse = this.#count / (this.#slotsMax * LOAD_MAX);
+    const use = Math.max(slotsUse, this.#usedWords / this.#wordsMax, 1 / 8);
+    const fullWidth = (this.#shareTo - this.#shareFrom) / use;
+    this.#shareFrom = this.#shareTo;
+    const isRestSmall = HASHES - this.#shareFrom <= fullWidth;
+    this.#shareTo = isRestSmall ? HASHES : this.#shareFrom + Math.ceil(fullWidth * PLANNED_USE);
+    this.#usedWords = 0;
+    this.#count = 0;
+    this.#recordBytes = 0;
+    yield* this.#clearSlots();
+  }
+
+  /** Gives the memory back, and yields its work in bytes. The table must not be used again. */
+  *free(): Generator<number, void> {
+    yield* this.#slotMemory.free();
+    yield* this.#wordMemory.free();
+  }
+
+  #limitCount(): void {
+    const { length } = this.#slots;
+    this.#countMax = length * (length < this.#slotsMax ? LOAD_TO_GROW : LOAD_MAX);
+  }
+
+  *#clearSlots(): Generator<number, void> {
+    for (let at = 0; at < this.#slots.length; at += SLOTS_PER_STEP) {
+      this.#slots.fill(0, at, at + SLOTS_PER_STEP);
+      yield Math.min(SLOTS_PER_STEP, this.#slots.length);
+    }
+  }
+
+  /** Moves the entries of the share together, and gives them slots. The slots must be empty. */
+  *#insertAgain(): Generator<number, void> {
+    const end = this.#usedWords;
+    let left = this.#count;
+    this.#usedWords = 0;
+    this.#count = 0;
+    for (let entry = 0; entry < end; left -= ENTRIES_PER_STEP) {
+      const count = Math.min(left, ENTRIES_PER_STEP);
+      entry = this.#insertEntries(entry, count);
+      yield count * ENTRY_WORK_BYTES;
+    }
+  }
+
+  /** Returns the position after them. */
+  #insertEntries(first: number, count: number): number {
+    const slots = this.#slots;
+    const words = this.#words;
+    const slotMask = slots.length - 1;
+    let entry = first;
+    for (let done = 0; done < count; done++) {
+      const keyBytes = words[entry + ENTRY.keyBytes] as number;
+      const keyAt = 4 * (entry + ENTRY.key);
+      const length = entryWords(keyBytes);
+      if (this.#hash(this.#bytes, keyAt, keyAt + keyBytes) < this.#shareTo) {
+        const to = this.#usedWords;
+        for (let i = 0; to < entry && i < length; i++) words[to + i] = words[entry + i] as number;
+        let at = this.#slotHash & slotMask;
+        while (slots[at] !== 0) at = (at + 1) & slotMask;
+        slots[at] = (this.#slotHash & ~this.#positionMask) | (to + 1);
+        this.#usedWords += length;
+        this.#count += 1;
+      } else this.#recordBytes -= words[entry + ENTRY.recordBytes] as number;
+      entry += length;
+    }
+    return entry;
+  }
+
+  /** Whether an entry has the key at `start`, which has the size of its own. */
+  #has(entry: number, source: Uint8Array, start: number): boolean {
+    const bytes = this.#bytes;
+    const keyAt = 4 * (entry + ENTRY.key);
+    for (let i = (this.#words[entry + ENTRY.keyBytes] as number) - 1; i >= 0; i--) {
+      if (bytes[keyAt + i] !== source[start + i]) return false;
+    }
+    return true;
+  }
+
+  /** Returns the hash for the share, and sets an independent one for the slot. */
+  #hash(source: Uint8Array, start: number, end: number): number {
+    let a = this.#seeds[0] as number;
+    let b = this.#seeds[1] as number;
+    for (let at = start; at < end; at++) {
+      const byte = source[at] as number;
+      a = Math.imul(a ^ byte, 0x9e3779b1);
+      b = Math.imul(b ^ byte, 0x85ebca6b);
+      a ^= a >>> 15;
+      b ^= b >>> 13;
+    }
+    b = Math.imul(b, 0xc2b2ae35);
+    this.#slotHash = b ^ (b >>> 16);
+    return Math.imul(a, 0x27d4eb2f) >>> 2;
+  }
+}
+
+/** Node 20 has resizable buffers, but the types of ES2023 lack them. */
+const ResizableBuffer = ArrayBuffer as unknown as new (
+  bytes: number,
+  options: { maxByteLength: number },
+) => ArrayBuffer & { resize(bytes: number): void };
+
+/** Shrinking overwrites the memory, so it is done in steps. */
+const FREED_BYTES_PER_STEP = 256 * 1024;
+
+/**
+ * Words of 32 bits that grow without a copy, and go back to the system at once. An ordinary array would
+ * stay until a full collection, which V8 delays in proportion to its size.
+ */
+class ResizableWords {
+  readonly #buffer: InstanceType<typeof ResizableBuffer>;
+
+  constructor(lengthMax: number) {
+    this.#buffer = new ResizableBuffer(0, { maxByteLength: 4 * lengthMax });
+  }
+
+  /** Returns a view of all words. New ones are 0, and take memory only when they are written. */
+  growTo(length: number): Int32Array {
+    this.#buffer.resize(4 * length);
+    return new Int32Array(this.#buffer, 0, length);
+  }
+
+  /** Yields its work in bytes. The views must not be used again. */
+  *free(): Generator<number, void> {
+    while (this.#buffer.byteLength > 0) {
+      const bytes = Math.min(this.#buffer.byteLength, FREED_BYTES_PER_STEP);
+      this.#buffer.resize(this.#buffer.byteLength - bytes);
+      yield bytes / 4;
+    }
+  }
+}
+
+function entryWords(keyBytes: number): number {
+  return ENTRY.key + ((keyBytes + 3) >>> 2);
+}
+
+function noRoomFor(keyBytes: number): ProglogError {
+  return new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `a key of ${keyBytes} bytes does not fit into the table of keys: raise --compaction-key-table-bytes`,
+  );
+}

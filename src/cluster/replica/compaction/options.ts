@@ -1,0 +1,34 @@
+import { withFields } from "#base";
+import * as limits from "../limits.ts";
+
+/** `limits.compaction` has the defaults, and their reasons. The table of keys needs 64 bytes or more. */
+export type CompactionLimits = typeof limits.compaction;
+
+export interface CompactionCodecs {
+  /** The records of a compressed batch. Rejects with a `ProglogError` if they cannot be decoded. */
+  inflate(batch: Uint8Array): Promise<Uint8Array>;
+  gzip(records: Uint8Array): Promise<Uint8Array>;
+}
+
+/** The memory that a round shares with the clients of the server. */
+export interface CompactionMemory {
+  readonly bytesMax: number;
+  /** `onCut` is called if the memory is needed for clients. */
+  open(onCut: () => void): { hold(bytes: number): void; close(): void };
+}
+
+export interface CompactionOptions {
+  readonly limits?: Partial<CompactionLimits> | undefined;
+  /** What the rounds of a topic may copy beyond a multiple of its appends. Default: 0, no limit. */
+  readonly extraBytesPerHour?: number | undefined;
+  /** Without them, a round ends before the first compressed batch. */
+  readonly codecs?: CompactionCodecs | undefined;
+  /** Default: the memory is not counted. */
+  readonly memory?: CompactionMemory | undefined;
+}
+
+export function limitsOf({ limits: given, memory }: CompactionOptions): CompactionLimits {
+  const all = Object.assign({}, limits.compaction, given);
+  const shareBytes = Math.floor((memory?.bytesMax ?? Infinity) * limits.compactionMemoryShare);
+  return withFields(all, { keyTableBytesMax: Math.min(all.keyTableBytesMax, shareBytes) });
+}

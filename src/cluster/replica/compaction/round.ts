@@ -1,0 +1,452 @@
+import {
+  assert,
+  isCompressed,
+  isGapBatch,
+  problemOf,
+  ProglogError,
+  readBatchHeader,
+  retentionOf,
+} from "#base";
+import type { CompactionRound } from "#base";
+import type {
+  CommittedPartition,
+  FoundBatch,
+  OffsetRange,
+  Partition,
+  PartitionId,
+  Tombstones,
+} from "#storage/log";
+import { basisOf } from "../appends/compaction-rules.ts";
+import type { CompactionContent } from "../appends/compaction-rules.ts";
+import { CopyWriter } from "./copy-writer.ts";
+import { Copying } from "./copying.ts";
+import type { Source } from "./copying.ts";
+import type { CompactorDeps } from "./dependencies.ts";
+import { isWorthCopying } from "./due.ts";
+import type { Cause } from "./due.ts";
+import { Marking } from "./marking.ts";
+import type { Marks, Span, Tally } from "./marking.ts";
+import type { CompactionMemory } from "./options.ts";
+import type { Pace } from "./pace.ts";
+import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener } from "./sources.ts";
+
+/** A batch of a copy expires at most this share of `retention.ms` later than its oldest record. */
+const PERIOD_SHARE = 1 / 16;
+
+export interface RoundPlan {
+  /** In the committed table. */
+  readonly partition: Partition;
+  /** The result of `basisOf` when the plan was made. */
+  readonly basis: string | undefined;
+  readonly cause: Cause;
+  /** A batch boundary from the partition's own lowest offset up to its stable offset. */
+  readonly endOffset: number;
+  /** The round ends before the first own batch that was not appended before this time. */
+  readonly appendedBefore: number;
+  /** The tombstones of the present copy, if they have not expired. */
+  readonly keptTombstones: Tombstones | undefined;
+  /** Tombstones below it are removed. */
+  readonly expiredOffset: number;
+}
+
+export type RoundResult =
+  | {
+      readonly outcome: "finished";
+      readonly endOffset: number;
+      readonly tally: Readonly<Tally>;
+      readonly round: CompactionRound | undefined;
+    }
+  | { readonly outcome: "skipped" }
+  | { readonly outcome: "cancelled"; readonly reason: string }
+  | { readonly outcome: "stopped" };
+
+/** The batches that the first pass has taken. */
+interface Extent {
+  endOffset: number;
+  last: Source | undefined;
+  /** The former size of the partition's own batches, and of those without a visible record. */
+  ownBytes: number;
+  hiddenBytes: number;
+  /** The size of all batches with records, as they are stored. */
+  storedBytes: number;
+  /** The limit of records has ended it. */
+  isCut: boolean;
+}
+
+/**
+ * One round for one partition: marks, begins a copy, fills it, and switches to it. Nothing changes for
+ * readers before the last step, so a round can end anywhere else.
+ */
+export class Round {
+  readonly of: PartitionId;
+  /** Why the round has failed, or has ended before the planned offset. */
+  problem: ProglogError | undefined;
+  /** What it has appended to its copy. */
+  copiedBytes = 0;
+  readonly #deps: CompactorDeps;
+  readonly #plan: RoundPlan;
+  readonly #pace: Pace;
+  readonly #records: CommittedPartition;
+  readonly #opener: Opener;
+  readonly #term: number;
+  readonly #lowestOffset: number;
+  readonly #ownLowestOffset: number;
+  /** The count of the committed topics at which the basis was last compared. */
+  #removals = -1;
+  #memory: ReturnType<CompactionMemory["open"]> | undefined;
+  #heldBytes = 0;
+  #isCutOff = false;
+  #isClosed = false;
+  #copyId: number | undefined;
+  /** The first proposal that failed. */
+  #refusal: ProglogError | undefined;
+
+  constructor(deps: CompactorDeps, plan: RoundPlan, pace: Pace) {
+    const { partition } = plan;
+    this.of = { topicId: partition.topicId, partition: partition.partition };
+    this.#deps = deps;
+    this.#plan = plan;
+    this.#pace = pace;
+    this.#records = deps.log.partition(partition);
+    this.#opener = new Opener(deps.codecs, pace);
+    this.#term = deps.consensus.term;
+    this.#lowestOffset = partition.lowestOffset;
+    this.#ownLowestOffset = partition.ownLowestOffset;
+  }
+
+  /** Ends the round at its next step. The next leader deletes its copy. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  async run(): Promise<RoundResult> {
+    this.#memory = this.#deps.memory?.open(() => (this.#isCutOff = true));
+    try {
+      return await this.#run();
+    } catch (caught) {
+      const error = problemOf(caught);
+      const reason = this.#whyObsolete(error);
+      this.problem = reason === undefined ? error : undefined;
+      await this.#cancel();
+      return reason === undefined ? { outcome: "stopped" } : { outcome: "cancelled", reason };
+    } finally {
+      this.#memory?.close();
+    }
+  }
+
+  async #run(): Promise<RoundResult> {
+    const { log, levelRefusal } = this.#deps;
+    // This also renews the number of free bytes.
+    const refusal = levelRefusal() ?? log.admission();
+    if (refusal !== undefined) throw refusal;
+    if (log.committedTopics.table.isIncomplete) {
+      throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");
+    }
+    const { marks, extent } = await this.#markDecodable();
+    const { tally } = marks;
+    const { endOffset, last, hiddenBytes, isCut } = extent;
+    const gain = {
+      bytes: tally.recordBytes + hiddenBytes,
+      removedBytes: tally.recordBytes + hiddenBytes - tally.keptBytes,
+      hasNewTombstone: tally.hasNewTombstone,
+    };
+    // More records cannot improve a round that its limit has ended.
+    const cause = isCut && this.#plan.cause === "size" ? "age" : this.#plan.cause;
+    if (last === undefined || endOffset < this.#ownLowestOffset || !isWorthCopying(cause, gain)) {
+      if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
+      return { outcome: this.problem === undefined ? "skipped" : "stopped" };
+    }
+    this.#checkSpace((extent.storedBytes * tally.keptBytes) / Math.max(1, tally.recordBytes));
+    const copyId = await this.#begin();
+    const firstTombstone = await this.#copy(copyId, marks, endOffset, last);
+    await this.#switch(copyId, extent, tally, firstTombstone);
+    const round = log.committedTopics.table.partition(this.of)?.lastRound;
+    return { outcome: "finished", endOffset, tally, round };
+  }
+
+  // --- marking -------------------------------------------------------------------------------------
+
+  /** Marks up to the planned end, or to the first batch that cannot be decoded. */
+  async #markDecodable(): Promise<{ marks: Marks; extent: Extent }> {
+    for (let limitOffset = this.#plan.endOffset; ;) {
+      const extent: Extent = {
+        endOffset: this.#lowestOffset,
+        last: undefined,
+        ownBytes: 0,
+        hiddenBytes: 0,
+        storedBytes: 0,
+        isCut: false,
+      };
+      try {
+        return { marks: await this.#mark(limitOffset, extent), extent };
+      } catch (error) {
+        if (!isUndecodable(error) || extent.endOffset >= limitOffset) throw error;
+        // Its first records may have replaced others already, so marking starts again.
+        limitOffset = extent.endOffset;
+        this.problem = undecodable(limitOffset, error);
+      }
+    }
+  }
+
+  async #mark(limitOffset: number, extent: Extent): Promise<Marks> {
+    const { log, limits, random } = this.#deps;
+    const range = { from: this.#lowestOffset, to: limitOffset };
+    const rules = {
+      lowestOffset: this.#lowestOffset,
+      ownLowestOffset: this.#ownLowestOffset,
+      expiredOffset: this.#plan.expiredOffset,
+      erased: log.committedTopics.table.erasures.within(this.of, range),
+    };
+    const marking = new Marking(rules, limits, random);
+    try {
+      await this.#pass(marking, range, extent);
+      const { recordCount } = marking;
+      while (marking.needsAnotherPass) {
+        await this.#work(marking.nextPass());
+        await this.#pass(marking, { from: range.from, to: extent.endOffset });
+        if (marking.recordCount !== recordCount) throw otherRecords();
+      }
+    } finally {
+      for (const work = marking.free(); !this.#pace.advance(work);) await this.#pace.pause();
+    }
+    const marks = marking.finish(extent.endOffset);
+    this.#hold(marks.removed.usedBytes);
+    return marks;
+  }
+
+  /** The first pass has an `extent` to fill, and can end before the range does. */
+  async #pass(marking: Marking, range: OffsetRange, extent?: Extent): Promise<void> {
+    const opener = this.#opener;
+    const pace = this.#pace;
+    for await (const group of batchesIn(this.#records, range, pace)) {
+      this.#check();
+      for (const found of group) {
+        const { batch, from } = found;
+        if (extent !== undefined && this.#endsBefore(found, marking, extent)) return;
+        if (isCompressed(batch)) await opener.inflate(batch);
+        if (isCompressed(batch) && extent !== undefined) await opener.checkSizes(batch);
+        const { leaderEpoch, attributes } = opener.cursor.open(batch);
+        const work = marking.take(opener.cursor, from);
+        pace.count(BATCH_WORK_BYTES);
+        while (!pace.advance(work)) await this.#pause();
+        if (extent === undefined) continue;
+        this.#extend(extent, found);
+        extent.last = { leaderEpoch, attributes, appendedAt: found.appendedAt };
+      }
+      this.#hold(marking.usedBytes + opener.usedBytes);
+    }
+  }
+
+  #endsBefore({ batch, from, appendedAt }: FoundBatch, marking: Marking, extent: Extent): boolean {
+    if (from >= this.#ownLowestOffset && appendedAt >= this.#plan.appendedBefore) return true;
+    const recordCount = marking.recordCount + readBatchHeader(batch).recordCount;
+    extent.isCut = recordCount > this.#deps.limits.recordsMax;
+    return extent.isCut;
+  }
+
+  #extend(extent: Extent, { batch, to, formerBytes }: FoundBatch): void {
+    const isOwn = to > this.#ownLowestOffset;
+    extent.endOffset = to;
+    if (isOwn) extent.ownBytes += formerBytes;
+    if (!isGapBatch(batch)) extent.storedBytes += batch.length;
+    else if (isOwn) extent.hiddenBytes += formerBytes;
+  }
+
+  /** Runs work to its end, in steps. */
+  async #work(work: Iterator<number, void>): Promise<void> {
+    while (!this.#pace.advance(work)) await this.#pause();
+  }
+
+  async #pause(): Promise<void> {
+    await this.#pace.pause();
+    this.#check();
+  }
+
+  // --- copying -------------------------------------------------------------------------------------
+
+  #checkSpace(copyBytes: number): void {
+    const { log, consensus, limits } = this.#deps;
+    const { freeBytes: own, reserveBytes } = log.space;
+    const freeBytes = Math.min(own, consensus.freeBytesOfVoters());
+    const neededBytes = reserveBytes + Math.ceil(limits.spaceFactor * copyBytes);
+    if (freeBytes >= neededBytes) return;
+    throw new ProglogError(
+      "RESOURCE_EXHAUSTED",
+      `the round needs ${neededBytes} free bytes on every voter, and one has ${freeBytes}: free disk space`,
+    );
+  }
+
+  /** Resolves with the id of the copy. */
+  async #begin(): Promise<number> {
+    this.#check();
+    const step = { kind: "begin", offset: this.#lowestOffset, ...this.of } as const;
+    await this.#propose({ step, basis: this.#plan.basis });
+    this.#check();
+    const copy = this.#deps.log.committedTopics.table.unfinishedCopy;
+    if (copy === undefined) throw new ProglogError("CANCELLED", "the copy was deleted");
+    return (this.#copyId = copy.topicId);
+  }
+
+  /** Resolves with the offset of the first tombstone in the copy, when all batches are committed. */
+  async #copy(copyId: number, marks: Marks, endOffset: number, last: Source): Promise<number> {
+    const { limits, codecs } = this.#deps;
+    const { retentionMs } = retentionOf(this.#plan.partition.topic.settings);
+    const copying = new Copying({
+      batchBytesMax: limits.batchBytesMax,
+      stepBytes: limits.stepBytes,
+      lowestOffset: this.#lowestOffset,
+      removed: marks.removed,
+      periodMs: retentionMs < 0 ? Infinity : Math.max(1, retentionMs * PERIOD_SHARE),
+    });
+    const writer = new CopyWriter({
+      origin: this.of,
+      copyId,
+      limits,
+      codecs,
+      pace: this.#pace,
+      propose: (step) => {
+        this.copiedBytes += step.payload.length;
+        return this.#propose({ step });
+      },
+    });
+    for (const span of marks.spans) await this.#copySpan(span, marks, copying, writer);
+    assert(copying.recordCount === marks.tally.keptRecords, "the copy has all survivors");
+    copying.finish(endOffset, last);
+    await writer.write(copying.takeFinished());
+    await writer.finish();
+    return copying.firstTombstone;
+  }
+
+  async #copySpan(span: Span, marks: Marks, copying: Copying, writer: CopyWriter): Promise<void> {
+    const opener = this.#opener;
+    const pace = this.#pace;
+    const range = { from: Math.max(span.from, this.#lowestOffset), to: span.to };
+    let record = span.firstRecord;
+    for await (const group of batchesIn(this.#records, range, pace)) {
+      this.#check();
+      for (const { batch, appendedAt } of group) {
+        const { leaderEpoch, attributes, recordCount } = readBatchHeader(batch);
+        const firstRecord = record;
+        record += recordCount;
+        pace.count(BATCH_WORK_BYTES);
+        if (marks.removed.hasAll(firstRecord, record)) {
+          pace.count(batch.length);
+          if (pace.isDue) await this.#pause();
+          continue;
+        }
+        if (isCompressed(batch)) await opener.inflate(batch);
+        opener.cursor.open(batch);
+        const source = { leaderEpoch, attributes, appendedAt };
+        const work = copying.take(opener.cursor, firstRecord, source);
+        for (let isDone = false; !isDone;) {
+          isDone = pace.advance(work);
+          if (copying.hasFinished) await writer.write(copying.takeFinished());
+          if (pace.isDue) await this.#pause();
+        }
+      }
+      this.#hold(marks.removed.usedBytes + opener.usedBytes);
+    }
+    if (record !== span.endRecord) throw otherRecords();
+  }
+
+  async #switch(
+    copyId: number,
+    { endOffset, ownBytes }: Extent,
+    { removedRecords }: Tally,
+    firstTombstone: number,
+  ): Promise<void> {
+    this.#check();
+    const { keptTombstones } = this.#plan;
+    const partition = this.#deps.log.committedTopics.table.partition(this.of);
+    assert(partition !== undefined, "the check has found the partition");
+    const { appendedBytes, nextOffset } = partition;
+    // Removals can have estimated their bytes.
+    const removedBytes =
+      endOffset === nextOffset
+        ? appendedBytes
+        : Math.min(appendedBytes, partition.removedBytes + ownBytes);
+    // A copy has one time. Newer tombstones get theirs when the older ones are gone.
+    const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
+    const startsTombstones = tombstones === undefined && firstTombstone < endOffset;
+    const fields = { copyId, offset: endOffset, removedBytes, removedRecords, tombstones };
+    await this.#propose({ step: { kind: "switch", ...this.of, ...fields }, startsTombstones });
+  }
+
+  /** If this fails, the next search for rounds finds the copy. */
+  async #cancel(): Promise<void> {
+    const copyId = this.#copyId;
+    if (copyId === undefined || this.#isClosed) return;
+    try {
+      await this.#propose({ step: { kind: "cancel", copyId, ...this.of } });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  #propose(fields: Omit<CompactionContent, "kind" | "term">): Promise<unknown> {
+    const done = this.#deps.appends.propose(
+      { kind: "compaction", term: this.#term, ...fields },
+      {},
+    );
+    done.catch((error: unknown) => (this.#refusal ??= ProglogError.from(error)));
+    return done;
+  }
+
+  // --- ending early --------------------------------------------------------------------------------
+
+  #hold(bytes: number): void {
+    this.#memory?.hold(bytes - this.#heldBytes);
+    this.#heldBytes = bytes;
+  }
+
+  /** Throws if the round cannot succeed. This only saves work: the leader checks each proposal too. */
+  #check(): void {
+    if (this.#refusal !== undefined) throw this.#refusal;
+    const { removals, table } = this.#deps.log.committedTopics;
+    const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#plan.basis;
+    if (hasChanged || this.#isClosed || !this.#leads) {
+      throw new ProglogError("CANCELLED", "the round is obsolete");
+    }
+    this.#removals = removals;
+    if (this.#isCutOff) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "the memory of the round was needed for clients",
+      );
+    }
+  }
+
+  get #leads(): boolean {
+    return this.#deps.appends.isLeading && this.#deps.consensus.term === this.#term;
+  }
+
+  /** What has made the round pointless; undefined if the error is a problem. */
+  #whyObsolete({ code }: ProglogError): string | undefined {
+    if (this.#isClosed) return "the server is stopping";
+    // A full disk also ends the term of a leader.
+    if (code === "RESOURCE_EXHAUSTED") return undefined;
+    if (!this.#leads) return "the term of the leader has ended";
+    const isSame = basisOf(this.#deps.log.topics, this.of) === this.#plan.basis;
+    const isDeleted =
+      this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
+    if (isSame && !isDeleted && code !== "CANCELLED") return undefined;
+    return "the topic was changed or deleted, or records were removed or erased";
+  }
+}
+
+function undecodable(offset: number, cause: ProglogError): ProglogError {
+  const message = `rounds end before the batch at offset ${offset}, until it is erased: ${cause.message}`;
+  return new ProglogError(cause.code, message, { cause });
+}
+
+function tooManyRecords(recordsMax: number): ProglogError {
+  return new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `the first ${recordsMax} records all survive, and a round takes no more: use more partitions`,
+  );
+}
+
+/** Marks go by the numbers of records, so they would remove the wrong ones. */
+function otherRecords(): ProglogError {
+  return new ProglogError("DATA_LOSS", "a second read of the partition has returned other records");
+}

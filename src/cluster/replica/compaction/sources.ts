@@ -1,0 +1,112 @@
+/** Reads the batches that a round takes its records from. */
+import { batchCodec, ProglogError, RecordCursor, unsupportedCompression } from "#base";
+import type { FoundBatch, OffsetRange, CommittedPartition } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { CompactionCodecs } from "./options.ts";
+import type { Pace } from "./pace.ts";
+
+/** The errors that the content of a batch causes. */
+const UNDECODABLE: ReadonlySet<string> = new Set([
+  "BATCH_TOO_LARGE",
+  "CORRUPT_BATCH",
+  "UNSUPPORTED_COMPRESSION",
+]);
+
+/** A batch takes as long as this number of bytes, beside its records. */
+export const BATCH_WORK_BYTES = 1_024;
+/** Decompressing and validating a byte takes as long as reading this number. */
+const INFLATED_WORK_BYTES = 2;
+
+export function isUndecodable(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && UNDECODABLE.has(error.code);
+}
+
+/**
+ * The consecutive batches of a range, in groups. The next group is read while the caller works on one.
+ * Throws `DATA_LOSS` if offsets are missing.
+ */
+export async function* batchesIn(
+  records: Pick<CommittedPartition, "readFound">,
+  { from, to }: OffsetRange,
+  pace: Pick<Pace, "readBytes">,
+): AsyncGenerator<readonly FoundBatch[], void> {
+  /** `share` is that of the bytes in the work: small batches make a read take longer. */
+  const read = (offset: number, share: number): Promise<FoundBatch[]> | undefined => {
+    if (offset >= to) return undefined;
+    const maxBytes = Math.ceil(pace.readBytes * share);
+    const reading = records.readFound(offset, { maxBytes, limitOffset: to });
+    // It is awaited later.
+    reading.catch(() => undefined);
+    return reading;
+  };
+  let offset = from;
+  let next = read(offset, 1 / 8);
+  try {
+    while (next !== undefined) {
+      const found = await next;
+      if (found.length === 0) throw missing(offset);
+      let bytes = 0;
+      for (const each of found) {
+        if (each.from > offset) throw missing(offset);
+        offset = each.to;
+        bytes += each.batch.length;
+      }
+      next = read(offset, bytes / (bytes + found.length * BATCH_WORK_BYTES));
+      yield found;
+    }
+  } finally {
+    await next?.catch(() => undefined);
+  }
+}
+
+function missing(offset: number): ProglogError {
+  return new ProglogError("DATA_LOSS", `the batch at offset ${offset} is missing on this server`);
+}
+
+/** Opens batches with one cursor. */
+export class Opener {
+  readonly cursor: RecordCursor = new RecordCursor({ inflate: () => this.#records });
+  readonly #codecs: CompactionCodecs | undefined;
+  readonly #pace: Pace;
+  #records: Uint8Array = new Uint8Array(0);
+
+  constructor(codecs: CompactionCodecs | undefined, pace: Pace) {
+    this.#pace = pace;
+    this.#codecs = codecs;
+  }
+
+  /** The size of the last decompressed batch. */
+  get usedBytes(): number {
+    return this.#records.length;
+  }
+
+  /** Call this before `cursor.open` for a compressed batch. */
+  async inflate(batch: Uint8Array): Promise<void> {
+    if (this.#codecs === undefined) throw unsupportedCompression(batchCodec(batch));
+    this.#records = await this.#codecs.inflate(batch);
+    this.#pace.count(INFLATED_WORK_BYTES * this.#records.length);
+  }
+
+  /**
+   * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept three
+   * codecs without a look at the records, and these can compress better than gzip.
+   */
+  async checkSizes(batch: Uint8Array): Promise<void> {
+    if (this.#records.length <= limits.copiedRecordBytesMax) return;
+    const { cursor } = this;
+    const pace = this.#pace;
+    cursor.open(batch);
+    while (cursor.next()) {
+      const bytes = cursor.contentEnd - cursor.contentStart;
+      pace.count(bytes);
+      if (pace.isDue) await pace.pause();
+      if (bytes <= limits.copiedRecordBytesMax) continue;
+      const content = cursor.bytes.subarray(cursor.contentStart, cursor.contentEnd);
+      const block =
+        bytes < limits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
+      if ((block ?? content).length <= limits.copiedRecordBytesMax) continue;
+      const message = `the record at offset ${cursor.offset} has ${bytes} bytes, and is too large for a batch with gzip`;
+      throw new ProglogError("BATCH_TOO_LARGE", message);
+    }
+  }
+}

@@ -1,0 +1,67 @@
+import type { Clock } from "#base";
+import type { ReplicaId } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import type { ReplicaTiming } from "../options.ts";
+
+/**
+ * Measures for how long this replica has listened to each other replica without a message.
+ *
+ * Silence proves nothing while this process is paused, or while it does not lead, because followers
+ * send only to the leader. Such time is subtracted. It does not start the measurement again: a
+ * stall that repeats, and the elections that it causes, would hide a lost replica for ever.
+ */
+export class Absences {
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #tickMs: number;
+  readonly #electionMs: number;
+  /** The sum of all time in which this replica has listened. The next three are on this scale. */
+  #listenedMs = 0;
+  readonly #heardAtMs = new Map<ReplicaId, number>();
+  #countsFromMs = 0;
+  /** Undefined unless this replica leads. */
+  #electedAtMs: number | undefined;
+  /** The end of the time that is counted, on the clock. */
+  #countedUntilMs: number;
+
+  constructor(clock: Pick<Clock, "monotonic">, { tickMs, electionTimeoutTicks }: ReplicaTiming) {
+    this.#clock = clock;
+    this.#tickMs = tickMs;
+    this.#electionMs = tickMs * electionTimeoutTicks;
+    this.#countedUntilMs = clock.monotonic();
+  }
+
+  heard(from: ReplicaId): void {
+    this.#heardAtMs.set(from, this.#listenedMs);
+  }
+
+  tick(): void {
+    if (this.#electedAtMs === undefined) return;
+    const gapMs = this.#takeGapMs();
+    const wasPaused = gapMs > this.#electionMs;
+    this.#listenedMs += wasPaused ? this.#tickMs : gapMs;
+  }
+
+  elected(): void {
+    if (this.#takeGapMs() > limits.absenceKeptMs) this.#countsFromMs = this.#listenedMs;
+    this.#electedAtMs = this.#listenedMs;
+  }
+
+  deposed(): void {
+    this.#electedAtMs = undefined;
+  }
+
+  /** 0 unless this replica leads. */
+  missedMs(replicaId: ReplicaId): number {
+    const ledMs = this.#listenedMs - (this.#electedAtMs ?? this.#listenedMs);
+    const sinceMs = Math.max(this.#heardAtMs.get(replicaId) ?? 0, this.#countsFromMs);
+    const missedMs = this.#listenedMs - sinceMs;
+    // The replica may have returned under another leader, so it first gets time to answer this one.
+    return ledMs < limits.absenceConfirmedMs ? Math.min(missedMs, ledMs) : missedMs;
+  }
+
+  #takeGapMs(): number {
+    const beforeMs = this.#countedUntilMs;
+    this.#countedUntilMs = this.#clock.monotonic();
+    return this.#countedUntilMs - beforeMs;
+  }
+}

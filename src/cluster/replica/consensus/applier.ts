@@ -1,0 +1,113 @@
+import { decodeLogStart, ENTRY_TYPE } from "#storage/log";
+import type { LogStart } from "#storage/log";
+import { decodeConfigurationEntry, resultOf } from "#cluster/raft";
+import type { ConfigurationChange, Entry, Raft, StorageApply } from "#cluster/raft";
+import type { HardStateKeeper } from "./hard-state.ts";
+import type { Trimmer } from "./trimmer.ts";
+
+export interface ApplierDeps {
+  readonly hard: HardStateKeeper;
+  readonly trimmer: Trimmer;
+  readonly core: () => Raft;
+  /** Called after each task, when all its entries are applied. */
+  readonly onApplied: (task: StorageApply) => void;
+  /** Called after a configuration change. */
+  readonly onConfiguration: () => void;
+  /** Called after an asynchronous configuration change: the core may have more work. */
+  readonly onWaited: () => void;
+  readonly onFailed: (error: unknown) => void;
+}
+
+/**
+ * Applies committed entries. Records need no work, because the log is the state. A configuration is
+ * made durable and passed to the core; a log start is passed to the trimmer.
+ */
+export class Applier {
+  readonly #deps: ApplierDeps;
+  #tasks: StorageApply[] = [];
+  /** The number of applied entries of the first task. */
+  #done = 0;
+  /** The last log start among those entries. */
+  #start: LogStart | undefined;
+  #waiting = false;
+  #life = 0;
+
+  constructor(deps: ApplierDeps) {
+    this.#deps = deps;
+  }
+
+  get isIdle(): boolean {
+    return this.#tasks.length === 0;
+  }
+
+  submit(task: StorageApply): void {
+    this.#tasks.push(task);
+    if (!this.#waiting) this.#pump();
+  }
+
+  /** Drops all tasks, because the core that created them was replaced. */
+  restart(): void {
+    this.#life++;
+    this.#tasks = [];
+    this.#done = 0;
+    this.#start = undefined;
+    this.#waiting = false;
+  }
+
+  #pump(): void {
+    for (let task = this.#tasks[0]; task !== undefined; task = this.#tasks[0]) {
+      while (this.#done < task.entries.length) {
+        const entry = task.entries[this.#done] as Entry;
+        if (entry.type === ENTRY_TYPE.configuration && this.#isNew(entry)) {
+          void this.#applyConfiguration(entry);
+          return;
+        }
+        if (entry.type === ENTRY_TYPE.logStart) this.#start = decodeLogStart(entry.payload);
+        this.#done++;
+      }
+      this.#tasks.shift();
+      this.#done = 0;
+      this.#deps.onApplied(task);
+      this.#startLog();
+    }
+  }
+
+  /**
+   * Runs after the task is applied: before that, readers do not know the new commit index, and the
+   * truncated entries may be above the old one.
+   */
+  #startLog(): void {
+    const start = this.#start;
+    this.#start = undefined;
+    if (start !== undefined) this.#deps.trimmer.start(start);
+  }
+
+  #isNew(entry: Entry): boolean {
+    return entry.index > this.#deps.core().configurationIndex;
+  }
+
+  /**
+   * Makes the configuration durable before the core uses it, so that a restart cannot return to an
+   * older one.
+   */
+  async #applyConfiguration({ index, payload }: Entry): Promise<void> {
+    const life = this.#life;
+    this.#waiting = true;
+    const core = this.#deps.core();
+    let change: ConfigurationChange;
+    try {
+      change = decodeConfigurationEntry(payload);
+      await this.#deps.hard.saveConfiguration(index, resultOf(core.configuration, change));
+    } catch (error) {
+      this.#deps.onFailed(error);
+      return;
+    }
+    if (life !== this.#life) return;
+    core.applyConfiguration(index, change);
+    this.#waiting = false;
+    this.#done++;
+    this.#deps.onConfiguration();
+    this.#pump();
+    this.#deps.onWaited();
+  }
+}

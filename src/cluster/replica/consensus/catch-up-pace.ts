@@ -1,0 +1,74 @@
+import type { Clock } from "#base";
+import * as limits from "../limits.ts";
+
+/**
+ * For each byte that the log grows, this many more are read without a pause, so that the follower
+ * catches up.
+ */
+const GAIN = 2;
+/** Shorter pauses are skipped. */
+const PAUSE_MS_MIN = 1;
+
+/** The state of the log when entries are read for a follower. */
+export interface LogPlace {
+  readonly commitIndex: number;
+  /** The last durable entry. */
+  readonly lastIndex: number;
+}
+
+/**
+ * Limits how fast old entries are read from disk for followers that catch up, to protect the
+ * latency of appends. One pause follows each round, in which every follower gets one piece.
+ *
+ * There is no pause for uncommitted entries, nor if entries are pending and the commit index has
+ * not moved for a while: the majority may then depend on that follower.
+ */
+export class CatchUpPace {
+  readonly #clock: Clock;
+  readonly #bytesPerSecond: number;
+  /** The earliest time of the next read, on the monotonic clock. */
+  #nextAtMs = 0;
+  #grownBytes = 0;
+  #commitIndex = -1;
+  /** When the commit index last moved, or was last at the end of the log. */
+  #movedAtMs = 0;
+
+  /** `bytesPerSecond` 0 disables the pauses. */
+  constructor(clock: Clock, bytesPerSecond: number) {
+    this.#clock = clock;
+    this.#bytesPerSecond = bytesPerSecond;
+  }
+
+  /** Records that the log has grown. */
+  grew(bytes: number): void {
+    this.#grownBytes += bytes;
+  }
+
+  /** The time to wait before entries from `fromIndex` are read. */
+  pauseMs(fromIndex: number, place: LogPlace): number {
+    const now = this.#clock.monotonic();
+    const isStuck = this.#isStuck(place, now);
+    if (this.#bytesPerSecond === 0 || isStuck || fromIndex > place.commitIndex) return 0;
+    const ms = this.#nextAtMs - now;
+    return ms < PAUSE_MS_MIN ? 0 : ms;
+  }
+
+  #isStuck({ commitIndex, lastIndex }: LogPlace, now: number): boolean {
+    if (commitIndex !== this.#commitIndex || lastIndex <= commitIndex) {
+      this.#commitIndex = commitIndex;
+      this.#movedAtMs = now;
+    }
+    return now - this.#movedAtMs >= limits.catchUpStuckMs;
+  }
+
+  /** Records that a piece was read. */
+  read(bytes: number): void {
+    if (this.#bytesPerSecond === 0) return;
+    const now = this.#clock.monotonic();
+    const counted = Math.max(0, bytes - GAIN * this.#grownBytes);
+    const nextAtMs = now + (1_000 * counted) / this.#bytesPerSecond;
+    // The reads of one round share one pause.
+    this.#nextAtMs = this.#nextAtMs > now ? Math.min(this.#nextAtMs, nextAtMs) : nextAtMs;
+    this.#grownBytes = 0;
+  }
+}

@@ -1,0 +1,619 @@
+import { ENTRY_TYPE, membersOf, ProglogError } from "#base";
+import type { Configuration, Observer, Random } from "#base";
+import { nextAppendedAt } from "#storage/log";
+import type { InTurn, PrefixMarker } from "#storage/log";
+import { Raft } from "#cluster/raft";
+import type {
+  ConfigurationChange,
+  Entry,
+  Message,
+  NewEntry,
+  PeerMessage,
+  RaftEvent,
+  RaftOptions,
+  ReadIndexResult,
+  ReadState,
+  Ready,
+  ReplicaId,
+  Snapshot,
+  NextPlace,
+  StorageAppend,
+  StorageApply,
+  StorageResponse,
+} from "#cluster/raft";
+import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+import type { ReplicaTiming } from "../options.ts";
+import { Applier } from "./applier.ts";
+import { isSequel } from "./entry-checks.ts";
+import { HardStateKeeper } from "./hard-state.ts";
+import { Mail } from "./mail.ts";
+import { initialState, isAlone, openStorage, visibleEnd, writeBeginning } from "./open-storage.ts";
+import type { Opened } from "./open-storage.ts";
+import { Persister } from "./persister.ts";
+import type { RaftStorage } from "./raft-storage.ts";
+import { Ticks } from "./ticks.ts";
+import { Trimmer } from "./trimmer.ts";
+
+export interface ConsensusDeps extends ReplicaPorts {
+  readonly log: ReplicaLog;
+  readonly name: string;
+  readonly replicaId: ReplicaId;
+  readonly timing: ReplicaTiming;
+  readonly catchUpBytesPerSecond: number;
+}
+
+/**
+ * Drives the Raft core in turns that never block: input → step → persist ∥ send → apply → answer.
+ *
+ * A turn passes pending messages and ticks to the core and then does the resulting work. Messages
+ * that do not depend on durable state are sent at once; votes and acknowledgements are sent when
+ * their storage task is durable. The disks of leader and followers therefore work in parallel.
+ *
+ * Invariants: nothing is acknowledged before the fsync that covers it; a leader's entries have
+ * their offset and timestamp before they are sent or persisted; after the log has failed, no
+ * messages are sent.
+ */
+export class Consensus {
+  readonly timing: ReplicaTiming;
+  readonly trimmer: Trimmer;
+  readonly #deps: ConsensusDeps;
+  readonly #log: ReplicaLog;
+  readonly #hard: HardStateKeeper;
+  readonly #persister: Persister;
+  readonly #applier: Applier;
+  readonly #storage: RaftStorage;
+  readonly #mail: Mail;
+  readonly #ticks: Ticks;
+  #handler: ConsensusHandler | undefined;
+  #core: Raft;
+  #commitIndex: number;
+  #commitOffset: number;
+  /** Term and first index of this replica's latest leadership. */
+  #leadsFrom: { readonly term: number; readonly index: number } | undefined;
+  #wasLeader = false;
+  #isAlone = false;
+  #inbox: PeerMessage[] = [];
+  #isScheduled = false;
+  /**
+   * Input is ignored: before `start`, while the core is replaced, or after a failure or `close`.
+   */
+  #isStopped = true;
+  #isClosed = false;
+
+  private constructor(deps: ConsensusDeps, hard: HardStateKeeper, opened: Opened) {
+    const { log, replicaId } = deps;
+    this.timing = deps.timing;
+    this.#deps = deps;
+    this.#log = log;
+    this.#hard = hard;
+    this.#storage = opened.storage;
+    this.#commitIndex = opened.commitIndex;
+    this.#commitOffset = opened.commitOffset;
+    this.#ticks = new Ticks(deps.clock, deps.timing.tickMs, () => this.wake());
+    this.trimmer = new Trimmer(log, (error) => this.#failed(error));
+    this.#persister = new Persister({
+      log,
+      hard,
+      quiesce: () => this.trimmer.idle(),
+      onDurable: (task) => this.#durable(task),
+      onFailed: (error) => this.fail(error),
+    });
+    this.#applier = new Applier({
+      hard,
+      trimmer: this.trimmer,
+      core: () => this.#core,
+      onApplied: (task) => this.#applied(task),
+      onConfiguration: () => this.#configured(),
+      onWaited: () => this.#advance(),
+      onFailed: (error) => this.#failed(error),
+    });
+    this.#mail = new Mail({
+      core: () => this.#core,
+      offsetAfter: (index) => this.#offsetAfter(index),
+      onStateLost: () => this.#stateLost(),
+      ...deps,
+    });
+    this.#core = this.#newCore();
+    this.#isAlone = isAlone(this.#core.configuration, replicaId);
+  }
+
+  /** Opens the log for the core. Sends nothing before `start`. */
+  static async open(deps: ConsensusDeps): Promise<Consensus> {
+    const hard = new HardStateKeeper(deps.log);
+    const available = { tell: (): void => undefined };
+    const opened = await openStorage(deps, hard, () => available.tell());
+    const consensus = new Consensus(deps, hard, opened);
+    available.tell = () => consensus.#entriesAvailable();
+    return consensus;
+  }
+
+  start(handler: ConsensusHandler): void {
+    this.#handler = handler;
+    this.#isStopped = false;
+    this.#configured();
+    this.trim();
+    if (this.isAlone) this.#core.campaign();
+    this.#advance();
+  }
+
+  get term(): number {
+    return this.#core.term;
+  }
+  get role(): Raft["role"] {
+    return this.#core.role;
+  }
+  /** 0 if no leader is known. */
+  get leader(): ReplicaId {
+    return this.#core.leader;
+  }
+  get configuration(): Configuration {
+    return this.#core.configuration;
+  }
+  get damaged(): boolean {
+    return this.#core.damaged;
+  }
+  /** The last index that is committed and applied on this replica. */
+  get commitIndex(): number {
+    return this.#commitIndex;
+  }
+  /** The last index known to be committed, applied or not. */
+  get agreedIndex(): number {
+    return this.damaged ? this.#commitIndex : Math.max(this.#core.commitIndex, this.#commitIndex);
+  }
+  /** The term of an entry; undefined if it is compacted or does not exist. */
+  termAt(index: number): number | undefined {
+    return this.#core.termAt(index);
+  }
+  /** The offset after the last committed record. */
+  get commitOffset(): number {
+    return this.#commitOffset;
+  }
+  /** The last index in the log, durable or not. */
+  get lastIndex(): number {
+    return this.#core.lastIndex;
+  }
+  /** Offset and timestamp of the next entry, if this replica appends it now. */
+  get nextPlace(): NextPlace {
+    return this.#core.nextPlace;
+  }
+  get isIdle(): boolean {
+    return this.#persister.isIdle && this.#applier.isIdle;
+  }
+  get isLeader(): boolean {
+    return !this.#isStopped && this.#core.role === "leader";
+  }
+  /**
+   * Whether this replica leads and has committed an entry of its term, so that it can decide
+   * proposals.
+   */
+  get isEstablished(): boolean {
+    const from = this.#leadsFrom;
+    return this.isLeader && from?.term === this.#core.term && this.#commitIndex >= from.index;
+  }
+  /** Whether this replica is the only voter and there are no learners. */
+  get isAlone(): boolean {
+    return this.#isAlone;
+  }
+
+  /** The lowest free disk space reported by another voter. */
+  freeBytesOfVoters(): number {
+    return this.#mail.freeBytesOf(this.configuration);
+  }
+  /** State that the other replicas have reported. */
+  get heard(): Pick<Mail, "silentMs" | "missedMs" | "matched"> {
+    return this.#mail;
+  }
+  /** The offset after the last committed record on a follower; undefined if it is not known. */
+  highWatermarkOf(replicaId: ReplicaId): number | undefined {
+    const matched = this.isLeader ? this.#mail.matched(replicaId) : undefined;
+    if (matched === undefined) return undefined;
+    if (matched >= this.#commitIndex) return this.#commitOffset;
+    return this.#offsetAfter(matched);
+  }
+  receive(message: PeerMessage): void {
+    if (this.#isClosed || this.#inbox.length >= limits.raftInboxMax) return;
+    this.#inbox.push(message);
+    this.wake();
+  }
+
+  unreachable(peer: ReplicaId): void {
+    if (this.#isStopped) return;
+    this.#core.reportUnreachable(peer);
+    this.wake();
+  }
+
+  /** All damaged committed entries are restored. */
+  repaired(): void {
+    if (!this.#isStopped) this.#core.reportRepaired();
+    this.wake();
+  }
+
+  /** Runs work that changes the log's files, while nothing is appended. */
+  readonly inTurn: InTurn = (work) => this.#persister.inTurn(() => this.#storage.reread(work));
+
+  /** Schedules a turn. */
+  wake(): void {
+    if (this.#isScheduled || this.#isClosed) return;
+    this.#isScheduled = true;
+    this.#deps.schedule(this.#turn);
+  }
+
+  /**
+   * Appends a leader's entries and starts to replicate them. Returns false if the log has failed;
+   * the handler's `diskFull` or `logFailed` has the reason. Throws `UNAVAILABLE` and appends
+   * nothing if leadership is ending.
+   */
+  append(entries: readonly NewEntry[]): boolean {
+    const { kind } = this.#core.propose(entries);
+    if (kind !== "appended") {
+      throw new ProglogError("UNAVAILABLE", "leadership was lost before the append was written");
+    }
+    this.#drain();
+    return !this.#isStopped;
+  }
+
+  readIndex(): ReadIndexResult {
+    return this.#core.readIndex();
+  }
+
+  /** Proposes a membership change and returns its index. Throws `NOT_LEADER` or `CONFIGURATION`. */
+  proposeConfiguration(change: ConfigurationChange): number {
+    if (!this.isEstablished) {
+      throw new ProglogError(
+        "NOT_LEADER",
+        "this server is not the leader; membership changes go to the leader",
+      );
+    }
+    const result = this.#core.proposeConfiguration(change);
+    if (result.kind !== "appended") {
+      const reason = result.kind === "refused" ? result.reason : result.kind;
+      throw new ProglogError("CONFIGURATION", `the membership change was refused: ${reason}`);
+    }
+    this.wake();
+    return result.index;
+  }
+
+  transferLeadership(target: ReplicaId): void {
+    const result = this.#core.transferLeadership(target);
+    if (result.kind === "refused") {
+      throw new ProglogError("NOT_LEADER", `leadership was not transferred: ${result.reason}`);
+    }
+    this.wake();
+  }
+
+  /** Lets a sole voter campaign again after its disk was full. */
+  campaign(): void {
+    if (this.#isStopped || this.#core.role === "leader" || !this.isIdle) return;
+    this.#core.campaign();
+    this.#advance();
+  }
+
+  /** Sets the initial configuration of a new cluster, unless a configuration is already known. */
+  async begin(configuration: Configuration): Promise<void> {
+    if (this.#hard.isConfigured()) return;
+    this.#isStopped = true;
+    await this.#persister.stop();
+    // A marker that was being installed may have brought a later configuration.
+    if (!this.#hard.isConfigured()) await writeBeginning(this.#log, this.#hard, configuration);
+    if (!(await this.#renew())) return;
+    this.#handler?.committed();
+    if (this.isAlone) this.campaign();
+  }
+
+  /** Applies the stored log start, if the whole log is committed. */
+  trim(): void {
+    const { lastIndex, control } = this.#log;
+    if (this.#commitIndex === lastIndex) this.trimmer.start(control.logStart);
+  }
+
+  /** Stops all input and output. Resolves when no operation on the log is running. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#isStopped = true;
+    this.#ticks.stop();
+    this.#storage.close();
+    this.#inbox = [];
+    await this.trimmer.idle();
+    await this.#hard.idle();
+  }
+
+  // --- turns -------------------------------------------------------------------------------------
+
+  readonly #turn = (): void => {
+    this.#isScheduled = false;
+    const messages = this.#inbox;
+    this.#inbox = [];
+    if (this.#isStopped) return;
+    for (const message of messages) this.#take(message);
+    // After the messages, so that a leader's message that arrived in time prevents an election.
+    if (this.#ticks.take()) this.#mail.tick();
+    this.#handler?.turn();
+    this.#advance();
+  };
+
+  #advance(): void {
+    this.#drain();
+    if (!this.isEstablished || this.#core.transferTarget !== 0 || !this.#persister.isIdle) return;
+    this.#handler?.decide();
+    this.#drain();
+  }
+
+  #drain(): void {
+    while (!this.#isStopped && this.#core.hasReady()) this.#handle(this.#core.ready());
+  }
+
+  #handle(ready: Ready): void {
+    const { storageAppend, storageApply } = ready;
+    if (storageAppend !== undefined) this.#noteBeginning(storageAppend);
+    if (ready.softState !== undefined) this.#roleChanged();
+    for (const message of ready.messages) this.#mail.send(message);
+    if (storageAppend !== undefined) this.#persister.submit(storageAppend);
+    if (storageApply !== undefined) this.#apply(storageApply);
+    if (ready.readStates.length > 0) this.#handler?.confirmed(ready.readStates);
+  }
+
+  #apply(task: StorageApply): void {
+    this.#handler?.agreed(task.entries.at(-1)?.index ?? 0);
+    this.#applier.submit(task);
+  }
+
+  /** The first entry of the leader's term marks the start of its leadership. */
+  #noteBeginning({ entries }: StorageAppend): void {
+    const { role, term } = this.#core;
+    if (role !== "leader" || this.#leadsFrom?.term === term) return;
+    const first = entries.find((entry) => entry.type === ENTRY_TYPE.noop && entry.term === term);
+    if (first !== undefined) this.#leadsFrom = { term, index: first.index };
+  }
+
+  #roleChanged(): void {
+    const isLeader = this.#core.role === "leader";
+    if (isLeader !== this.#wasLeader) this.#mail.forget();
+    this.#wasLeader = isLeader;
+    this.#handler?.roleChanged();
+  }
+
+  #take(message: PeerMessage): void {
+    if (message.to !== this.#deps.replicaId || message.log !== this.#deps.name) return;
+    if (message.kind !== "raft") {
+      this.#mail.heard(message.from);
+      this.#handler?.received(message);
+    } else if (!isSequel(message.message, this.#core) || this.#handler?.holdsAppends() !== true) {
+      this.#mail.take(message);
+    }
+  }
+
+  /** Storage has loaded entries that were unavailable. */
+  #entriesAvailable(): void {
+    if (this.#isStopped) return;
+    this.#core.reportEntriesAvailable();
+    this.wake();
+  }
+
+  // --- reports of the workers ----------------------------------------------------------------------
+
+  #durable({ snapshot, entries, responses }: StorageAppend): void {
+    if (this.#isStopped) return;
+    if (snapshot !== undefined) {
+      const marker = snapshot.data as PrefixMarker;
+      this.#storage.installed(marker);
+      this.#commit(snapshot.index, marker.nextOffset);
+      this.#configured();
+    }
+    this.#storage.stable(entries);
+    this.#answer(responses);
+    this.#advance();
+  }
+
+  #applied({ entries, responses }: StorageApply): void {
+    const last = entries[entries.length - 1];
+    if (last !== undefined) this.#commit(last.index, last.baseOffset + last.recordCount);
+    this.#answer(responses);
+  }
+
+  #answer(responses: readonly StorageResponse[]): void {
+    for (const response of responses) {
+      if (response.to === this.#deps.replicaId) this.#core.stepLocal(response);
+      else this.#mail.send(response as Message);
+    }
+  }
+
+  #commit(index: number, nextOffset: number): void {
+    if (index <= this.#commitIndex) return;
+    this.#commitIndex = index;
+    this.#commitOffset = nextOffset;
+    this.#log.setCommitIndex(index);
+    this.#handler?.committed();
+  }
+
+  /** Adapts links and timer to a new configuration. A sole voter needs no ticks. */
+  #configured(): void {
+    const { replicaId, peers } = this.#deps;
+    const { configuration } = this.#core;
+    peers.connect(membersOf(configuration).filter((member) => member.replicaId !== replicaId));
+    this.#isAlone = isAlone(configuration, replicaId);
+    if (this.#isAlone) this.#ticks.stop();
+    else this.#ticks.start();
+  }
+
+  // --- failures ----------------------------------------------------------------------------------
+
+  #failed(caught: unknown): void {
+    if (!(caught instanceof ProglogError)) throw caught;
+    this.fail(caught);
+  }
+
+  /**
+   * Handles a log failure: either the log truncated its undurable end (full disk), or it accepts no
+   * more entries.
+   */
+  fail(error: ProglogError): void {
+    if (this.#isStopped) return;
+    if (error.code === "RESOURCE_EXHAUSTED") {
+      this.#isStopped = true;
+      // The truncation is equivalent to a crash, so a new core starts from the durable state.
+      void this.#renew().then((isNew) => {
+        if (isNew) this.#handler?.diskFull(error);
+      });
+      return;
+    }
+    this.#ticks.stop();
+    // On a sole voter, all durable entries are committed.
+    if (this.isAlone) this.#commit(this.#log.syncedIndex, this.#log.syncedOffset);
+    this.#isStopped = true;
+    this.#handler?.logFailed(error);
+  }
+
+  /** Its disk went back in time, whole, so that only the leader could tell: it is damaged (`docs/replication.md`). */
+  #stateLost(): void {
+    if (this.#isStopped || this.isAlone) return;
+    this.#isStopped = true;
+    void this.#hard.save({ damaged: true }).catch((error: unknown) => this.#failed(error));
+    void this.#renew();
+  }
+
+  /**
+   * Starts a new core from the durable state. Returns false if this object was closed or the log
+   * has failed.
+   */
+  async #renew(): Promise<boolean> {
+    this.#persister.restart();
+    this.#applier.restart();
+    const failure = await this.#persister.settled();
+    await this.#hard.idle();
+    await this.trimmer.idle();
+    if (this.#isClosed) return false;
+    if (failure !== undefined) {
+      this.#isStopped = false;
+      this.fail(failure);
+      return false;
+    }
+    if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
+    const end = visibleEnd(this.#log, this.#hard.wanted.damaged, this.#commitIndex);
+    await this.#storage.restart(initialState(this.#hard, Math.min(this.#commitIndex, end)), end);
+    this.#leadsFrom = undefined;
+    this.#wasLeader = false;
+    this.#core = this.#newCore();
+    this.#mail.forget();
+    // A configuration that was being saved is now active, and its entry is not applied again.
+    this.#configured();
+    this.#isStopped = false;
+    this.#handler?.coreRestarted();
+    this.wake();
+    return true;
+  }
+
+  #newCore(): Raft {
+    const applied = Math.min(this.#commitIndex, this.#storage.lastIndex());
+    const { damaged } = this.#hard.wanted;
+    return new Raft({
+      storage: this.#storage,
+      applied,
+      damaged,
+      ...coreOptions(this.#deps),
+      nextPlace: (last) => this.#placeAfter(last),
+      observe: (event) => this.#observe(event),
+    });
+  }
+
+  #placeAfter(last: Entry | Snapshot | undefined): NextPlace {
+    const { nextOffset, lastAppendedAt } = this.#log;
+    let end = { baseOffset: nextOffset, appendedAt: lastAppendedAt };
+    if (last !== undefined && "data" in last) {
+      const marker = last.data as PrefixMarker;
+      end = { baseOffset: marker.nextOffset, appendedAt: marker.appendedAt };
+    } else if (last !== undefined) {
+      end = { baseOffset: last.baseOffset + last.recordCount, appendedAt: last.appendedAt };
+    }
+    const appendedAt = nextAppendedAt(this.#deps.clock.now(), end.appendedAt);
+    return { baseOffset: end.baseOffset, appendedAt };
+  }
+
+  /** The offset after the entry at `index`, if it is known without a disk read. */
+  #offsetAfter(index: number): number | undefined {
+    // A damaged replica exposes its log only up to the loss, so its last index is not the end of
+    // the file.
+    const isEnd = index === this.lastIndex && index >= this.#log.lastIndex;
+    if (isEnd) return this.nextPlace.baseOffset;
+    const isDurable = index <= this.#storage.lastIndex() && index < this.lastIndex;
+    return isDurable ? this.#storage.nextOffsetAfter(index) : undefined;
+  }
+
+  #observe(event: RaftEvent): void {
+    const { observer } = this.#deps;
+    if (event.kind === "damageCleared") {
+      void this.#hard.save({ damaged: false }).catch((error: unknown) => this.#failed(error));
+    }
+    logEvent(observer, event);
+  }
+}
+
+/** Events that `Consensus` reports to the replica. */
+interface ConsensusHandler {
+  /** Called in each turn after the input was processed. */
+  turn(): void;
+  /** This replica leads and has nothing to write: decide the pending proposals. */
+  decide(): void;
+  /** A majority has the log up to `index`; it is applied next. */
+  agreed(index: number): void;
+  /** The commit index has advanced, and the entries are applied. */
+  committed(): void;
+  /** The role or the known leader has changed. */
+  roleChanged(): void;
+  confirmed(reads: readonly ReadState[]): void;
+  /**
+   * A new core has started. Its state includes the damage, but no earlier repairs.
+   */
+  coreRestarted(): void;
+  /** The log truncated its undurable end, and a new core started from the rest. */
+  diskFull(error: ProglogError): void;
+  /** The log has failed and accepts no more entries. */
+  logFailed(error: ProglogError): void;
+  /** A message that is not for the core. */
+  received(message: PeerMessage): void;
+  /** Whether appends must be ignored for now. */
+  holdsAppends(): boolean;
+}
+
+/** The options of the core: the safe choice for each. */
+function coreOptions(parts: {
+  readonly replicaId: ReplicaId;
+  readonly random: Random;
+  readonly timing: ReplicaTiming;
+}): Omit<RaftOptions, "storage"> {
+  const { replicaId: id, random, timing } = parts;
+  const { electionTimeoutTicks, heartbeatTicks } = timing;
+  return {
+    id,
+    random,
+    electionTimeoutTicks,
+    heartbeatTicks,
+    asynchronousStorage: true,
+    preVote: true,
+    checkQuorum: true,
+    stepDownOnRemoval: true,
+    // `Forwarder` forwards appends, because it needs their callers.
+    forwardProposals: false,
+    messageBytesMax: limits.raftMessageBytesMax,
+    committedBytesMax: limits.raftApplyBytesMax,
+    inflightMessagesMax: limits.raftInflightMessagesMax,
+    inflightBytesMax: limits.raftInflightBytesMax,
+    // A leader with an unresponsive disk steps down; a follower with one does not campaign.
+    storageTimeoutTicks: 2 * electionTimeoutTicks,
+  };
+}
+
+/** Core events that are logged, with their log names. */
+const LOGGED_EVENTS: ReadonlyMap<RaftEvent["kind"], string> = new Map([
+  ["becameLeader", "replica.became-leader"],
+  ["becameFollower", "replica.became-follower"],
+  ["quorumLost", "replica.quorum-lost"],
+  ["storageStalled", "replica.storage-stalled"],
+  ["snapshotRestored", "replica.snapshot-restored"],
+  ["damageCleared", "replica.damage-cleared"],
+]);
+
+function logEvent(observer: Observer, event: RaftEvent): void {
+  const name = LOGGED_EVENTS.get(event.kind);
+  if (name !== undefined) observer.log("info", name, "term" in event ? { term: event.term } : {});
+}

@@ -1,0 +1,49 @@
+/** Validation of entries received from other replicas. */
+import { ENTRY_TYPE, FILE_ONLY_TYPES, ProglogError } from "#base";
+import type { Entry } from "#base";
+import type { Message, Raft } from "#cluster/raft";
+
+/** The known end of a log. */
+export interface Place {
+  readonly index: number;
+  readonly nextOffset: number;
+}
+
+/**
+ * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known.
+ */
+export function checkReceived(entries: readonly Entry[], before: Place | undefined): void {
+  let previous: Entry | undefined;
+  for (const entry of entries) {
+    const offset = previous ? previous.baseOffset + previous.recordCount : before?.nextOffset;
+    const index = previous ? previous.index : before?.index;
+    const continues =
+      (offset === undefined || entry.baseOffset === offset) &&
+      (index === undefined || entry.index === index + 1);
+    if (!continues || !isWellFormed(entry)) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `received entry ${entry.index} does not continue the log`,
+      );
+    }
+    previous = entry;
+  }
+}
+
+function isWellFormed({ type, recordCount, baseOffset, appendedAt }: Entry): boolean {
+  return (
+    !FILE_ONLY_TYPES.has(type) &&
+    recordCount > 0 === (type === ENTRY_TYPE.records) &&
+    Number.isSafeInteger(baseOffset) &&
+    Number.isSafeInteger(appendedAt)
+  );
+}
+
+/**
+ * Whether a leader's append matches this log. If not, the core's response starts the search for the
+ * matching index.
+ */
+export function isSequel(message: Message, log: Pick<Raft, "termAt">): boolean {
+  if (message.kind !== "appendEntries") return false;
+  return log.termAt(message.previousIndex) === message.previousTerm;
+}

@@ -1,0 +1,159 @@
+import { ProglogError } from "#base";
+import type { Configuration } from "#base";
+import type { Message, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
+import type { Peers, ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { ReplicaTiming } from "../options.ts";
+import { Absences } from "./absences.ts";
+import { checkReceived } from "./entry-checks.ts";
+
+export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observer"> {
+  readonly name: string;
+  readonly replicaId: ReplicaId;
+  readonly core: () => Raft;
+  readonly timing: ReplicaTiming;
+  readonly log: Pick<ReplicaLog, "admission" | "space">;
+  /** The offset after an entry, if it is in memory. */
+  readonly offsetAfter: (index: number) => number | undefined;
+  /**
+   * Called when the leader's commit index shows that this replica has lost acknowledged entries.
+   */
+  readonly onStateLost: () => void;
+}
+
+/**
+ * Sends and receives the core's messages. Validates received entries, and tracks the state that
+ * other replicas report.
+ */
+export class Mail {
+  readonly #deps: MailDeps;
+  readonly #peers: Peers;
+  readonly #freeBytes = new Map<ReplicaId, number>();
+  readonly #heardAt = new Map<ReplicaId, number>();
+  /** When a marker was last sent to each follower. */
+  readonly #markersSentAt = new Map<ReplicaId, number>();
+  readonly #startedAt: number;
+  readonly #absences: Absences;
+
+  constructor(deps: MailDeps) {
+    this.#deps = deps;
+    this.#peers = deps.peers;
+    this.#startedAt = deps.clock.monotonic();
+    this.#absences = new Absences(deps.clock, deps.timing);
+  }
+
+  send(message: Message): void {
+    const { from, to } = message;
+    if (message.kind === "installSnapshot") {
+      this.#markersSentAt.set(to, this.#deps.clock.monotonic());
+    }
+    const freeBytes = this.#freeBytesHere();
+    this.#peers.send({ kind: "raft", log: this.#deps.name, from, to, freeBytes, message });
+  }
+
+  /** Passes a message to the core, unless its entries do not continue the log. */
+  take(envelope: RaftEnvelope): void {
+    const { from, message, freeBytes } = envelope;
+    if (message.from !== from) {
+      this.#refused("address");
+      return;
+    }
+    this.heard(from);
+    this.#freeBytes.set(from, freeBytes);
+    if (message.kind !== "appendEntries" || message.entries.length === 0) {
+      this.#step(message);
+      return;
+    }
+    try {
+      const { previousIndex: index, previousTerm } = message;
+      // If the previous entry differs, the offsets cannot be compared. The core must still see the
+      // message: its rejection leads the leader to the matching index.
+      const isShared = this.#deps.core().termAt(index) === previousTerm;
+      const nextOffset = isShared ? this.#deps.offsetAfter(index) : undefined;
+      const before = nextOffset === undefined ? undefined : { index, nextOffset };
+      checkReceived(message.entries, before);
+      this.#step(message);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      this.#refused(error.code);
+    }
+  }
+
+  heard(from: ReplicaId): void {
+    this.#heardAt.set(from, this.#deps.clock.monotonic());
+    this.#absences.heard(from);
+  }
+
+  /** Time since the last message from a replica, or since this replica started. */
+  silentMs(replicaId: ReplicaId): number {
+    const since = this.#heardAt.get(replicaId) ?? this.#startedAt;
+    return this.#deps.clock.monotonic() - since;
+  }
+
+  /** Time during which this leader has listened to another replica without a message. */
+  missedMs(replicaId: ReplicaId): number {
+    return replicaId === this.#deps.replicaId ? 0 : this.#absences.missedMs(replicaId);
+  }
+
+  /**
+   * The last index that a follower has acknowledged, as tracked by the core. The latest response
+   * alone is not enough, because responses can be reordered.
+   */
+  matched(replicaId: ReplicaId): number | undefined {
+    const index = this.#deps.core().progress.get(replicaId)?.acknowledged ?? 0;
+    return index === 0 ? undefined : index;
+  }
+
+  /** The lowest free disk space reported by a voter since this replica leads. */
+  freeBytesOf({ voters, votersOutgoing }: Configuration): number {
+    let least = Number.POSITIVE_INFINITY;
+    for (const { replicaId } of [...voters, ...votersOutgoing]) {
+      least = Math.min(least, this.#freeBytes.get(replicaId) ?? least);
+    }
+    return least;
+  }
+
+  /**
+   * Passes a tick to the core. A marker without confirmation is considered lost after four election
+   * timeouts. Other responses do not confirm it: they may answer appends that were sent before.
+   */
+  tick(): void {
+    const core = this.#deps.core();
+    core.tick();
+    const { tickMs, electionTimeoutTicks } = this.#deps.timing;
+    const electionMs = tickMs * electionTimeoutTicks;
+    const now = this.#deps.clock.monotonic();
+    this.#absences.tick();
+    for (const [replicaId, sentAt] of this.#markersSentAt) {
+      if (now - sentAt < 4 * electionMs) continue;
+      this.#markersSentAt.delete(replicaId);
+      core.reportSnapshot(replicaId, false);
+    }
+  }
+
+  /** Clears the reported state when leadership changes. */
+  forget(): void {
+    this.#freeBytes.clear();
+    this.#markersSentAt.clear();
+    if (this.#deps.core().role === "leader") this.#absences.elected();
+    else this.#absences.deposed();
+  }
+
+  /** Followers decide no appends, so the free disk space is refreshed here. */
+  #freeBytesHere(): number {
+    const { log } = this.#deps;
+    log.admission();
+    return log.space.freeBytes;
+  }
+
+  #step(message: Message): void {
+    const result = this.#deps.core().step(message);
+    if (result.kind !== "refused") return;
+    this.#refused(result.reason);
+    if (result.reason === "commitBeyondLog") this.#deps.onStateLost();
+  }
+
+  #refused(reason: string): void {
+    this.#deps.observer.count("raft_messages_refused_total");
+    this.#deps.observer.log("debug", "replica.message-refused", { reason });
+  }
+}

@@ -1,0 +1,135 @@
+import { isSoleVoter, ProglogError, withFields } from "#base";
+import type { Configuration } from "#base";
+import type { DamagedRange } from "#storage/log";
+import type { InitialState, ReplicaId } from "#cluster/raft";
+import type { ReplicaLog } from "../dependencies.ts";
+import type { HardStateKeeper } from "./hard-state.ts";
+import { RaftStorage } from "./raft-storage.ts";
+import type { RaftStorageDeps } from "./raft-storage.ts";
+
+/** The initial state of the core. */
+export interface Opened {
+  readonly storage: RaftStorage;
+  readonly commitIndex: number;
+  /** The offset after the last committed record. */
+  readonly commitOffset: number;
+}
+
+type StorageDeps = Omit<RaftStorageDeps, "log" | "onAvailable"> & {
+  readonly log: ReplicaLog;
+  readonly replicaId: ReplicaId;
+};
+
+/**
+ * Determines the state after a start. The commit index comes from the last fence; on a sole voter,
+ * all stored entries are committed, because no other replica can overrule it. The configuration is
+ * that of the last committed configuration entry, even if a crash prevented saving it.
+ *
+ * A replica of a cluster that has lost data is marked as `damaged`, durably, before anything is
+ * truncated or sent. The core sees its log up to the first uncommitted loss; the leader's entries
+ * replace the rest.
+ */
+export async function openStorage(
+  deps: StorageDeps,
+  hard: HardStateKeeper,
+  onAvailable: () => void,
+): Promise<Opened> {
+  const { log, replicaId } = deps;
+  const isAlone = isSoleVoter(hard.wanted.configuration, replicaId);
+  const known = isAlone ? log.lastIndex : Math.min(log.commitIndex, log.lastIndex);
+  const commitIndex = Math.max(known, log.firstIndex - 1);
+  await log.startAsOf(commitIndex);
+  const later = await log.lastConfiguration(hard.wanted.configurationIndex, commitIndex);
+  if (later !== undefined) await hard.saveConfiguration(later.index, later.configuration);
+  const damaged = await noteDamage(log, hard, replicaId);
+  const end = visibleEnd(log, damaged, commitIndex);
+  const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
+  const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
+  return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
+}
+
+/** The last index that the core may see. */
+export function visibleEnd(log: ReplicaLog, damaged: boolean, commitIndex: number): number {
+  const lost = damaged ? log.damage.find(({ toIndex }) => toIndex > commitIndex) : undefined;
+  return lost === undefined ? log.lastIndex : Math.max(commitIndex, lost.fromIndex - 1);
+}
+
+/**
+ * A new log contains its sole voter's vote in term 1, but no entry of that term. The campaign
+ * starts from term 0, so that the first leadership has term 1.
+ */
+function firstState(log: ReplicaLog, hard: HardStateKeeper, replicaId: ReplicaId): InitialState {
+  const state = initialState(hard, log.lastIndex);
+  const { term, vote } = state.hardState;
+  if (log.lastIndex > 0 || term !== 1 || vote !== replicaId) return state;
+  return withFields(state, { hardState: { term: 0, vote: 0, commit: 0 } });
+}
+
+export function initialState(hard: HardStateKeeper, commit: number): InitialState {
+  const { term, vote, configuration, configurationIndex } = hard.wanted;
+  return { hardState: { term, vote, commit }, configuration, configurationIndex };
+}
+
+/** Whether the replica is the only voter and there are no learners. */
+export function isAlone(configuration: Configuration, replicaId: ReplicaId): boolean {
+  const { learners, learnersNext } = configuration;
+  if (learners.length > 0 || learnersNext.length > 0) return false;
+  return isSoleVoter(configuration, replicaId);
+}
+
+/**
+ * Marks a replica as damaged if data was lost. A sole voter continues with what it has, because no
+ * other replica could restore it.
+ */
+async function noteDamage(
+  log: ReplicaLog,
+  hard: HardStateKeeper,
+  replicaId: ReplicaId,
+): Promise<boolean> {
+  const { configuration, damaged } = hard.wanted;
+  if (isSoleVoter(configuration, replicaId)) {
+    if (damaged) await hard.save({ damaged: false });
+    return false;
+  }
+  if (log.damage.length === 0) return damaged;
+  if (!damaged) await hard.save({ damaged: true });
+  return true;
+}
+
+/** The offset after the entry at `index`. */
+async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
+  if (index === log.lastIndex) return log.nextOffset;
+  if (index < log.firstIndex) return (await log.prefixMarker())?.nextOffset ?? log.lowestOffset;
+  try {
+    const [entry] = await log.readEntries(index, { maxBytes: 1, toIndex: index });
+    if (entry?.index === index) return entry.baseOffset + entry.recordCount;
+  } catch (error) {
+    if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") throw error;
+  }
+  return offsetInDamage(log.damage, index) ?? log.lowestOffset;
+}
+
+function offsetInDamage(damage: readonly DamagedRange[], index: number): number | undefined {
+  const range = damage.find(({ fromIndex, toIndex }) => fromIndex <= index && index <= toIndex);
+  return index === range?.toIndex ? range.toOffset : range?.fromOffset;
+}
+
+/**
+ * Saves the initial configuration of a cluster. No entry contains it, so it is put into the log's
+ * prefix: servers that join after the first entries were deleted receive the prefix, and those of
+ * version 0.1.0 reject one without members.
+ */
+export async function writeBeginning(
+  log: Pick<ReplicaLog, "lastIndex" | "prefixMarker" | "reset">,
+  hard: HardStateKeeper,
+  configuration: Configuration,
+): Promise<void> {
+  const prefix = log.lastIndex === 0 ? await log.prefixMarker() : undefined;
+  if (prefix === undefined) {
+    await hard.saveConfiguration(0, configuration);
+    return;
+  }
+  await hard.idle();
+  await log.reset(withFields(prefix, { configuration, configurationIndex: 0 }));
+  hard.reload();
+}

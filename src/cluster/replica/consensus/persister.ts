@@ -1,0 +1,253 @@
+import { assert, ProglogError } from "#base";
+import type { Log, PrefixMarker } from "#storage/log";
+import type { StorageAppend } from "#cluster/raft";
+import type { HardStateKeeper } from "./hard-state.ts";
+
+export type PersisterLog = Pick<
+  Log,
+  "append" | "conflictWith" | "lastIndex" | "nextOffset" | "reset" | "sync" | "truncateBack"
+>;
+
+export interface PersisterDeps {
+  readonly log: PersisterLog;
+  readonly hard: HardStateKeeper;
+  /** Resolves when no other component changes the log's files. */
+  readonly quiesce: () => Promise<void>;
+  /** Called when a task is durable, in the order of tasks. */
+  readonly onDurable: (task: StorageAppend) => void;
+  /**
+   * `RESOURCE_EXHAUSTED`: the log truncated its undurable end. Any other error: the log has failed.
+   */
+  readonly onFailed: (error: ProglogError) => void;
+}
+
+interface Syncing {
+  readonly task: StorageAppend;
+  isDurable: boolean;
+}
+
+/** Other work that changes the log's files. */
+interface ExclusiveWork {
+  readonly begin: () => Promise<void>;
+  readonly refuse: () => void;
+}
+
+/**
+ * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log at
+ * once, so that those that arrive during an fsync share the next one. Tasks that change term or
+ * vote, truncate, or install a marker run alone. Therefore an fsync of truncated entries can never
+ * acknowledge the entries that replaced them.
+ */
+export class Persister {
+  readonly #log: PersisterLog;
+  readonly #hard: HardStateKeeper;
+  readonly #deps: PersisterDeps;
+  #waiting: StorageAppend[] = [];
+  /** Tasks passed to the log, in order. A task is reported only after its predecessors. */
+  #syncing: Syncing[] = [];
+  #exclusive: ExclusiveWork | undefined;
+  #alone = false;
+  /** The last task that ran alone. */
+  #ranAlone: Promise<void> = Promise.resolve();
+  /** Incremented when all tasks are dropped. Results of earlier tasks are then ignored. */
+  #life = 0;
+  #failed = false;
+
+  constructor(deps: PersisterDeps) {
+    this.#log = deps.log;
+    this.#hard = deps.hard;
+    this.#deps = deps;
+  }
+
+  get isIdle(): boolean {
+    const isWaitedFor = this.#waiting.length > 0 || this.#exclusive !== undefined;
+    return this.#syncing.length === 0 && !this.#alone && !isWaitedFor;
+  }
+
+  submit(task: StorageAppend): void {
+    if (this.#failed) return;
+    this.#waiting.push(task);
+    this.#pump();
+  }
+
+  /**
+   * Runs other work that changes the log's files. It starts when all earlier tasks are durable, and
+   * nothing is appended meanwhile. Rejects with `UNAVAILABLE` if it was not started.
+   */
+  inTurn(work: () => Promise<void>): Promise<void> {
+    assert(this.#exclusive === undefined, "only one exclusive task may wait");
+    return new Promise((resolve, reject) => {
+      const refuse = (): void =>
+        reject(
+          new ProglogError("UNAVAILABLE", "the log was restarted before the work could begin"),
+        );
+      if (this.#failed) refuse();
+      else this.#exclusive = { begin: () => work().then(resolve, reject), refuse };
+      this.#pump();
+    });
+  }
+
+  /** Drops all tasks, because the core that created them was replaced. */
+  restart(): void {
+    this.#life++;
+    this.#exclusive?.refuse();
+    this.#exclusive = undefined;
+    this.#waiting = [];
+    this.#syncing = [];
+    this.#alone = false;
+  }
+
+  /** Drops all tasks. Resolves when none of them changes the log any more. */
+  async stop(): Promise<void> {
+    this.restart();
+    await this.settled();
+  }
+
+  /**
+   * After `restart`: resolves when no earlier operation changes the log any more. A log that has
+   * refused an entry may still be truncating earlier ones. Resolves with the error if the log has
+   * failed.
+   */
+  async settled(): Promise<ProglogError | undefined> {
+    await this.#ranAlone;
+    try {
+      await this.#log.sync();
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      if (error.code !== "RESOURCE_EXHAUSTED") return error;
+    }
+    return undefined;
+  }
+
+  #pump(): void {
+    while (!this.#alone) {
+      if (this.#exclusive !== undefined) {
+        if (this.#syncing.length === 0) this.#ranAlone = this.#receive(this.#exclusive);
+        return;
+      }
+      const task = this.#waiting[0];
+      if (task === undefined) return;
+      const needsAlone = this.#changesVote(task) || task.snapshot !== undefined || this.#cuts(task);
+      if (needsAlone && this.#syncing.length > 0) return;
+      this.#waiting.shift();
+      if (needsAlone) this.#ranAlone = this.#runAlone(task);
+      else this.#appendAndSync(task);
+    }
+  }
+
+  async #receive({ begin }: ExclusiveWork): Promise<void> {
+    const life = this.#life;
+    this.#exclusive = undefined;
+    this.#alone = true;
+    await begin();
+    if (life !== this.#life) return;
+    this.#alone = false;
+    this.#pump();
+  }
+
+  #changesVote({ hardState }: StorageAppend): boolean {
+    if (hardState === undefined) return false;
+    const { term, vote } = this.#hard.wanted;
+    return hardState.term !== term || hardState.vote !== vote;
+  }
+
+  #cuts({ entries }: StorageAppend): boolean {
+    const [first] = entries;
+    return first !== undefined && first.index <= this.#log.lastIndex;
+  }
+
+  #appendAndSync(task: StorageAppend): void {
+    const { entries, responses } = task;
+    // A newer commit index alone is saved with the next entries.
+    if (entries.length === 0 && responses.length === 0) return;
+    const life = this.#life;
+    const syncing: Syncing = { task, isDurable: false };
+    this.#syncing.push(syncing);
+    try {
+      this.#appendAll(task);
+      const synced =
+        entries.length > 0 || this.#syncing.length > 1 ? this.#log.sync() : Promise.resolve();
+      synced.then(
+        () => {
+          syncing.isDurable = true;
+          if (life === this.#life) this.#reportDurable();
+        },
+        (error: unknown) => {
+          if (life === this.#life) this.#fail(error);
+        },
+      );
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  /** Reports durable tasks in order. A later fsync may finish before an earlier one. */
+  #reportDurable(): void {
+    const life = this.#life;
+    for (let head = this.#syncing[0]; head?.isDurable === true; head = this.#syncing[0]) {
+      this.#syncing.shift();
+      this.#deps.onDurable(head.task);
+      if (life !== this.#life) return;
+    }
+    this.#pump();
+  }
+
+  async #runAlone(task: StorageAppend): Promise<void> {
+    const life = this.#life;
+    this.#alone = true;
+    try {
+      const { hardState, snapshot, entries } = task;
+      if (hardState !== undefined && this.#changesVote(task)) {
+        const { term, vote } = hardState;
+        await this.#hard.save({ term, vote });
+      }
+      if (snapshot !== undefined) await this.#install(snapshot.data as PrefixMarker);
+      const [first] = entries;
+      if (first !== undefined && this.#cuts(task)) {
+        await this.#log.truncateBack(first.index);
+      }
+      if (life !== this.#life) return;
+      this.#appendAll(task);
+      await this.#log.sync();
+    } catch (error) {
+      if (life === this.#life) this.#fail(error);
+      return;
+    }
+    if (life !== this.#life) return;
+    this.#alone = false;
+    this.#deps.onDurable(task);
+    if (life === this.#life) this.#pump();
+  }
+
+  async #install(marker: PrefixMarker): Promise<void> {
+    await this.#hard.idle();
+    await this.#deps.quiesce();
+    await this.#log.reset(marker);
+    this.#hard.reload();
+  }
+
+  #appendAll({ entries }: StorageAppend): void {
+    for (const entry of entries) {
+      const { nextOffset } = this.#log;
+      if (entry.baseOffset !== nextOffset) {
+        // Equal terms with different offsets: one of the two logs is corrupt, and it is unknown
+        // which.
+        const message = `entry ${entry.index} from the leader has offset ${entry.baseOffset}, but the log's next offset is ${nextOffset}`;
+        throw new ProglogError("DATA_LOSS", message);
+      }
+      const conflict = this.#log.conflictWith(entry);
+      if (conflict !== undefined) {
+        throw new ProglogError("DATA_LOSS", `entry ${entry.index} does not fit here: ${conflict}`);
+      }
+      this.#log.append(entry);
+    }
+  }
+
+  #fail(caught: unknown): void {
+    const error = caught instanceof ProglogError ? caught : undefined;
+    if (error === undefined) throw caught;
+    if (error.code !== "RESOURCE_EXHAUSTED") this.#failed = true;
+    this.restart();
+    this.#deps.onFailed(error);
+  }
+}

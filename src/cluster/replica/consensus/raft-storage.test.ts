@@ -1,0 +1,187 @@
+import assert from "node:assert/strict";
+import fc from "fast-check";
+import { describe, test } from "node:test";
+import { setImmediate as afterTurn } from "node:timers/promises";
+import { ENTRY_TYPE, silentObserver } from "#base";
+import type { Entry } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import { ProducerTable } from "../producers/producers.ts";
+import { FakeLog } from "../testing/fake-log.ts";
+import { FakeClock } from "../testing/harness.ts";
+import { RaftStorage, RaftTail } from "./raft-storage.ts";
+
+const ENTRIES = 40;
+const PAYLOAD_BYTES = 100;
+/** Bytes per second: about one entry. */
+const RATE = PAYLOAD_BYTES;
+
+/** A log that returns four entries per read and records the requested indexes. */
+class SlowLog extends FakeLog {
+  override commitIndex: number = ENTRIES;
+  readonly asked: number[] = [];
+
+  override async readEntries(
+    ...[fromIndex, options]: Parameters<FakeLog["readEntries"]>
+  ): ReturnType<FakeLog["readEntries"]> {
+    this.asked.push(fromIndex);
+    return (await super.readEntries(fromIndex, options)).slice(0, 4);
+  }
+}
+
+interface Behind {
+  readonly clock: FakeClock;
+  readonly log: SlowLog;
+  readonly storage: RaftStorage;
+  /**
+   * Requests entries as the core does for a follower, then runs everything that does not wait for a
+   * timer.
+   */
+  readonly ask: (index: number) => Promise<"unavailable" | "here">;
+}
+
+async function behind(onAvailable = (): void => undefined): Promise<Behind> {
+  const clock = new FakeClock();
+  const log = new SlowLog(new ProducerTable());
+  for (let index = 1; index <= ENTRIES; index++) {
+    const payload = Buffer.alloc(PAYLOAD_BYTES);
+    const place = { index, term: 1, appendedAt: 1, baseOffset: index - 1, recordCount: 1 };
+    log.entries.push({ type: ENTRY_TYPE.records, ...place, payload });
+  }
+  const { configuration, configurationIndex } = log.hardState;
+  const initial = {
+    hardState: { term: 1, vote: 0, commit: ENTRIES },
+    configuration,
+    configurationIndex,
+  };
+  const storage = await RaftStorage.open(
+    {
+      log,
+      clock,
+      observer: silentObserver,
+      catchUpBytesPerSecond: RATE,
+      onAvailable,
+    },
+    initial,
+    ENTRIES,
+  );
+  const ask = async (index: number): Promise<"unavailable" | "here"> => {
+    const entries = storage.entries(index, ENTRIES + 1, limits.raftMessageBytesMax);
+    await afterTurn();
+    return typeof entries === "string" ? "unavailable" : "here";
+  };
+  return { clock, log, storage, ask };
+}
+
+describe("entries for a follower that is behind", () => {
+  test("are read in pieces with a pause after each, which does not delay other reads", async () => {
+    const { clock, log, ask } = await behind();
+    assert.equal(await ask(1), "unavailable");
+    assert.deepEqual(log.asked, [1]);
+    assert.equal(await ask(1), "here");
+    assert.equal(await ask(5), "unavailable");
+    assert.deepEqual(log.asked, [1], "the second piece waits");
+    assert.equal(await ask(1), "here", "loaded entries are available meanwhile");
+    clock.advance(10_000);
+    await afterTurn();
+    assert.deepEqual(log.asked, [1, 5]);
+    assert.equal(await ask(5), "here");
+  });
+
+  test("are read at once if pending appends are not committed during the pause", async () => {
+    const { clock, log, ask } = await behind();
+    log.commitIndex = ENTRIES - 1;
+    await ask(1);
+    await ask(5);
+    clock.advance(limits.catchUpStuckMs - 1);
+    await afterTurn();
+    assert.deepEqual(log.asked, [1]);
+    clock.advance(1);
+    await afterTurn();
+    assert.deepEqual(log.asked, [1, 5]);
+  });
+
+  test("are not read if the log is truncated or closed during the pause", async () => {
+    for (const end of [
+      (storage: RaftStorage) => storage.cut(30),
+      (storage: RaftStorage) => storage.close(),
+    ]) {
+      const { clock, log, storage, ask } = await behind();
+      await ask(1);
+      await ask(5);
+      end(storage);
+      clock.advance(10_000);
+      await afterTurn();
+      assert.deepEqual(log.asked, [1]);
+    }
+  });
+});
+
+test("a marker that cannot be read is requested again after a pause", async () => {
+  let told = 0;
+  const { clock, log, storage } = await behind(() => told++);
+  log.prefixMarker = () => Promise.resolve(undefined);
+  assert.equal(storage.snapshot(), undefined);
+  await afterTurn();
+  assert.equal(told, 0);
+  clock.advance(limits.raftReadRetryMs);
+  assert.equal(told, 1);
+});
+
+/**
+ * The entries in memory are always the latest ones of the log, after truncation and replacement.
+ */
+
+const BYTES_MAX = 40;
+const PLACE = { type: ENTRY_TYPE.records, baseOffset: 0, appendedAt: 0, recordCount: 1 } as const;
+
+function entry(index: number, term: number, sizeBytes: number): Entry {
+  return { ...PLACE, index, term, payload: new Uint8Array(sizeBytes) };
+}
+
+type Step = readonly [what: "push" | "cut" | "clear", number: number];
+
+test("every entry in memory equals the one in the log, after any appends and truncations", () => {
+  const step = fc.oneof(
+    {
+      weight: 8,
+      arbitrary: fc.tuple(fc.constant<"push">("push"), fc.integer({ min: 1, max: 30 })),
+    },
+    { weight: 2, arbitrary: fc.tuple(fc.constant<"cut">("cut"), fc.integer({ min: 0, max: 12 })) },
+    { weight: 1, arbitrary: fc.tuple(fc.constant<"clear">("clear"), fc.constant(0)) },
+  );
+  fc.assert(
+    fc.property(fc.array<Step>(step, { maxLength: 60 }), (steps) => {
+      const tail = new RaftTail(BYTES_MAX);
+      const log: Entry[] = [];
+      let term = 1;
+      for (const [what, number] of steps) {
+        if (what === "push") {
+          const next = entry(log.length + 1, term, number);
+          log.push(next);
+          tail.push(next);
+        } else if (what === "cut") {
+          const from = Math.max(1, log.length + 1 - number);
+          log.length = from - 1;
+          tail.cut(from);
+          term += 1;
+        } else tail.clear();
+        check(tail, log);
+      }
+    }),
+    { numRuns: 500 },
+  );
+});
+
+function check(tail: RaftTail, log: readonly Entry[]): void {
+  const first = tail.firstIndex ?? log.length + 1;
+  for (let index = 0; index <= log.length + 1; index++) {
+    const expected = index >= first ? log[index - 1] : undefined;
+    assert.equal(tail.get(index), expected, `entry ${index} of ${log.length}, held from ${first}`);
+  }
+  const held = log.slice(first - 1);
+  const bytes = held.reduce((sum, { payload }) => sum + payload.length, 0);
+  assert.ok(bytes <= BYTES_MAX || held.length === 1, `${bytes} bytes are held`);
+  if (held.length === 0) return;
+  assert.deepEqual(tail.slice(first, log.length + 1, 1_000), held);
+  assert.deepEqual(tail.slice(first, log.length + 1, 1), held.slice(0, 1));
+}

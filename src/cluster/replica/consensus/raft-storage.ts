@@ -1,0 +1,363 @@
+import { assert, Deque, firstIndexWhere, ProglogError, sleep } from "#base";
+import type { Clock, Observer } from "#base";
+import type { Log, PrefixMarker, TermRun } from "#storage/log";
+import type { Entry, InitialState, Snapshot, Storage } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import { CatchUpPace } from "./catch-up-pace.ts";
+
+/** The methods of the log that are used here. */
+export type StorageLog = Pick<
+  Log,
+  | "commitIndex"
+  | "firstIndex"
+  | "hardState"
+  | "lastIndex"
+  | "nextOffset"
+  | "prefixMarker"
+  | "readEntries"
+  | "termRuns"
+>;
+
+export interface RaftStorageDeps {
+  readonly log: StorageLog;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** The read rate for followers that are behind, in bytes per second; 0 means no limit. */
+  readonly catchUpBytesPerSecond: number;
+  /** Called when requested entries or a marker have been loaded. */
+  readonly onAvailable: () => void;
+}
+
+interface Chunk {
+  readonly low: number;
+  readonly entries: readonly Entry[];
+}
+
+/**
+ * The durable log as a synchronous interface for the core. Terms are answered from runs that cover
+ * the whole log, recent entries from memory. Older entries and the marker are loaded from disk
+ * while the core continues.
+ *
+ * Invariants: only fsynced entries are visible; loaded entries are discarded if the log was
+ * truncated meanwhile (`#generation`); the terms of the runs increase.
+ */
+export class RaftStorage implements Storage {
+  readonly #log: StorageLog;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #onAvailable: () => void;
+  readonly #pace: CatchUpPace;
+  readonly #tail = new RaftTail(limits.raftTailBytesMax);
+  #initial: InitialState;
+  #runs: TermRun[];
+  #lastIndex: number;
+  #generation = 0;
+  /** Entries loaded for followers that are behind, oldest first. */
+  #chunks: Chunk[] = [];
+  readonly #loading = new Set<number>();
+  #marker: PrefixMarker | undefined;
+  #markerLoading = false;
+
+  private constructor(deps: RaftStorageDeps, initial: InitialState, runs: TermRun[], end: number) {
+    this.#log = deps.log;
+    this.#clock = deps.clock;
+    this.#observer = deps.observer;
+    this.#onAvailable = deps.onAvailable;
+    this.#pace = new CatchUpPace(deps.clock, deps.catchUpBytesPerSecond);
+    this.#initial = initial;
+    this.#runs = runs;
+    this.#lastIndex = end;
+  }
+
+  /**
+   * `end` is the last visible index. It is lower than the log's last index if the entries after it
+   * are damaged.
+   */
+  static async open(
+    deps: RaftStorageDeps,
+    initial: InitialState,
+    end: number,
+  ): Promise<RaftStorage> {
+    const storage = new RaftStorage(deps, initial, await deps.log.termRuns(), end);
+    storage.#cutRuns(end + 1);
+    return storage;
+  }
+
+  /** Prepares for a new core after all undurable entries were lost. */
+  async restart(initial: InitialState, end: number): Promise<void> {
+    this.#generation++;
+    this.#initial = initial;
+    this.#tail.clear();
+    this.#chunks = [];
+    this.#runs = await this.#log.termRuns();
+    this.#lastIndex = end;
+    this.#cutRuns(end + 1);
+  }
+
+  /**
+   * Adds entries that are now durable. They replace existing entries from the first one's index.
+   */
+  stable(entries: readonly Entry[]): void {
+    const [first] = entries;
+    if (first === undefined) return;
+    if (first.index <= this.#lastIndex) this.cut(first.index);
+    assert(first.index === this.#lastIndex + 1, "durable entries are consecutive");
+    for (const entry of entries) {
+      const last = this.#runs[this.#runs.length - 1] as TermRun;
+      if (entry.term !== last.term) this.#runs.push({ fromIndex: entry.index, term: entry.term });
+      this.#tail.push(entry);
+      this.#pace.grew(entry.payload.length);
+    }
+    this.#lastIndex = (entries[entries.length - 1] as Entry).index;
+  }
+
+  /** The log was replaced by a marker. */
+  installed(marker: PrefixMarker): void {
+    this.#generation++;
+    this.#tail.clear();
+    this.#chunks = [];
+    this.#marker = marker;
+    this.#lastIndex = marker.firstIndex - 1;
+    this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
+  }
+
+  /** Removes entries from `fromIndex`. */
+  cut(fromIndex: number): void {
+    this.#generation++;
+    this.#tail.cut(fromIndex);
+    this.#chunks = [];
+    this.#lastIndex = fromIndex - 1;
+    this.#cutRuns(fromIndex);
+  }
+
+  /**
+   * Runs work that changes the log's files, then reloads the terms, because lost ones may have been
+   * restored.
+   */
+  async reread(work: () => Promise<void>): Promise<void> {
+    await work();
+    this.#runs = await this.#log.termRuns();
+    this.#cutRuns(this.#lastIndex + 1);
+  }
+
+  /** Cancels pending reads. */
+  close(): void {
+    this.#generation++;
+  }
+
+  /** The offset after the entry at `index`, if it is known without a disk read. */
+  nextOffsetAfter(index: number): number | undefined {
+    const entry = this.#tail.get(index) ?? this.#inChunks(index);
+    if (entry !== undefined) return entry.baseOffset + entry.recordCount;
+    const { lastIndex, nextOffset } = this.#log;
+    return index === lastIndex ? nextOffset : undefined;
+  }
+
+  #inChunks(index: number): Entry | undefined {
+    for (const { low, entries } of this.#chunks) {
+      if (index >= low && index < low + entries.length) return entries[index - low];
+    }
+    return undefined;
+  }
+
+  initialState(): InitialState {
+    return this.#initial;
+  }
+
+  firstIndex(): number {
+    return this.#log.firstIndex;
+  }
+
+  lastIndex(): number {
+    return this.#lastIndex;
+  }
+
+  term(index: number): number | undefined {
+    if (index > this.#lastIndex || index < this.#log.firstIndex - 1) return undefined;
+    const runs = this.#runs;
+    const last = runs[runs.length - 1] as TermRun;
+    if (index >= last.fromIndex) return last.term;
+    const later = firstIndexWhere(runs.length, (at) => (runs[at] as TermRun).fromIndex > index);
+    return runs[later - 1]?.term;
+  }
+
+  entries(
+    low: number,
+    high: number,
+    bytesMax: number,
+  ): readonly Entry[] | "compacted" | "unavailable" {
+    if (low < this.#log.firstIndex) return "compacted";
+    const inTail = this.#tail.slice(low, high, bytesMax);
+    if (inTail !== undefined) return inTail;
+    for (const { low: from, entries } of this.#chunks) {
+      const at = low - from;
+      if (at < 0 || at >= entries.length) continue;
+      return entries.slice(at, within(entries, at, at + high - low, bytesMax));
+    }
+    void this.#load(low);
+    return "unavailable";
+  }
+
+  snapshot(): Snapshot | undefined {
+    const marker = this.#marker;
+    if (marker?.firstIndex !== this.#log.firstIndex) {
+      void this.#loadMarker();
+      return undefined;
+    }
+    return {
+      index: marker.firstIndex - 1,
+      term: marker.previousTerm,
+      configuration: marker.configuration,
+      data: marker,
+    };
+  }
+
+  async #load(low: number): Promise<void> {
+    if (this.#loading.has(low)) return;
+    this.#loading.add(low);
+    const generation = this.#generation;
+    try {
+      await this.#pause(low);
+      if (generation === this.#generation) await this.#read(low);
+    } catch (error) {
+      this.#retryLater(error);
+      return;
+    } finally {
+      this.#loading.delete(low);
+    }
+    this.#onAvailable();
+  }
+
+  async #read(low: number): Promise<void> {
+    const generation = this.#generation;
+    const options = { maxBytes: limits.raftMessageBytesMax, toIndex: this.#lastIndex };
+    const entries = await this.#log.readEntries(low, options);
+    if (generation !== this.#generation || entries[0]?.index !== low) return;
+    this.#chunks.push({ low, entries });
+    if (this.#chunks.length > limits.raftChunksMax) this.#chunks.shift();
+    this.#pace.read(entries.reduce((bytes, { payload }) => bytes + payload.length, 0));
+  }
+
+  /**
+   * The pause is recomputed in short intervals, because the majority may start to depend on this
+   * follower.
+   */
+  async #pause(low: number): Promise<void> {
+    const generation = this.#generation;
+    while (generation === this.#generation) {
+      const { commitIndex } = this.#log;
+      const ms = this.#pace.pauseMs(low, { commitIndex, lastIndex: this.#lastIndex });
+      if (ms === 0) return;
+      const sliceMs = Math.min(ms, limits.catchUpStuckMs);
+      await sleep(this.#clock, sliceMs);
+    }
+  }
+
+  async #loadMarker(): Promise<void> {
+    if (this.#markerLoading) return;
+    this.#markerLoading = true;
+    const generation = this.#generation;
+    try {
+      const marker = await this.#log.prefixMarker();
+      if (marker === undefined)
+        throw new ProglogError("DATA_LOSS", "the log's first .side file is missing or damaged");
+      if (generation === this.#generation) this.#marker = marker;
+    } catch (error) {
+      this.#retryLater(error);
+      return;
+    } finally {
+      this.#markerLoading = false;
+    }
+    this.#onAvailable();
+  }
+
+  /** Retries a failed read after a delay; the data may be repaired by then. */
+  #retryLater(error: unknown): void {
+    if (!(error instanceof ProglogError)) throw error;
+    this.#observer.log("warn", "replica.read-for-follower-failed", { code: error.code });
+    this.#clock.after(limits.raftReadRetryMs, () => this.#onAvailable());
+  }
+
+  #cutRuns(fromIndex: number): void {
+    while (
+      this.#runs.length > 1 &&
+      (this.#runs[this.#runs.length - 1] as TermRun).fromIndex >= fromIndex
+    ) {
+      this.#runs.pop();
+    }
+  }
+}
+
+/**
+ * The most recent durable entries, consecutive and in memory, so that up-to-date followers and the
+ * applier need no disk reads. Limited in bytes; the oldest are removed first.
+ */
+export class RaftTail {
+  readonly #bytesMax: number;
+  readonly #entries = new Deque<Entry>();
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** The index of the first entry; undefined if empty. */
+  get firstIndex(): number | undefined {
+    return this.#entries.peek()?.index;
+  }
+
+  push(entry: Entry): void {
+    this.#entries.push(entry);
+    this.#bytes += entry.payload.length;
+    while (this.#bytes > this.#bytesMax && this.#entries.length > 1) {
+      this.#bytes -= this.#entries.shift()?.payload.length ?? 0;
+    }
+  }
+
+  get(index: number): Entry | undefined {
+    const first = this.firstIndex;
+    return first === undefined ? undefined : this.#entries.at(index - first);
+  }
+
+  /**
+   * Entries in `[low, high)`, at most `bytesMax` bytes but at least one; undefined if `low` is not
+   * in memory.
+   */
+  slice(low: number, high: number, bytesMax: number): readonly Entry[] | undefined {
+    const first = this.firstIndex;
+    if (first === undefined || low < first) return undefined;
+    const from = low - first;
+    if (from >= this.#entries.length) return undefined;
+    return this.#entries.slice(from, within(this.#entries, from, from + high - low, bytesMax));
+  }
+
+  /** Removes entries from `fromIndex`. */
+  cut(fromIndex: number): void {
+    for (let last = this.#entries.peekLast(); last !== undefined; last = this.#entries.peekLast()) {
+      if (last.index < fromIndex) return;
+      this.#entries.pop();
+      this.#bytes -= last.payload.length;
+    }
+  }
+
+  clear(): void {
+    this.#entries.clear();
+    this.#bytes = 0;
+  }
+}
+
+/** The end of the longest run from `from` with at most `bytesMax` bytes, but at least one entry. */
+export function within(
+  entries: Pick<readonly Entry[], "at" | "length">,
+  from: number,
+  end: number,
+  bytesMax: number,
+): number {
+  const last = Math.min(end, entries.length);
+  let bytes = 0;
+  for (let at = from; at < last; at++) {
+    bytes += entries.at(at)?.payload.length ?? 0;
+    if (bytes > bytesMax && at > from) return at;
+  }
+  return last;
+}

@@ -1,0 +1,80 @@
+import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import type { Log } from "#storage/log";
+import type { PeerMessage } from "#cluster/raft";
+
+/**
+ * Links to the other replicas. Messages may be lost, duplicated, delayed and reordered; Raft
+ * repeats what matters. Received messages are passed to `Replica.receive`. `Replica.unreachable`
+ * may report undelivered messages.
+ */
+export interface Peers {
+  /** Sends a message without waiting. Drops it if the link's buffer is full. */
+  send(message: PeerMessage): void;
+  /** Sets the replicas to connect to, excluding this one. */
+  connect(members: readonly ConfigurationMember[]): void;
+}
+
+/** All external dependencies of a replica except its log. A simulator replaces them. */
+export interface ReplicaPorts {
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly observer: Observer;
+  /** Runs a task soon, after pending input was processed. */
+  readonly schedule: (task: () => void) => void;
+}
+
+/** For a log on a single server. */
+export const noPeers: Peers = { send: () => undefined, connect: () => undefined };
+
+/** The methods of the log that a replica uses; tests provide their own. */
+export type ReplicaLog = Pick<
+  Log,
+  | "admission"
+  | "append"
+  | "commitIndex"
+  | "committedTopics"
+  | "conflictWith"
+  | "control"
+  | "damage"
+  | "findTopicFront"
+  | "firstIndex"
+  | "hardState"
+  | "hiddenDamage"
+  | "lastAppendedAt"
+  | "lastConfiguration"
+  | "lastIndex"
+  | "lastTerm"
+  | "logStartAt"
+  | "lowestOffset"
+  | "reclaimStatus"
+  | "removalBefore"
+  | "repair"
+  | "nextOffset"
+  | "offsetAtTime"
+  | "olderThan"
+  | "partition"
+  | "planBatchRemovals"
+  | "planExpiry"
+  | "planRetention"
+  | "planTopicRemovals"
+  | "planTotalCut"
+  | "prefixMarker"
+  | "readBatches"
+  | "readCached"
+  | "readEntries"
+  | "reset"
+  | "saveHardState"
+  | "setCommitIndex"
+  | "sizeBytes"
+  | "space"
+  | "startAsOf"
+  | "startAt"
+  | "sync"
+  | "syncedIndex"
+  | "syncedOffset"
+  | "tailDamage"
+  | "termRuns"
+  | "topics"
+  | "truncateBack"
+>;

@@ -1,0 +1,305 @@
+/**
+ * The wire format for appends that a follower forwards to the leader. All numbers are
+ * little-endian.
+ *
+ * Request: term u64 · timeout u32 (ms) · count u32, then each append: kind u8 · flags u8 · subject
+ * (length u16, UTF-8) · the optional fields given by the flags: expected offset u64 · stamp (id
+ * u64, epoch u32, sequence u32) · stream (id u64, position u64) · trace (length u16, a W3C
+ * `traceparent`) · target · body (length u32). The body is a batch, a producer name, or for an append
+ * to several topics: for each batch a target · has expected offset u8 · expected offset u64 · batch
+ * (length u32). A target is: topic (length u16) · partition u32 · flags u8 (1: create,
+ * 2: a partition count u32 follows, only for leaders with `PLACEMENT_LEVEL`).
+ *
+ * Response, for each append in the same order: 0 u8 · base offset u64 · records u32 · term u64 ·
+ * timestamp u64 · duplicate u8; or 1 u8 · producer id u64 · epoch u32; or 2 u8 · length u32 · error
+ * as JSON; or 3 u8 · count u32 · for each batch: base offset u64 · topic epoch u64; or, for a topic,
+ * 4 u8 · the fields of 0 · topic epoch u64.
+ */
+import {
+  decodeError,
+  encodeError,
+  FieldReader,
+  FieldWriter,
+  ProglogError,
+  UINT32_MAX,
+  withFields,
+} from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendTarget,
+  ProducerIdentity,
+  ProducerStamp,
+  TargetedBatch,
+} from "#base";
+import * as limits from "../limits.ts";
+
+/** `record` is a batch of one record, which the leader may pack with others into one entry. */
+export const FORWARD_KINDS = ["batch", "record", "producer", "batches"] as const;
+export type ForwardKind = (typeof FORWARD_KINDS)[number];
+
+export interface ForwardedAppend {
+  readonly kind: ForwardKind;
+  /** The subject of the client. The forwarding server has checked its permissions. */
+  readonly subject: string;
+  readonly expectedOffset: number | undefined;
+  readonly stamp: ProducerStamp | undefined;
+  /** The partition of a topic. Servers without topics refuse a request with this field. */
+  readonly to?: AppendTarget | undefined;
+  /** The client stream and the append's position in it, from 0. */
+  readonly stream: { readonly id: number; readonly position: number } | undefined;
+  /** W3C `traceparent` of the span on the forwarding server, if the call is sampled. */
+  readonly trace?: string | undefined;
+  readonly body: Uint8Array;
+}
+
+export interface ForwardRequest {
+  /** The receiver must be the leader of this term; otherwise it refuses the request. */
+  readonly term: number;
+  /** The time that the sender waits for the response. */
+  readonly timeoutMs: number;
+  readonly appends: readonly ForwardedAppend[];
+}
+
+export type ForwardResult =
+  | { readonly kind: "appended"; readonly answer: AppendAnswer }
+  | { readonly kind: "producer"; readonly identity: ProducerIdentity }
+  | { readonly kind: "appendedAll"; readonly batches: readonly AppendedBatch[] }
+  | { readonly kind: "failed"; readonly error: ProglogError };
+
+const HEAD_BYTES = 16;
+/** The maximum size of the fields before a body, without the subject. */
+const APPEND_HEAD_BYTES_MAX = 105;
+const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
+const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
+/**
+ * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
+ * have, the leader rejects it as it would reject the whole name.
+ */
+const TOPIC_CHARS_SENT_MAX = limits.topicNameCharsMax + 1;
+const APPENDED_BYTES = 38;
+/** Larger errors are replaced by a short one. */
+const ERROR_BYTES_MAX = 4_096;
+
+/** The maximum size of an append in a request. */
+export function forwardedBytes({ subject, to, body }: ForwardedAppend): number {
+  const target = to === undefined ? 0 : targetBytes(to);
+  return APPEND_HEAD_BYTES_MAX + target + 3 * subject.length + body.length;
+}
+
+export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
+  const { term, timeoutMs, appends } = request;
+  const room = appends.reduce((sum, append) => sum + forwardedBytes(append), HEAD_BYTES);
+  const writer = new FieldWriter(room);
+  writer.u64(term);
+  writer.u32(Math.min(timeoutMs, UINT32_MAX));
+  writer.u32(appends.length);
+  for (const append of appends) writeAppend(writer, append);
+  return writer.finishAsView();
+}
+
+function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
+  const { kind, subject, expectedOffset, stamp, stream, trace, to, body } = append;
+  writer.u8(FORWARD_KINDS.indexOf(kind));
+  writer.u8(
+    (expectedOffset === undefined ? 0 : FLAG.expectedOffset) |
+      (stamp === undefined ? 0 : FLAG.stamp) |
+      (stream === undefined ? 0 : FLAG.stream) |
+      (trace === undefined ? 0 : FLAG.trace) |
+      (to === undefined ? 0 : FLAG.to),
+  );
+  writer.shortText(subject);
+  if (expectedOffset !== undefined) writer.u64(expectedOffset);
+  if (stamp !== undefined) {
+    writer.u64(stamp.id);
+    writer.u32(stamp.epoch);
+    writer.u32(stamp.sequence);
+  }
+  if (stream !== undefined) {
+    writer.u64(stream.id);
+    writer.u64(stream.position);
+  }
+  if (trace !== undefined) writer.shortText(trace);
+  if (to !== undefined) writeTarget(writer, to);
+  writer.bytes(body);
+}
+
+/** Throws `UNAVAILABLE` if the bytes are invalid. Bodies are views of `bytes`. */
+export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
+  const reader = new FieldReader(bytes, malformed);
+  const term = reader.u64();
+  const timeoutMs = reader.u32();
+  const count = reader.u32();
+  const appends: ForwardedAppend[] = [];
+  for (let read = 0; read < count; read++) appends.push(readAppend(reader));
+  reader.end();
+  return { term, timeoutMs, appends };
+}
+
+function readAppend(reader: FieldReader): ForwardedAppend {
+  const kind = FORWARD_KINDS[reader.u8()];
+  const flags = reader.u8();
+  if (kind === undefined || flags >= 32) throw malformed();
+  const subject = reader.shortText();
+  const expectedOffset = (flags & FLAG.expectedOffset) === 0 ? undefined : reader.u64();
+  const stamp =
+    (flags & FLAG.stamp) === 0
+      ? undefined
+      : { id: reader.u64(), epoch: reader.u32(), sequence: reader.u32() };
+  const stream =
+    (flags & FLAG.stream) === 0 ? undefined : { id: reader.u64(), position: reader.u64() };
+  const trace = (flags & FLAG.trace) === 0 ? undefined : reader.shortText();
+  const to = (flags & FLAG.to) === 0 ? undefined : readTarget(reader);
+  return { kind, subject, expectedOffset, stamp, stream, trace, to, body: reader.bytesAsView() };
+}
+
+/** The body of an append to several topics. */
+export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8Array {
+  const room = batches.reduce((sum, { to, batch }) => sum + targetBytes(to) + 13 + batch.length, 0);
+  const writer = new FieldWriter(room);
+  for (const { to, expectedOffset, batch } of batches) {
+    writeTarget(writer, to);
+    writer.u8(expectedOffset === undefined ? 0 : 1);
+    writer.u64(expectedOffset ?? 0);
+    writer.bytes(batch);
+  }
+  return writer.finishAsView();
+}
+
+/** Throws `UNAVAILABLE` if the bytes are invalid. Batches are copied, because the log changes them. */
+export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
+  const reader = new FieldReader(body, malformed);
+  const batches: TargetedBatch[] = [];
+  while (!reader.isAtEnd) {
+    const to = readTarget(reader);
+    const hasExpected = reader.u8() === 1;
+    const expected = reader.u64();
+    const expectedOffset = hasExpected ? expected : undefined;
+    batches.push({ to, expectedOffset, batch: reader.bytes() });
+  }
+  return batches;
+}
+
+/** The append as a leader without `PLACEMENT_LEVEL` can read it. */
+export function withoutPartitionCounts(append: ForwardedAppend): ForwardedAppend {
+  const plain = (to: AppendTarget): AppendTarget => withFields(to, { partitionCount: undefined });
+  if (append.to?.partitionCount !== undefined) return withFields(append, { to: plain(append.to) });
+  if (append.kind !== "batches") return append;
+  const batches = decodeTargetedBatches(append.body).map((each) =>
+    withFields(each, { to: plain(each.to) }),
+  );
+  return withFields(append, { body: encodeTargetedBatches(batches) });
+}
+
+export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Array {
+  const errors = results.map((result) =>
+    result.kind === "failed" ? errorBytes(result.error) : undefined,
+  );
+  let room = errors.reduce((sum, error) => sum + APPENDED_BYTES + (error?.length ?? 0), 0);
+  for (const each of results) if (each.kind === "appendedAll") room += 16 * each.batches.length;
+  const writer = new FieldWriter(room);
+  for (const [at, result] of results.entries()) {
+    if (result.kind === "appended") {
+      const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.answer;
+      writer.u8(topicEpoch === undefined ? 0 : 4);
+      writer.u64(baseOffset);
+      writer.u32(recordCount);
+      writer.u64(term);
+      writer.u64(timestampMs);
+      writer.u8(duplicate ? 1 : 0);
+      if (topicEpoch !== undefined) writer.u64(topicEpoch);
+    } else if (result.kind === "producer") {
+      writer.u8(1);
+      writer.u64(result.identity.id);
+      writer.u32(result.identity.epoch);
+    } else if (result.kind === "appendedAll") {
+      writer.u8(3);
+      writer.u32(result.batches.length);
+      for (const { baseOffset, topicEpoch } of result.batches) {
+        writer.u64(baseOffset);
+        writer.u64(topicEpoch);
+      }
+    } else {
+      writer.u8(2);
+      writer.bytes(errors[at] as Uint8Array);
+    }
+  }
+  return writer.finishAsView();
+}
+
+/** Throws `UNAVAILABLE` unless the bytes contain exactly `count` results. */
+export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardResult[] {
+  const reader = new FieldReader(bytes, malformed);
+  const results: ForwardResult[] = [];
+  for (let read = 0; read < count; read++) results.push(readResult(reader));
+  reader.end();
+  return results;
+}
+
+function readResult(reader: FieldReader): ForwardResult {
+  switch (reader.u8()) {
+    case 0:
+      return { kind: "appended", answer: readAnswer(reader, false) };
+    case 4:
+      return { kind: "appended", answer: readAnswer(reader, true) };
+    case 1:
+      return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
+    case 2:
+      return { kind: "failed", error: decodeError(reader.bytesAsView()) };
+    case 3: {
+      const batches: AppendedBatch[] = [];
+      for (let left = reader.u32(); left > 0; left--) {
+        batches.push({ baseOffset: reader.u64(), topicEpoch: reader.u64() });
+      }
+      return { kind: "appendedAll", batches };
+    }
+    default:
+      throw malformed();
+  }
+}
+
+function readAnswer(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
+  const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
+  const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
+  return hasEpoch
+    ? { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: reader.u64() }
+    : { baseOffset, recordCount, term, timestampMs, duplicate };
+}
+
+function errorBytes(error: ProglogError): Uint8Array {
+  const bytes = encodeError(error);
+  if (bytes.length <= ERROR_BYTES_MAX) return bytes;
+  const { code, notAppended } = error;
+  return encodeError(new ProglogError(code, "the append failed on the leader", { notAppended }));
+}
+
+/** The maximum size of a target. */
+function targetBytes({ topic }: AppendTarget): number {
+  return 11 + 3 * Math.min(topic.length, TOPIC_CHARS_SENT_MAX);
+}
+
+function writeTarget(
+  writer: FieldWriter,
+  { topic, partition, create, partitionCount }: AppendTarget,
+): void {
+  writer.shortText(topic.slice(0, TOPIC_CHARS_SENT_MAX));
+  writer.u32(partition);
+  writer.u8(
+    (create === true ? TARGET_FLAG.create : 0) |
+      (partitionCount === undefined ? 0 : TARGET_FLAG.partitionCount),
+  );
+  if (partitionCount !== undefined) writer.u32(partitionCount);
+}
+
+function readTarget(reader: FieldReader): AppendTarget {
+  const topic = reader.shortText();
+  const partition = reader.u32();
+  const flags = reader.u8();
+  const create = (flags & TARGET_FLAG.create) !== 0;
+  if ((flags & TARGET_FLAG.partitionCount) === 0) return { topic, partition, create };
+  return { topic, partition, create, partitionCount: reader.u32() };
+}
+
+function malformed(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "a forwarded append or its response is malformed");
+}

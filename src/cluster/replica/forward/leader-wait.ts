@@ -1,0 +1,107 @@
+import { onAbort, ProglogError } from "#base";
+import type { AppendOptions, Clock, ConfigurationMember } from "#base";
+import * as limits from "../limits.ts";
+
+/** The current leader and changes of it, implemented by `Replica`. */
+export interface LeaderView {
+  readonly decides: boolean;
+  readonly leader: ConfigurationMember | undefined;
+  /** Registers a listener that is called when the leader changes, and on other changes. */
+  onChange(listener: () => void): () => void;
+}
+
+/** Waits until `isSo` is true, now or after a change. Resolves with false after `ms` or an abort. */
+export function changeOrTimeout(
+  view: Pick<LeaderView, "onChange">,
+  isSo: () => boolean,
+  clock: Clock,
+  ms: number,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  if (isSo()) return Promise.resolve(true);
+  if (signal?.aborted === true) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const end = (hasChanged: boolean): void => {
+      for (const stop of stops) stop();
+      resolve(hasChanged);
+    };
+    const stops = [
+      clock.after(ms, () => end(false)),
+      onAbort(signal, () => end(false)),
+      view.onChange(() => {
+        if (isSo()) end(true);
+      }),
+    ];
+  });
+}
+
+/**
+ * Retries appends during an election for a short time, so that clients need not retry. It retries
+ * only appends that certainly were not appended, and none of a stream, because later appends of the
+ * stream have been refused by then.
+ */
+export class LeaderWait {
+  readonly #view: LeaderView;
+  readonly #clock: Clock;
+  #changes = 0;
+  #waiting = 0;
+
+  /** Subscribes to the view for its whole lifetime. */
+  constructor(view: LeaderView, clock: Clock) {
+    this.#view = view;
+    this.#clock = clock;
+    view.onChange(() => (this.#changes += 1));
+  }
+
+  /** Increases with each reported change. */
+  get changes(): number {
+    return this.#changes;
+  }
+
+  /**
+   * Repeats an attempt that failed with `caught`; `seenFirst` is the value of `changes` before it.
+   * Settles like the last attempt.
+   */
+  async again<T>(
+    caught: unknown,
+    seenFirst: number,
+    attempt: () => Promise<T>,
+    { signal, stream }: AppendOptions,
+  ): Promise<T> {
+    const endMs = this.#clock.monotonic() + limits.leaderWaitMs;
+    let [error, seen] = [caught, seenFirst];
+    for (;;) {
+      if (!isElsewhere(error) || stream !== undefined) throw error;
+      const leftMs = endMs - this.#clock.monotonic();
+      if (leftMs <= 0 || this.#waiting >= limits.proposalsMax) throw error;
+      this.#waiting += 1;
+      const hasMoved = await this.moved(seen, leftMs, signal);
+      this.#waiting -= 1;
+      if (!hasMoved) throw error;
+      seen = this.#changes;
+      try {
+        return await attempt();
+      } catch (again) {
+        error = again;
+      }
+    }
+  }
+
+  /**
+   * Waits until a leader is known after `changes` has moved from `seen`. Returns false after `ms`
+   * or an abort.
+   */
+  moved(seen: number, ms: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const view = this.#view;
+    const hasMoved = (): boolean =>
+      this.#changes !== seen && (view.decides || view.leader !== undefined);
+    return changeOrTimeout(view, hasMoved, this.#clock, ms, signal);
+  }
+}
+
+/**
+ * The append was refused because another server leads or no leader is known; nothing was appended.
+ */
+function isElsewhere(error: unknown): boolean {
+  return error instanceof ProglogError && error.code === "NOT_LEADER" && error.notAppended;
+}

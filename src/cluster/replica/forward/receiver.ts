@@ -1,0 +1,171 @@
+import { assert, decodeBatch, problemOf, ProglogError, spanErrorOf } from "#base";
+import type { AppendOptions, AppendOrigin, AppendStream, Clock, Observer, Span } from "#base";
+import type { ReplicaId } from "#cluster/raft";
+import { notAppended } from "../appends/checks.ts";
+import * as limits from "../limits.ts";
+import { SharedMap } from "../producers/shared-map.ts";
+import { decodeForwardRequest, decodeTargetedBatches, encodeForwardResults } from "./codec.ts";
+import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
+import type { LocalAppends } from "./sender.ts";
+
+/** Continues a trace from another server's `traceparent`. Returns undefined if tracing is off. */
+export type ResumeTrace = (traceparent: string) => Span | undefined;
+
+export interface ForwardedDeps {
+  readonly local: LocalAppends;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  readonly resumeTrace?: ResumeTrace | undefined;
+}
+
+/** A client stream on another server, with the position of its next append. */
+interface FollowedStream {
+  readonly stream: AppendStream;
+  next: number;
+}
+
+/**
+ * The leader's side of forwarding. Forwarded appends are decided here or refused; they are never
+ * forwarded again.
+ *
+ * The appends of a stream may arrive in several requests, and the network may lose one. Each append
+ * has a position, so that everything after a gap is refused.
+ */
+export class ForwardedAppends {
+  readonly #deps: ForwardedDeps;
+  readonly #streams = new SharedMap<FollowedStream>(limits.forwardedStreamsMax);
+  #term = 0;
+
+  constructor(deps: ForwardedDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Resolves with the results of all appends of a request. Rejects with `notAppended` if the whole
+   * request was refused.
+   */
+  async answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
+    const request = this.#taken(payload);
+    const { clock, observer } = this.#deps;
+    observer.count("forwarded_appends_total", request.appends.length);
+    const deadline = new AbortController();
+    const cancel = clock.after(request.timeoutMs, () => deadline.abort(tooLate()));
+    try {
+      // Start all appends in order before waiting for any.
+      const results = request.appends.map((append) => this.#begin(append, from, deadline.signal));
+      return encodeForwardResults(await Promise.all(results));
+    } finally {
+      cancel();
+    }
+  }
+
+  #taken(payload: Uint8Array): ForwardRequest {
+    const { local } = this.#deps;
+    let request: ForwardRequest;
+    try {
+      request = decodeForwardRequest(payload);
+    } catch (error) {
+      throw notAppended(ProglogError.from(error));
+    }
+    if (!local.decides || local.term !== request.term) throw local.notLeader();
+    if (request.term !== this.#term) this.#streams.clear();
+    this.#term = request.term;
+    return request;
+  }
+
+  async #begin(
+    append: ForwardedAppend,
+    from: ReplicaId,
+    signal: AbortSignal,
+  ): Promise<ForwardResult> {
+    const { resumeTrace } = this.#deps;
+    const span = append.trace === undefined ? undefined : resumeTrace?.(append.trace);
+    try {
+      const result = await this.#append(append, { from, signal, span });
+      span?.end();
+      return result;
+    } catch (caught) {
+      const error = problemOf(caught);
+      span?.end(spanErrorOf(error));
+      const { code, notAppended: none } = error;
+      const { subject } = append;
+      this.#deps.observer.log("debug", "replica.forwarded-append-failed", {
+        from,
+        subject,
+        code,
+        none,
+      });
+      return { kind: "failed", error };
+    }
+  }
+
+  async #append(
+    append: ForwardedAppend,
+    { from, signal, span }: Pick<AppendOptions, "signal" | "span"> & { readonly from: ReplicaId },
+  ): Promise<ForwardResult> {
+    const { local } = this.#deps;
+    const { kind, body, expectedOffset, stamp, subject, to } = append;
+    const origin: AppendOrigin = { subject, deadlineMs: undefined };
+    if (kind === "producer") {
+      const name = new TextDecoder().decode(body);
+      return { kind: "producer", identity: await local.createProducer(name, signal, origin) };
+    }
+    if (kind === "batches") {
+      const batches = decodeTargetedBatches(body);
+      const batchesAppended = await local.appendAll(batches, { signal, span, origin });
+      return { kind: "appendedAll", batches: batchesAppended };
+    }
+    const stream = this.#streamOf(append, from);
+    const options: AppendOptions = { to, expectedOffset, stamp, stream, signal, span, origin };
+    // Copy the batch out of the shared frame, because the log writes base offset and leader epoch
+    // into it.
+    const answer =
+      kind === "batch"
+        ? await local.appendBatch(body.slice(), options)
+        : await local.append(recordOf(body), options);
+    return { kind: "appended", answer };
+  }
+
+  #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {
+    // Appends without a stream have no order among each other.
+    if (stream === undefined) return {};
+    const key = `${from}/${stream.id}`;
+    const known = this.#streams.get(key) ?? { stream: {}, next: 0 };
+    if (known.next !== stream.position) {
+      const error = new ProglogError(
+        "UNAVAILABLE",
+        "an earlier append of the same stream did not arrive",
+        {
+          notAppended: true,
+        },
+      );
+      known.stream.failed ??= error;
+      throw error;
+    }
+    known.next += 1;
+    // Later appends of a stream that the map has dropped are refused.
+    this.#streams.set(key, subject, known);
+    return known.stream;
+  }
+}
+
+/** A timestamp of 0 means that the leader's clock is used. */
+function recordOf(body: Uint8Array) {
+  let records;
+  try {
+    records = decodeBatch(body);
+  } catch (error) {
+    throw notAppended(ProglogError.from(error));
+  }
+  const [record] = records;
+  assert(
+    record !== undefined && records.length === 1,
+    "a single record is forwarded as a batch of one",
+  );
+  const { value, key, headers, timestampMs } = record;
+  return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
+}
+
+function tooLate(): ProglogError {
+  return new ProglogError("DEADLINE_EXCEEDED", "the append was not committed in time");
+}

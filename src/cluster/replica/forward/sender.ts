@@ -1,0 +1,463 @@
+import {
+  abortError,
+  AssertionError,
+  below,
+  encodeBatch,
+  limitError,
+  onAbort,
+  problemOf,
+  ProglogError,
+  reported,
+  spanErrorOf,
+  Turns,
+} from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  AppendStream,
+  Clock,
+  ConfigurationMember,
+  Observer,
+  ProducerIdentity,
+  Random,
+  RecordInput,
+  TargetedBatch,
+} from "#base";
+import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
+import { PendingAppends, turnsOfAppend } from "../appends/pending.ts";
+import * as limits from "../limits.ts";
+import type { AppendAllOptions } from "../options.ts";
+import { checkProducerName } from "../producers/codec.ts";
+import {
+  decodeForwardResults,
+  encodeForwardRequest,
+  encodeTargetedBatches,
+  forwardedBytes,
+  withoutPartitionCounts,
+} from "./codec.ts";
+import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
+
+/** Appends on this server, implemented by `Replica`. */
+export interface LocalAppends {
+  /** Whether this replica is the leader, or is alone and will be. */
+  readonly decides: boolean;
+  readonly term: number;
+  /** The leader, if it is known. */
+  readonly leader: ConfigurationMember | undefined;
+  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: AppendAllOptions,
+  ): Promise<readonly AppendedBatch[]>;
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity>;
+  /** The error for requests to a server that is not the leader. */
+  notLeader(): ProglogError;
+  /** Whether the leader can read `partitionCount` of a target. */
+  readonly isPlacementChecked?: boolean;
+}
+
+/**
+ * Sends a request to another server, without retries. Rejects with `notAppended` if the request was
+ * not sent or was refused as a whole.
+ */
+export type AskLeader = (
+  leader: ConfigurationMember,
+  payload: Uint8Array,
+  timeoutMs: number,
+) => Promise<Uint8Array>;
+
+export interface ForwarderDeps {
+  readonly local: LocalAppends;
+  readonly ask: AskLeader;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly observer: Observer;
+  /** Runs a task soon, after pending input was processed. */
+  readonly schedule: (task: () => void) => void;
+}
+
+/** The leader that receives the unanswered appends of a stream. */
+interface Route {
+  readonly leader: number;
+  readonly term: number;
+  readonly id: number;
+  next: number;
+}
+
+interface Session {
+  route: Route | undefined;
+  /** Appends sent to the leader and not answered. */
+  sent: number;
+  /** Appends sent or queued, and not answered. */
+  unanswered: number;
+}
+
+/** An append that waits to be forwarded. */
+interface Waiting {
+  readonly append: ForwardedAppend;
+  readonly options: AppendOptions;
+  readonly session: Session | undefined;
+  readonly bytes: number;
+  readonly local: () => Promise<ForwardResult>;
+  /** Removes the listener for the caller's signal. */
+  readonly forget: () => void;
+  readonly resolve: (result: ForwardResult) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/**
+ * Forwards appends to the leader, many in one call. If this server has become leader, it decides them
+ * itself.
+ *
+ * - Each append is sent at most once. The leader is determined when it is sent.
+ * - An error has `notAppended` only if the append was not sent, or the leader reported that it was
+ *   not appended.
+ * - All unanswered appends of a stream go to the same leader, in order. Appends for a new leader
+ *   are refused until the earlier ones are answered.
+ * - The number and size of queued and unanswered appends are limited, and subjects take turns, as on the leader.
+ */
+export class Forwarder {
+  readonly #deps: ForwarderDeps;
+  readonly #local: LocalAppends;
+  readonly #queue = new Turns<Waiting>();
+  readonly #sessions = new WeakMap<AppendStream, Session>();
+  #hasSessions = false;
+  readonly #pending = new PendingAppends();
+  #calls = 0;
+  #nextStream: number;
+  #isScheduled = false;
+
+  constructor(deps: ForwarderDeps) {
+    this.#deps = deps;
+    this.#local = deps.local;
+    // Starts at a random number, because the leader may remember streams from before a restart.
+    this.#nextStream = below(deps.random, 2 ** 31) * 2 ** 16;
+  }
+
+  /**
+   * Whether an append must be forwarded: another server leads, or has unanswered appends of the
+   * same stream.
+   */
+  isNeeded(options: AppendOptions): boolean {
+    return !this.#local.decides || this.#isElsewhere(options);
+  }
+
+  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+    return this.#forward(options, "record", () => encodeBatch([record], { nowMs: 0 }), {
+      local: () => this.#local.append(record, options).then(appended),
+    }).then(answerOf);
+  }
+
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+    return this.#forward(options, "batch", () => checkedBatch(batch), {
+      local: () => this.#local.appendBatch(batch, options).then(appended),
+    }).then(answerOf);
+  }
+
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: AppendAllOptions,
+  ): Promise<readonly AppendedBatch[]> {
+    const local = async (): Promise<ForwardResult> => {
+      return { kind: "appendedAll", batches: await this.#local.appendAll(batches, options) };
+    };
+    const body = (): Uint8Array => {
+      checkBatches(batches);
+      return encodeTargetedBatches(batches);
+    };
+    return this.#forward(options, "batches", body, { local }).then((result) => {
+      if (result.kind === "appendedAll") return result.batches;
+      throw mismatch();
+    });
+  }
+
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity> {
+    const body = (): Uint8Array => {
+      checkProducerName(name);
+      return new TextEncoder().encode(name);
+    };
+    const local = async (): Promise<ForwardResult> => {
+      return { kind: "producer", identity: await this.#local.createProducer(name, signal, origin) };
+    };
+    return this.#forward({ signal, origin }, "producer", body, { local }).then(identityOf);
+  }
+
+  /** Whether another server has unanswered appends of the same stream. */
+  #isElsewhere({ stream }: AppendOptions): boolean {
+    if (!this.#hasSessions || stream === undefined) return false;
+    return (this.#sessions.get(stream)?.unanswered ?? 0) > 0;
+  }
+
+  #forward(
+    options: AppendOptions,
+    kind: ForwardKind,
+    body: () => Uint8Array,
+    { local }: Pick<Waiting, "local">,
+  ): Promise<ForwardResult> {
+    let append: ForwardedAppend;
+    try {
+      const refusal = this.#refusal(options);
+      if (refusal !== undefined) throw refusal;
+      checkConditions(options);
+      const { expectedOffset, stamp, origin } = options;
+      const to = leaderTarget(options.to);
+      const subject = (origin?.subject ?? "").slice(0, limits.peerNameBytesMax);
+      append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
+    } catch (caught) {
+      if (caught instanceof AssertionError) throw caught;
+      return Promise.reject(refuseEarly(caught, options));
+    }
+    const bytes = forwardedBytes(append);
+    if (!this.#pending.admits(append.subject, bytes)) {
+      const message = "too many appends are waiting for the leader; retry later";
+      const full = limitError("pending_appends", message);
+      return Promise.reject(
+        refuseEarly(reported(this.#deps.observer, full, append.subject), options),
+      );
+    }
+    return new Promise((resolve, reject) => {
+      const session = this.#sessionOf(options);
+      const forget = onAbort(options.signal, reject);
+      this.#enter({ append, options, session, bytes, local, forget, resolve, reject });
+    });
+  }
+
+  #refusal(options: AppendOptions): ProglogError | undefined {
+    const { signal, stream } = options;
+    if (signal?.aborted === true) return abortError(signal);
+    const failure = stream?.failed ?? stream?.closed;
+    if (failure !== undefined) return failure;
+    if (this.#local.decides) return this.#isElsewhere(options) ? otherWay() : undefined;
+    return this.#local.leader === undefined ? this.#local.notLeader() : undefined;
+  }
+
+  #sessionOf({ stream }: AppendOptions): Session | undefined {
+    if (stream === undefined) return undefined;
+    let session = this.#sessions.get(stream);
+    if (session === undefined) {
+      session = { route: undefined, sent: 0, unanswered: 0 };
+      this.#sessions.set(stream, session);
+      this.#hasSessions = true;
+    }
+    return session;
+  }
+
+  #enter(waiting: Waiting): void {
+    this.#queue.push(waiting.append.subject, waiting);
+    this.#pending.add(waiting.append.subject, 1, waiting.bytes);
+    if (waiting.session !== undefined) waiting.session.unanswered += 1;
+    this.#pumpSoon();
+  }
+
+  /** Appends of the same event loop turn share a request. */
+  #pumpSoon(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#deps.schedule(() => {
+      this.#isScheduled = false;
+      this.#pump();
+    });
+  }
+
+  #pump(): void {
+    while (this.#queue.length > 0 && this.#calls < limits.forwardCallsMax) {
+      const { decides, leader, term } = this.#local;
+      if (decides) this.#keep();
+      else if (leader === undefined) this.#refuseAll();
+      else this.#send(leader, term, this.#take(leader.replicaId, term));
+    }
+  }
+
+  /** This server has become leader: decides the queued appends itself. */
+  #keep(): void {
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+      const { session, local, resolve } = next;
+      if ((session?.sent ?? 0) > 0) {
+        this.#refuse(next, otherWay());
+        continue;
+      }
+      // From here on, the local log keeps the order of the stream.
+      this.#leave(next);
+      local().then(resolve, next.reject);
+    }
+  }
+
+  #refuseAll(): void {
+    for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
+      this.#refuse(next, this.#local.notLeader());
+    }
+  }
+
+  /** Takes the next appends for this leader, as many as fit into one request. */
+  #take(leader: number, term: number): Waiting[] {
+    const carried: Waiting[] = [];
+    let bytes = 0;
+    for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
+      if (carried.length >= limits.forwardAppendsMax) break;
+      if (carried.length > 0 && bytes + next.bytes > limits.forwardCallBytesMax) break;
+      this.#queue.shift(turnsOfAppend(1, next.bytes));
+      const refusal = this.#refusalOf(next, leader, term);
+      if (refusal !== undefined) {
+        this.#refuse(next, refusal);
+        continue;
+      }
+      if (next.session !== undefined) next.session.sent += 1;
+      bytes += next.bytes;
+      carried.push(next);
+    }
+    return carried;
+  }
+
+  #refusalOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
+    const { session, options } = waiting;
+    const { signal, stream, origin } = options;
+    if (signal?.aborted === true) return abortError(signal);
+    const failure = stream?.failed ?? stream?.closed;
+    if (failure !== undefined) return failure;
+    const { deadlineMs } = origin ?? {};
+    if (deadlineMs !== undefined && deadlineMs <= this.#deps.clock.now()) {
+      return new ProglogError(
+        "DEADLINE_EXCEEDED",
+        "the deadline passed before the append could be sent to the leader",
+      );
+    }
+    if (session === undefined) return undefined;
+    const { route } = session;
+    if (route?.leader === leader && route.term === term) return undefined;
+    if (session.sent > 0) return otherWay();
+    session.route = { leader, term, id: this.#nextStream++, next: 0 };
+    return undefined;
+  }
+
+  #send(leader: ConfigurationMember, term: number, carried: readonly Waiting[]): void {
+    if (carried.length === 0) return;
+    const { ask, observer, clock } = this.#deps;
+    const nowMs = clock.now();
+    const timeoutMs = Math.max(...carried.map(({ options }) => timeoutOf(options, nowMs)));
+    const spans = carried.map(({ options }) =>
+      options.span?.child("log.forward", { leader: leader.name }),
+    );
+    const isOlder = this.#local.isPlacementChecked !== true;
+    const appends = carried.map(({ append, session }, at) =>
+      placed(
+        isOlder ? withoutPartitionCounts(append) : append,
+        session?.route,
+        spans[at]?.traceparent,
+      ),
+    );
+    observer.count("appends_forwarded_total", carried.length);
+    this.#calls += 1;
+    void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)
+      .then((payload) => decodeForwardResults(payload, carried.length))
+      .catch((caught: unknown) => {
+        const error = this.#failureOf(caught, leader);
+        return carried.map((): ForwardResult => ({ kind: "failed", error }));
+      })
+      .then((results) => {
+        this.#calls -= 1;
+        for (const [at, waiting] of carried.entries()) {
+          const result = results[at] as ForwardResult;
+          spans[at]?.end(result.kind === "failed" ? spanErrorOf(result.error) : undefined);
+          this.#settle(waiting, result);
+        }
+        this.#pump();
+      });
+  }
+
+  /** A request that was not sent becomes `NOT_LEADER`, so that the client tries another server. */
+  #failureOf(caught: unknown, leader: ConfigurationMember): ProglogError {
+    const error = problemOf(caught);
+    if (error.code !== "UNAVAILABLE") return error;
+    if (error.notAppended) {
+      const { details } = this.#local.notLeader();
+      const text = `this server is not the leader and cannot connect to the leader, ${leader.name}`;
+      return new ProglogError("NOT_LEADER", text, { details, notAppended: true, cause: error });
+    }
+    const text = `the connection to the leader, ${leader.name}, was lost before it answered; the append may or may not be in the log`;
+    return new ProglogError("UNAVAILABLE", text, { cause: error });
+  }
+
+  #refuse(waiting: Waiting, caught: ProglogError): void {
+    this.#leave(waiting);
+    waiting.reject(refuseEarly(caught, waiting.options));
+  }
+
+  #settle(waiting: Waiting, result: ForwardResult): void {
+    const { session, options } = waiting;
+    if (session !== undefined) session.sent -= 1;
+    this.#leave(waiting);
+    if (result.kind !== "failed") {
+      waiting.resolve(result);
+      return;
+    }
+    if (options.stream !== undefined) options.stream.failed ??= result.error;
+    waiting.reject(result.error);
+  }
+
+  #leave({ append, session, bytes, forget }: Waiting): void {
+    forget();
+    this.#pending.add(append.subject, -1, -bytes);
+    if (session !== undefined) session.unanswered -= 1;
+  }
+}
+
+function placed(
+  { kind, subject, expectedOffset, stamp, to, body }: ForwardedAppend,
+  route: Route | undefined,
+  trace: string | undefined,
+): ForwardedAppend {
+  const stream = route && { id: route.id, position: route.next++ };
+  return { kind, subject, expectedOffset, stamp, to, stream, trace, body };
+}
+
+function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
+  const { deadlineMs } = origin ?? {};
+  const leftMs = deadlineMs === undefined ? limits.forwardTimeoutMs : deadlineMs - nowMs;
+  return Math.max(1, Math.min(limits.forwardTimeoutMs, Math.ceil(leftMs)));
+}
+
+function checkedBatch(batch: Uint8Array): Uint8Array {
+  if (batch.length <= limits.batchBytesMax) return batch;
+  throw new ProglogError(
+    "BATCH_TOO_LARGE",
+    `the batch has ${batch.length} bytes; the limit is ${limits.batchBytesMax}`,
+  );
+}
+
+/**
+ * The leader changed while earlier appends of the stream were unanswered, so later ones are refused
+ * to keep the order.
+ */
+function otherWay(): ProglogError {
+  const text = "the leader changed while earlier appends of the same stream were unanswered";
+  return new ProglogError("UNAVAILABLE", text);
+}
+
+function appended(answer: AppendAnswer): ForwardResult {
+  return { kind: "appended", answer };
+}
+
+function answerOf(result: ForwardResult): AppendAnswer {
+  if (result.kind === "appended") return result.answer;
+  throw mismatch();
+}
+
+function identityOf(result: ForwardResult): ProducerIdentity {
+  if (result.kind === "producer") return result.identity;
+  throw mismatch();
+}
+
+function mismatch(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the leader's response does not match the request");
+}

@@ -1,0 +1,184 @@
+import { batchBytesMax } from "../../base/limits.ts";
+
+export * from "../../storage/log/limits.ts";
+export * from "../raft/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** The leader packs batches for topics into entries of about this size. */
+export const topicEntryBytes: number = 16 * KiB;
+
+/** The same as a count, which limits the memory for very small records. */
+export const proposalsMax = 100_000;
+/** Appends decided in one turn of the event loop, which takes a few ms. */
+export const roundProposalsMax = 2_048;
+/** The appends of one subject before those of the next one are decided or forwarded. */
+export const turnAppendsMax = 128;
+export const turnAppendBytesMax: number = 128 * KiB;
+/** The interval of checks for aborted appends. */
+export const abandonedSweepIntervalMs = 10;
+
+/** Unacknowledged appends to one follower, by number and by bytes. */
+export const raftInflightMessagesMax = 64;
+export const raftInflightBytesMax: number = 8 * MiB;
+/** The most recent entries in memory, for followers that are up to date. */
+export const raftTailBytesMax: number = 8 * MiB;
+/** Pieces read from disk for other followers. */
+export const raftChunksMax = 8;
+/** The read rate per lagging follower while no commit depends on it; protects append latency. */
+export const catchUpBytesPerSecond: number = 32 * MiB;
+/** If the commit index rests this long with entries pending, a commit may need a slow follower. */
+export const catchUpStuckMs = 100;
+/** The delay before a failed read for a follower is repeated. */
+export const raftReadRetryMs = 1_000;
+/** Entries applied at once, before other tasks run. */
+export const raftApplyBytesMax: number = 8 * MiB;
+/** Queued messages from other replicas; further ones are dropped. */
+export const raftInboxMax = 4_096;
+/** The timeout of a linearizable read without confirmation by a quorum. */
+export const readIndexTimeoutMs = 5_000;
+/** The silence after which a replica may be replaced by another with the same name. */
+export const replacedSilentMs = 10_000;
+/** A leader that is elected again within this time continues to count the absence of a replica. */
+export const absenceKeptMs = 30_000;
+/** The earlier absence counts when the replica has not answered for this time after the election. */
+export const absenceConfirmedMs = 1_000;
+/** A learner is promoted when it has everything that was committed this long ago. */
+export const promotedBehindMs = 1_000;
+/** The time that a closing leader waits for its accepted appends. */
+export const leaderDrainTimeoutMs = 1_000;
+/**
+ * The time that a replaced leader waits to learn the outcome of its uncommitted appends, about the
+ * length of several elections. After that, the outcome is reported as unknown.
+ */
+export const outcomeWaitMs = 2_000;
+/** The timeout for entries that repair a damaged range, and the delay before the next attempt. */
+export const repairTimeoutMs = 2_000;
+export const repairRetryMs = 500;
+
+/** Concurrent requests with forwarded appends. Further appends are queued. */
+export const forwardCallsMax = 16;
+/** The time that an append waits for a new leader: about the length of an election. */
+export const leaderWaitMs = 500;
+/**
+ * Client streams on other servers whose order a leader tracks. The least recently used is dropped,
+ * and its next appends are refused.
+ */
+export const forwardedStreamsMax = 10_000;
+
+/**
+ * Batches read from disk concurrently for comparison with repeated ones, and the number of batches
+ * cached after that. Each needs at most 2 MiB, so both need 16 MiB.
+ */
+export const originalsMax = 8;
+/**
+ * The timeout of such a comparison, after which the repeated batch is refused with `UNAVAILABLE`.
+ * Lower than `producerStallMsMin`, so that the client receives the error before it opens another
+ * stream.
+ */
+export const comparisonMsMax = 2_000;
+
+/**
+ * The total charge of appends that wait for decompression: the sizes that their gzip trailers
+ * claim. This is about one second of work. A single connection can use half of it.
+ */
+export const inflationBacklogBytesMax: number = 1024 * MiB;
+/** The minimum charge per byte in memory, so that at most 32 MiB are held. */
+export const inflationChargePerHeldByte = 32;
+
+/** Traced appends at a time for which the fsync is recorded. */
+export const tracedAppendsMax = 64;
+
+/** Idempotent producers in the table; the least recently used is dropped first. */
+export const producersMax = 10_000;
+/**
+ * The number of producers that one subject keeps if others create new ones. When the table is full,
+ * a subject with more loses its own least recently used producer first. This is a tenth of
+ * `producersMax`, so at most nine subjects can exceed it, and finding the largest one has a
+ * constant cost.
+ */
+export const producersShare = 1_000;
+
+/** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
+export const producerPartitionKeptMs = 120_000;
+/**
+ * Rows that this table has dropped, and that each replica still has in its memory. The subject with
+ * the most loses its own first.
+ */
+export const producerPartitionsDroppedMax = 10_000;
+
+/** Removals in one entry of the limit for all topics. Each replica applies an entry in one turn of the event loop. */
+export const totalRemovalsMax = 2_500;
+/** The partitions whose offsets that limit logs after a deletion: those that lost most. */
+export const deletedRangesLoggedMax = 12;
+/** The share of that limit up to which the state of consumer groups is written again, to free old segments. */
+export const rewrittenGroupsShareMax = 0.5;
+/** The same for all compacted topics together. */
+export const relocatedShareMax = 0.25;
+
+/** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
+export const transactionOffsetEntriesMax = 10_000;
+/** The part of the room left by other subjects that the open transactions of one can use. */
+export const openTransactionsShareMax: number = 7 / 8;
+/** The least time between two searches for expired transactions. */
+export const transactionSweepMsMin = 10;
+/** The delay before the abort of an expired transaction is proposed again. */
+export const transactionAbortRetryMs = 1_000;
+/** A new leader leaves each open transaction at least this time, or its timeout if that is shorter. */
+export const transactionGraceMs = 5_000;
+
+type CompactionLimit =
+  | "intervalMs"
+  | "recentMs"
+  | "retryMs"
+  | "keyTableBytesMax"
+  | "recordsMax"
+  | "stepBytes"
+  | "spanRecordsMin"
+  | "batchBytesMax"
+  | "bytesPerSecond"
+  | "uncommittedBytesMax"
+  | "loopShare"
+  | "spaceFactor"
+  | "smallCopyBytes";
+
+/** The limits of compaction that options can replace. */
+export const compaction: Readonly<Record<CompactionLimit, number>> = {
+  /** The time between two searches for due rounds. */
+  intervalMs: 10_000,
+  /** The newest records stay for this time, so that consumers near the end see every update. */
+  recentMs: 60_000,
+  /** The delay after a round was stopped. It doubles up to `compactionRetryMsMax`. */
+  retryMs: 60_000,
+  /** About 1.5 million keys of 16 bytes. More keys take more passes. */
+  keyTableBytesMax: 48 * MiB,
+  /** The records of one round. Their bitmap has 32 MiB. */
+  recordsMax: 2 ** 28,
+  /** The work between two turns of the event loop: about 0.25 ms, which the shortest timer pays for. */
+  stepBytes: 64 * KiB,
+  /** Spans without a surviving record are read only once. All spans of a round need at most 4 MiB. */
+  spanRecordsMin: 1_024,
+  /** A batch of the copy, before compression. Appends wait for its fsync. A single larger record is allowed. */
+  batchBytesMax: 64 * KiB,
+  /** The copy passes through the disks and the network of all servers, beside the appends of clients. 0: no limit. */
+  bytesPerSecond: 8 * MiB,
+  uncommittedBytesMax: 1 * MiB,
+  /** The share of the event loop while clients append. */
+  loopShare: 0.2,
+  /** A round needs this multiple of its copy above the reserve of each voter, because clients append too. */
+  spaceFactor: 2,
+  /** Up to this size, a copy is written again after `segment.ms`, however little waits. */
+  smallCopyBytes: 16 * MiB,
+};
+/** A new leader reads the age of so many small partitions in one search: that of 100,000 in eight minutes. */
+export const compactionFirstReadsMax = 2_000;
+export const compactionRetryMsMax: number = 60 * 60_000;
+/** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
+export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
+/** The table of keys takes at most this share of the memory for clients. */
+export const compactionMemoryShare = 0.25;
+/** Clients count as active for this time after an append. */
+export const compactionBusyMs = 1_000;
+/** A record above this size fits into a batch only with compression. */
+export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;

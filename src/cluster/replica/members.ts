@@ -1,0 +1,186 @@
+import { encodeConfiguration, membersOf, ProglogError, withFields } from "#base";
+import type { Clock, Configuration, ConfigurationMember } from "#base";
+import type { ConfigurationOperation, ReplicaId } from "#cluster/raft";
+import type { Consensus } from "./consensus/consensus.ts";
+import * as limits from "./limits.ts";
+
+interface Change {
+  readonly index: number;
+  readonly resolve: () => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/**
+ * Membership changes, made by the leader (thesis chapter 4). A new member starts as a learner and
+ * becomes a voter when it has caught up. A known name with a new id is a replica that lost its
+ * disk. The change that makes it a voter also removes the old replica, whose earlier votes and
+ * acknowledgements therefore count until then.
+ */
+export class Members {
+  readonly #consensus: Consensus;
+  readonly #clock: Clock;
+  #changes: Change[] = [];
+  /** The commit index a short time ago, with the configuration of that time. */
+  #goal: { readonly of?: Configuration; readonly atMs: number; readonly index: number } = {
+    atMs: 0,
+    index: 0,
+  };
+
+  constructor(consensus: Consensus, clock: Clock) {
+    this.#consensus = consensus;
+    this.#clock = clock;
+  }
+
+  /**
+   * Adds a learner, unless it is a member already. Rejects with `CONFIGURATION` until this leader has
+   * listened for ten seconds without a message from another replica with this name, and if the
+   * cluster has too many members.
+   */
+  async addLearner(member: ConfigurationMember): Promise<void> {
+    if (this.#all().some(({ replicaId }) => replicaId === member.replicaId)) return;
+    for (const old of this.#namesakes(member)) this.#refuseAlive(old);
+    this.#refuseTooMany(member);
+    await this.#change([{ kind: "addLearner", member }]);
+  }
+
+  /**
+   * Makes a learner a voter; it replaces an earlier replica with its name. Rejects with
+   * `UNAVAILABLE` if it is behind.
+   */
+  async promote(replicaId: ReplicaId): Promise<void> {
+    const { learners } = this.#consensus.configuration;
+    const member = learners.find((learner) => learner.replicaId === replicaId);
+    if (member === undefined) throw refused(`replica ${replicaId} is not a learner`);
+    if (!this.keepsPace(replicaId)) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `${member.name} has not caught up with the leader yet; retry later`,
+      );
+    }
+    const old = this.#namesakes(member);
+    for (const namesake of old) this.#refuseAlive(namesake);
+    await this.#change([
+      { kind: "addVoter", member },
+      ...old.map((namesake) => ({ kind: "remove", member: namesake }) as const),
+    ]);
+  }
+
+  async remove(replicaId: ReplicaId): Promise<void> {
+    const member = this.#all().find((each) => each.replicaId === replicaId);
+    if (member !== undefined) await this.#change([{ kind: "remove", member }]);
+  }
+
+  /** The last index that a follower has acknowledged to this leader. */
+  matched(replicaId: ReplicaId): number | undefined {
+    return this.#consensus.heard.matched(replicaId);
+  }
+
+  /** Whether a follower has acknowledged everything that is committed. */
+  isCaughtUp(replicaId: ReplicaId): boolean {
+    const matched = this.matched(replicaId);
+    return matched !== undefined && matched >= this.#consensus.commitIndex;
+  }
+
+  /**
+   * Whether a learner has everything that was committed a short time ago, and may become a voter.
+   * The current commit index is no usable limit: during constant appends, a distant learner is
+   * always slightly behind.
+   */
+  keepsPace(replicaId: ReplicaId): boolean {
+    const matched = this.matched(replicaId);
+    return matched !== undefined && matched >= this.#committedLately();
+  }
+
+  /** Time since the last message from a replica, or since this replica started. */
+  silentMs(replicaId: ReplicaId): number {
+    return this.#consensus.heard.silentMs(replicaId);
+  }
+
+  /** Time during which this leader has listened to a replica without a message. */
+  missedMs(replicaId: ReplicaId): number {
+    return this.#consensus.heard.missedMs(replicaId);
+  }
+
+  /** Resolves the changes that are now applied. */
+  applied(): void {
+    if (this.#changes.length === 0) return;
+    const { commitIndex } = this.#consensus;
+    for (const { index, resolve } of this.#changes) if (index <= commitIndex) resolve();
+    this.#changes = this.#changes.filter(({ index }) => index > commitIndex);
+  }
+
+  /** Rejects pending changes; their outcome is unknown. */
+  leadershipLost(): void {
+    // Creating an error with its stack is expensive, and roles change often.
+    if (this.#changes.length === 0) return;
+    this.fail(
+      new ProglogError(
+        "UNAVAILABLE",
+        "leadership was lost before the membership change was committed; it may or may not take effect",
+      ),
+    );
+  }
+
+  /** Rejects all pending changes after a failure or on close. */
+  fail(error: ProglogError): void {
+    const changes = this.#changes;
+    this.#changes = [];
+    for (const { reject } of changes) reject(error);
+  }
+
+  /** Proposes a change. Resolves when it is applied on this replica. */
+  #change(operations: readonly ConfigurationOperation[]): Promise<void> {
+    const index = this.#consensus.proposeConfiguration({
+      version: 2,
+      transition: "auto",
+      operations,
+    });
+    return new Promise((resolve, reject) => this.#changes.push({ index, resolve, reject }));
+  }
+
+  #committedLately(): number {
+    const { configuration: of, commitIndex: index } = this.#consensus;
+    const atMs = this.#clock.monotonic();
+    const isOld = atMs - this.#goal.atMs >= limits.promotedBehindMs;
+    if (isOld || this.#goal.of !== of) this.#goal = { of, atMs, index };
+    return this.#goal.index;
+  }
+
+  #all(): ConfigurationMember[] {
+    return membersOf(this.#consensus.configuration);
+  }
+
+  #namesakes({ replicaId, name }: ConfigurationMember): ConfigurationMember[] {
+    return this.#all().filter((each) => each.name === name && each.replicaId !== replicaId);
+  }
+
+  /**
+   * A joint configuration may list every member twice, and every replica must be able to store it.
+   */
+  #refuseTooMany(added: ConfigurationMember): void {
+    const voters = [...this.#all(), added];
+    const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
+    const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
+    if (voters.length <= limits.raftMembersMax && length <= limits.configurationBytesMax) return;
+    if (voters.length > limits.raftMembersMax) {
+      throw refused(`${voters.length} members are more than a cluster can have`);
+    }
+    throw refused(
+      `the list of ${voters.length} members takes more than ${limits.configurationBytesMax / 2} bytes: use shorter names`,
+    );
+  }
+
+  #refuseAlive({ replicaId, name }: ConfigurationMember): void {
+    const missedMs = this.missedMs(replicaId);
+    if (missedMs >= limits.replacedSilentMs) return;
+    // Contains no changing number, so that repeated refusals have the same text.
+    throw refused(
+      `another replica with the name ${name} may still be running; it is replaced after the leader has ` +
+        `received no message from it for ${limits.replacedSilentMs / 1_000} s`,
+    );
+  }
+}
+
+function refused(message: string): ProglogError {
+  return new ProglogError("CONFIGURATION", message);
+}

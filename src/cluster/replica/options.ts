@@ -1,0 +1,121 @@
+import type {
+  AppendOptions,
+  Clock,
+  Configuration,
+  ConfigurationMember,
+  InflateInPieces,
+  Observer,
+  Random,
+  ServerInfo,
+} from "#base";
+import type { EntrySource } from "#storage/log";
+import type { ReplicaId, RoleName } from "#cluster/raft";
+import type { OlderServers } from "./appends/topic-rules.ts";
+import type { CompactionOptions } from "./compaction/options.ts";
+import type { Peers, ReplicaLog } from "./dependencies.ts";
+import type { ProducerTable } from "./producers/producers.ts";
+
+/** The options of an atomic append to several partitions. */
+export type AppendAllOptions = Pick<AppendOptions, "origin" | "signal" | "span">;
+
+/** Facts about this server from outside the replica. */
+export interface ServerDescription {
+  readonly clusterId: string;
+  /** `--node-name`. */
+  readonly id: string;
+  readonly rpcAddress: string;
+  readonly httpAddress: string;
+  readonly fsyncRelaxed: boolean;
+}
+
+/** Facts about another server; unknown ones are omitted. */
+export type PeerDescription = Partial<
+  Pick<ServerInfo, "rpcAddress" | "httpAddress" | "fsyncRelaxed">
+>;
+
+/** The state of a replica. */
+export interface ReplicaStatus {
+  readonly role: RoleName;
+  readonly term: number;
+  /** 0 if no leader is known. */
+  readonly leader: ReplicaId;
+  readonly commitIndex: number;
+  /** The last index in the log, durable or not. */
+  readonly lastIndex: number;
+  /** The applied configuration. */
+  readonly configuration: Configuration;
+  /**
+   * The replica has lost data. Until it is repaired, it does not vote, and its acknowledgements do
+   * not count.
+   */
+  readonly damaged: boolean;
+}
+
+/** Timers of a replica, in ticks. */
+export interface ReplicaTiming {
+  readonly tickMs: number;
+  readonly heartbeatTicks: number;
+  /**
+   * Minimum time without a leader before a campaign; the actual timeout is random, up to twice as
+   * long.
+   */
+  readonly electionTimeoutTicks: number;
+}
+
+/** The limit for all topics together. It is not stored in the log, so that of the leader applies. */
+export interface TotalRetentionOptions {
+  /** The size of all segments; 0: no limit. */
+  readonly bytesMax: number;
+  /**
+   * Writes the state in an internal topic to the end of the log, and removes its older records. Resolves
+   * with whether it succeeded, and never rejects.
+   */
+  readonly rewriteGroups: (topic: string) => Promise<boolean>;
+}
+
+export interface ReplicaOptions {
+  /** The open log. Only the replica appends to it; the caller closes it. */
+  readonly log: ReplicaLog;
+  /** The table that was passed to the log when it was opened (`LogOptions.state`). */
+  readonly producers: ProducerTable;
+  /** The id of this replica in the log's configuration. */
+  readonly replicaId: number;
+  /** The log's name. */
+  readonly name?: string | undefined;
+  /** Called by each `servers()`, because addresses are known only after the listeners are bound. */
+  readonly describe: () => ServerDescription;
+  /** Describes another server of the cluster. */
+  readonly describePeer?:
+    ((member: ConfigurationMember) => PeerDescription | undefined) | undefined;
+  /**
+   * The servers whose version may not support a feature level. As long as there are some, the log is
+   * not raised to it. Default: none.
+   */
+  readonly olderServers?: OlderServers | undefined;
+  /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
+  readonly inflate?: InflateInPieces | undefined;
+  readonly clock?: Clock | undefined;
+  readonly observer?: Observer | undefined;
+  /**
+   * Runs a task soon, after pending input was processed, so that appends that arrive together are
+   * decided together. Default: `setImmediate`.
+   */
+  readonly schedule?: ((task: () => void) => void) | undefined;
+  /** The links to other replicas. Default: none. */
+  readonly peers?: Peers | undefined;
+  /** An archive. Damaged entries come from it if no other replica has them, or if there is none. */
+  readonly lastSource?: EntrySource | undefined;
+  /** The random source for election timeouts. */
+  readonly random?: Random | undefined;
+  /**
+   * The read rate for followers that are behind, as long as no commit depends on them; 0 means no
+   * limit. Default: `limits.catchUpBytesPerSecond`.
+   */
+  readonly catchUpBytesPerSecond?: number | undefined;
+  /** Default: no limit. */
+  readonly totalRetention?: TotalRetentionOptions | undefined;
+  /** Default: this replica runs no rounds while it leads. */
+  readonly compaction?: CompactionOptions | undefined;
+  /** Default: the values of `limits`. */
+  readonly timing?: Partial<ReplicaTiming> | undefined;
+}

@@ -1,0 +1,311 @@
+import { Arena, getU32, getU64, ProglogError, putU32, putU64 } from "#base";
+import type { Piece, ProducerIdentity, ProducerStamp } from "#base";
+import type { PartitionId } from "#storage/log";
+import * as limits from "../limits.ts";
+import {
+  BATCH_BYTES,
+  nextSequence,
+  readBatch,
+  SEQUENCES,
+  TRANSACTIONAL_EPOCHS,
+  writeBatch,
+} from "./codec.ts";
+import type { ProducerBatch } from "./codec.ts";
+import { RecentBatches } from "./recent-batches.ts";
+import type { RoomRequest } from "./recent-batches.ts";
+import { SharedMap } from "./shared-map.ts";
+
+/** producer id u64 · topic id u64 · partition u32 · epoch u16 · batches u16, then the batches */
+const ROW_BYTES = 24;
+const COUNTS_AT = 20;
+/** Removed rows are dropped from memory when they have at least this size, and half of all. */
+const REMOVED_BYTES_MIN = 65_536;
+const ROW_BYTES_MAX = ROW_BYTES + limits.producerBatchesMax * BATCH_BYTES;
+/** The most by which one turn of decisions makes the recent rows grow. */
+const TURN_BYTES = limits.roundProposalsMax * ROW_BYTES_MAX;
+
+/** A row in the list of all, which is in the order of their last use. */
+interface Row extends Piece {
+  readonly key: string;
+  readonly owner: string;
+  /** Whether `RecentBatches` counts it. */
+  isRecent: boolean;
+  older: Row | undefined;
+  newer: Row | undefined;
+}
+
+/** A producer, and the subject to which its rows count. */
+type OwnedProducer = ProducerIdentity & { readonly owner: string };
+
+/** The last batch of a producer in a partition. */
+export interface LastBatch extends ProducerIdentity {
+  readonly isTransactional: boolean;
+  readonly lastSequence: number;
+  readonly lastAppendedAtMs: number;
+}
+
+/**
+ * The last batches of producers in topics; those in `default` are part of the producer. The longest
+ * unused rows go first when the table is full, and those of deleted topics go with them. Like the
+ * producer table, what `encode` returns is a pure function of the log's entries.
+ *
+ * Rows are kept as `encode` returns them, because each new segment stores them.
+ */
+export class ProducerPartitions {
+  readonly #capacityBytes: number;
+  readonly #rows = new Map<string, Row>();
+  #oldest: Row | undefined;
+  #newest: Row | undefined;
+  /** This row and all newer ones are recent. */
+  #oldestRecent: Row | undefined;
+  #arena = new Arena();
+  #recent: RecentBatches;
+  /** The sizes of rows after decided batches that the table does not have yet. */
+  readonly #reserved = new Map<string, number>();
+  /** A batch of this turn may be refused for lack of room. */
+  #isTight = false;
+  /**
+   * Rows that the table has dropped, so that a busy subject does not end the idle producers of others.
+   * They are only in this replica's memory. That is safe, because a row here is as exact as it was in
+   * the table, and the table accepts any sequence for a row that it does not have.
+   */
+  readonly #dropped = new SharedMap<{ readonly epoch: number; readonly batches: ProducerBatch[] }>(
+    limits.producerPartitionsDroppedMax,
+  );
+
+  constructor(capacityBytes: number = limits.producerPartitionBytesMax) {
+    this.#capacityBytes = capacityBytes;
+    this.#recent = new RecentBatches(capacityBytes);
+  }
+
+  get isEmpty(): boolean {
+    return this.#rows.size === 0;
+  }
+
+  /** The size of `encode()`. */
+  get bytes(): number {
+    return this.#arena.usedBytes;
+  }
+
+  /** The use of the table by subjects, as of the last `beginTurn`. */
+  get usage(): Pick<RecentBatches, "usedRatio" | "largestOwner" | "ratioOf"> {
+    return this.#recent;
+  }
+
+  /** The last batches of this epoch; empty if there are none, or if they were forgotten. */
+  batchesOf({ id, epoch }: ProducerIdentity, partition: PartitionId): readonly ProducerBatch[] {
+    const key = keyOf(id, epoch, partition);
+    const row = this.#rows.get(key);
+    if (row !== undefined) return this.#epochOf(row) === epoch ? this.#batchesIn(row) : [];
+    const dropped = this.#dropped.get(key);
+    return dropped?.epoch === epoch ? dropped.batches : [];
+  }
+
+  /** Whether the table has batches of the producer there, of whichever epoch. */
+  has({ id, epoch }: ProducerIdentity, partition: PartitionId): boolean {
+    return this.#rows.has(keyOf(id, epoch, partition));
+  }
+
+  /** The last batch of each producer, for each of these partitions. Looks at all rows. */
+  lastBatchesIn(partitions: readonly (PartitionId | undefined)[]): (readonly LastBatch[])[] {
+    const nameOf = (topicId: number, partition: number): string => `${topicId}/${partition}`;
+    const names = partitions.map((each) => (each ? nameOf(each.topicId, each.partition) : ""));
+    const found = new Map(names.map((name): [string, LastBatch[]] => [name, []]));
+    const { bytes } = this.#arena;
+    for (const row of this.#rows.values()) {
+      const list = found.get(nameOf(getU64(bytes, row.at + 8), getU32(bytes, row.at + 16)));
+      if (list === undefined) continue;
+      const producer = { id: getU64(bytes, row.at), epoch: this.#epochOf(row) };
+      list.push(lastBatchOf(producer, readBatch(bytes, row.at + row.length - BATCH_BYTES)));
+    }
+    return names.map((name) => found.get(name) ?? []);
+  }
+
+  /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
+  beginTurn(nowMs: number): void {
+    for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
+      const { appendedAt } = readBatch(this.#arena.bytes, row.at + row.length - BATCH_BYTES);
+      if (nowMs - appendedAt < limits.producerPartitionKeptMs) break;
+      this.#uncount(row);
+    }
+    this.releaseAll();
+    this.#isTight = !this.#recent.hasRoomForAll(TURN_BYTES);
+  }
+
+  /** Reserves room for one more batch. Returns false if its subject has used up its share. */
+  reserve(
+    { id: producerId, epoch, owner }: OwnedProducer,
+    partition: PartitionId,
+    { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
+  ): boolean {
+    if (!this.#isTight) return true;
+    const key = keyOf(producerId, epoch, partition);
+    const row = this.#rows.get(key);
+    const reserved = this.#reserved.get(key);
+    const stored = row !== undefined && this.#epochOf(row) === epoch ? row.length : ROW_BYTES;
+    const length = Math.min(ROW_BYTES_MAX, (reserved ?? stored) + BATCH_BYTES);
+    const bytes = length - (reserved ?? (row?.isRecent === true ? row.length : 0));
+    if (!this.#recent.reserve({ owner, producerId, bytes, isAlone, nowMs })) return false;
+    this.#reserved.set(key, length);
+    return true;
+  }
+
+  /** Call this when the table gets the decided batches. */
+  releaseAll(): void {
+    if (!this.#isTight) return;
+    this.#reserved.clear();
+    this.#recent.releaseAll();
+  }
+
+  /**
+   * Whether a batch continues those of its producer in a deleted topic: it is the next one, or repeats
+   * one whose answer was lost. Looks at all rows.
+   */
+  continues(
+    { id, epoch, sequence }: ProducerStamp,
+    { partition }: PartitionId,
+    isDeleted: (topicId: number) => boolean,
+  ): boolean {
+    const { bytes } = this.#arena;
+    for (const row of this.#rows.values()) {
+      const isSame =
+        getU64(bytes, row.at) === id &&
+        getU32(bytes, row.at + 16) === partition &&
+        this.#epochOf(row) === epoch;
+      if (!isSame || !isDeleted(getU64(bytes, row.at + 8))) continue;
+      const batches = this.#batchesIn(row);
+      const isKnown = batches.some(({ baseSequence }) => baseSequence === sequence);
+      if (isKnown || nextSequence(batches) === sequence) return true;
+    }
+    return false;
+  }
+
+  /** Adds a batch, unless it is out of sequence. Returns whether it was added. */
+  add({ id, epoch, owner }: OwnedProducer, partition: PartitionId, batch: ProducerBatch): boolean {
+    const key = keyOf(id, epoch, partition);
+    const before = this.#rows.get(key);
+    const batches = before && this.#epochOf(before) === epoch ? this.#batchesIn(before) : [];
+    // The first one that the table has can have any sequence: see `ProducerTable.decide`.
+    if (batches.length > 0 && batch.baseSequence !== nextSequence(batches)) return false;
+    batches.push(batch);
+    if (batches.length > limits.producerBatchesMax) batches.shift();
+    if (before === undefined) this.#dropped.delete(key);
+    else this.#remove(before);
+    const piece = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);
+    const { bytes } = this.#arena;
+    putU64(bytes, piece.at, id);
+    putU64(bytes, piece.at + 8, partition.topicId);
+    putU32(bytes, piece.at + 16, partition.partition);
+    putU32(bytes, piece.at + COUNTS_AT, epoch + batches.length * 65_536);
+    let at = piece.at + ROW_BYTES;
+    for (const each of batches) at = writeBatch(bytes, at, each);
+    this.#insert(key, owner, piece);
+    while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) this.#drop(this.#oldest);
+    const { removedBytes, usedBytes } = this.#arena;
+    if (removedBytes > Math.max(REMOVED_BYTES_MIN, usedBytes)) this.#arena.pack(this.#inOrder());
+    return true;
+  }
+
+  /** The rows in the order of their last use. */
+  encode(): Uint8Array {
+    const bytes = new Uint8Array(this.bytes);
+    this.#arena.copyTo(bytes, 0, this.#inOrder());
+    return bytes;
+  }
+
+  /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
+  restore(bytes: Uint8Array, ownerOf: (producerId: number) => string): void {
+    this.#rows.clear();
+    this.#dropped.clear();
+    this.#oldest = this.#newest = this.#oldestRecent = undefined;
+    this.#recent = new RecentBatches(this.#capacityBytes);
+    this.#arena = new Arena(bytes.slice());
+    for (let at = 0; at < bytes.length;) {
+      const batchesAt = at + ROW_BYTES;
+      const count = batchesAt <= bytes.length ? getU32(bytes, at + COUNTS_AT) >>> 16 : 0;
+      const end = batchesAt + count * BATCH_BYTES;
+      if (count === 0 || end > bytes.length) {
+        throw new ProglogError("UNSUPPORTED_FORMAT", "the producers of topics are truncated");
+      }
+      const id = getU64(bytes, at);
+      const partition = { topicId: getU64(bytes, at + 8), partition: getU32(bytes, at + 16) };
+      const piece = { at, length: end - at };
+      this.#insert(keyOf(id, this.#epochOf(piece), partition), ownerOf(id), piece);
+      at = end;
+    }
+  }
+
+  *#inOrder(): Generator<Row, void> {
+    for (let row = this.#oldest; row !== undefined; row = row.newer) yield row;
+  }
+
+  #epochOf({ at }: Piece): number {
+    return getU32(this.#arena.bytes, at + COUNTS_AT) & 0xffff;
+  }
+
+  #batchesIn({ at, length }: Piece): ProducerBatch[] {
+    const batches: ProducerBatch[] = [];
+    for (let next = at + ROW_BYTES; next < at + length; next += BATCH_BYTES) {
+      batches.push(readBatch(this.#arena.bytes, next));
+    }
+    return batches;
+  }
+
+  #insert(key: string, owner: string, { at, length }: Piece): void {
+    const older = this.#newest;
+    const row: Row = { at, length, key, owner, isRecent: true, older, newer: undefined };
+    if (older === undefined) this.#oldest = row;
+    else older.newer = row;
+    this.#newest = row;
+    this.#oldestRecent ??= row;
+    this.#rows.set(key, row);
+    this.#recent.count(owner, getU64(this.#arena.bytes, at), length);
+  }
+
+  #drop(row: Row): void {
+    const { key, owner } = row;
+    this.#dropped.set(key, owner, { epoch: this.#epochOf(row), batches: this.#batchesIn(row) });
+    this.#remove(row);
+    this.#rows.delete(key);
+  }
+
+  /** Takes a row out of the list. The caller replaces or deletes it in `#rows`. */
+  #remove(row: Row): void {
+    const { older, newer } = row;
+    if (row.isRecent) this.#uncount(row);
+    if (older === undefined) this.#oldest = newer;
+    else older.newer = newer;
+    if (newer === undefined) this.#newest = older;
+    else newer.older = older;
+    this.#arena.remove(row);
+  }
+
+  #uncount(row: Row): void {
+    row.isRecent = false;
+    if (row === this.#oldestRecent) this.#oldestRecent = row.newer;
+    this.#recent.count(row.owner, getU64(this.#arena.bytes, row.at), -row.length);
+  }
+}
+
+export function lastBatchOf({ id, epoch }: ProducerIdentity, last: ProducerBatch): LastBatch {
+  return {
+    id,
+    epoch: epoch % TRANSACTIONAL_EPOCHS,
+    isTransactional: epoch >= TRANSACTIONAL_EPOCHS,
+    lastSequence: (last.baseSequence + last.recordCount - 1) % SEQUENCES,
+    lastAppendedAtMs: last.appendedAt,
+  };
+}
+
+function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
+  const producerId = epoch < TRANSACTIONAL_EPOCHS ? id : -id;
+  return `${producerId}/${topicId}/${partition}`;
+}
+
+/** Identifies a producer in one partition; in `default`, its id is enough. */
+export function aheadKey(
+  { id, epoch }: ProducerStamp,
+  partition: PartitionId | undefined,
+): number | string {
+  return partition === undefined ? id : keyOf(id, epoch, partition);
+}

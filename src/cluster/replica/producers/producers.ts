@@ -1,0 +1,596 @@
+import {
+  assert,
+  BATCH_ATTRIBUTES,
+  concatBytes,
+  getU32,
+  limitError,
+  ProglogError,
+  putU32,
+  readBatchHeader,
+  withFields,
+} from "#base";
+import type { BatchHeader, ProducerIdentity, ProducerStamp } from "#base";
+import { ENTRY_TYPE, partsOf } from "#storage/log";
+import type { Entry, PartitionId, SideState, TransactionRow } from "#storage/log";
+import * as limits from "../limits.ts";
+import {
+  decodeProducerCreated,
+  decodeProducers,
+  encodeProducers,
+  nameWithoutOwner,
+  nextSequence,
+  ownerOf,
+  PRODUCER_EPOCH_MAX,
+  SEQUENCES,
+  storedName,
+  storedOwner,
+  TRANSACTIONAL_EPOCHS,
+} from "./codec.ts";
+import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
+import { lastBatchOf, ProducerPartitions } from "./partitions.ts";
+import type { LastBatch } from "./partitions.ts";
+import { ProducerShares } from "./shares.ts";
+
+/** The partition of a topic for which a batch is decided. */
+export interface ProducerTarget {
+  readonly partition: PartitionId;
+  readonly isDeleted: (topicId: number) => boolean;
+  /** Kafka's rule: the first batch that is known there may have any sequence. */
+  readonly acceptsAnySequence?: boolean | undefined;
+}
+
+/** What is to be done with a stamped batch. */
+export type ProducerDecision =
+  | { readonly kind: "append" }
+  /**
+   * `batch` has the same sequence and record count and is in the log, perhaps uncommitted. The
+   * caller compares the records.
+   */
+  | { readonly kind: "duplicate"; readonly batch: ProducerBatch }
+  | { readonly kind: "refuse"; readonly error: ProglogError };
+
+export const APPEND: ProducerDecision = { kind: "append" };
+
+interface MutableProducer extends Producer {
+  lastIndex: number;
+  readonly batches: ProducerBatch[];
+  /** The stored name of a producer without an owner that would replace this one. */
+  readonly successorName: string | undefined;
+}
+
+/** The state of a producer after decided batches that the log does not have yet. */
+export interface ProducerAhead {
+  readonly subject: string | undefined;
+  readonly epoch: number;
+  /** The next sequence. */
+  readonly sequence: number;
+  /** The number of its uncommitted batches, including those in the log. */
+  readonly unanswered: number;
+}
+
+/**
+ * The known producers with their last batches. The table is a pure function of the log's entries,
+ * so every replica has the same table at the same index. It covers the whole local log, including
+ * uncommitted entries.
+ *
+ * - `apply` does not depend on time, and ignores entries that `decide` would have refused.
+ * - A producer keeps the last `producerBatchesMax` batches of its current epoch, in order.
+ * - A producer belongs to the subject that created it. Other subjects can neither use it nor take
+ *   its name. A producer without an owner (created without a certificate, or by a server version
+ *   that did not store owners) can be used by all subjects; its name goes to the first subject that
+ *   creates a producer with it.
+ * - If a producer without an owner has a name, it is the newest with that name, and the others are
+ *   fenced. This way, a producer created by a 0.1.0 leader during an upgrade replaces the earlier
+ *   one.
+ * - `#byId` is ordered by `lastIndex`. Beyond `producersMax`, the table forgets the least recently
+ *   used producer of the owner with the most producers; if no owner exceeds its share, the least
+ *   recently used of all.
+ * - Stored names (`storedName`) are unique.
+ * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
+ */
+export class ProducerTable implements SideState {
+  /** Called when the full table has forgotten a producer. */
+  onDropped: (producer: Producer) => void = () => undefined;
+  readonly #producersMax: number;
+  readonly #byId = new Map<number, MutableProducer>();
+  readonly #idByName = new Map<string, number>();
+  readonly #shares: ProducerShares;
+  /** How often each subject has looked through all their batches in topics in this turn. */
+  readonly #searches = new Map<string, number>();
+  /** Their batches in topics. */
+  readonly #partitions: ProducerPartitions;
+  /** The subject of a transactional producer. Only the shares depend on it, which are not replicated. */
+  transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
+
+  constructor(
+    producersMax: number = limits.producersMax,
+    share: number = Math.min(limits.producersShare, producersMax),
+    partitionBytesMax: number = limits.producerPartitionBytesMax,
+  ) {
+    this.#producersMax = producersMax;
+    this.#shares = new ProducerShares(share);
+    this.#partitions = new ProducerPartitions(partitionBytesMax);
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get(id: number): Producer | undefined {
+    return this.#byId.get(id);
+  }
+
+  /** The use of the table of batches in topics, as of the last `beginTurn`. */
+  get batchesUsage(): ProducerPartitions["usage"] {
+    return this.#partitions.usage;
+  }
+
+  /** Call this before the decisions of a turn, with the time of its entries. */
+  beginTurn(nowMs: number): void {
+    if (this.#searches.size > 0) this.#searches.clear();
+    this.#partitions.beginTurn(nowMs);
+  }
+
+  /**
+   * Reserves the room to remember a batch for a topic, after `decide` has accepted it. Returns
+   * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`).
+   */
+  reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
+    const isTransactional = stamp.epoch >= TRANSACTIONAL_EPOCHS;
+    const producer = isTransactional ? this.#transactional(stamp) : this.#byId.get(stamp.id);
+    assert(producer !== undefined, "the producer of an accepted batch is known");
+    const isAlone = !isTransactional && this.#shares.ownerCount === 1;
+    if (this.#partitions.reserve(producer, partition, { isAlone, nowMs })) return undefined;
+    return exhausted(
+      "the producers of this client have written to too many partitions in the last two minutes; " +
+        "retry later, or use fewer producers",
+    );
+  }
+
+  /** Call this when the log gets the batches for which room was reserved. */
+  releaseAll(): void {
+    this.#partitions.releaseAll();
+  }
+
+  /**
+   * Decides whether `subject` may append a batch of `recordCount` records; undefined is a client
+   * without a certificate. Batches above `committedIndex` count as unanswered. All errors except
+   * `DUPLICATE_SEQUENCE` have `notAppended`.
+   *
+   * - `UNKNOWN_PRODUCER`: the producer does not exist, was forgotten or belongs to another subject,
+   *   or the epoch was never assigned. All cases have the same error, so that clients cannot probe
+   *   ids.
+   * - `PRODUCER_FENCED`: a later `CreateProducer` with the same name replaced it.
+   * - `DUPLICATE_SEQUENCE`: the sequence was used before, but the table has no batch with this
+   *   sequence and record count. It is unknown whether these records were appended.
+   * - `TOO_MANY_IN_FLIGHT`: the producer has the maximum number of uncommitted batches.
+   * - `SEQUENCE_GAP`: the sequence is higher than the next one.
+   *
+   * Sequences are counted separately in each partition of a topic. `to` is that partition; without
+   * it, the batch is for `default`. In a topic, `UNKNOWN_PRODUCER` also means that its batches there
+   * were forgotten, and `RESOURCE_EXHAUSTED` that this cannot be found out in this turn.
+   */
+  decide(
+    stamp: ProducerStamp,
+    recordCount: number,
+    committedIndex: number,
+    subject?: string,
+    to?: ProducerTarget,
+  ): ProducerDecision {
+    const producer = this.#byId.get(stamp.id);
+    const isUsable = producer?.owner === "" || producer?.owner === subject;
+    if (producer === undefined || !isUsable) {
+      return refuse(
+        "UNKNOWN_PRODUCER",
+        `producer ${stamp.id} does not exist or has expired`,
+        stamp,
+      );
+    }
+    if (stamp.epoch < producer.epoch) {
+      return refuse(
+        "PRODUCER_FENCED",
+        `epoch ${stamp.epoch} of producer ${stamp.id} was replaced by epoch ${producer.epoch}`,
+        stamp,
+      );
+    }
+    if (stamp.epoch > producer.epoch) {
+      return refuse("UNKNOWN_PRODUCER", `producer ${stamp.id} has no epoch ${stamp.epoch}`, stamp);
+    }
+    if (producer.successorName !== undefined && this.#idByName.has(producer.successorName)) {
+      const message = `producer ${stamp.id} was replaced by a later producer with the same name`;
+      return refuse("PRODUCER_FENCED", message, stamp);
+    }
+    const batches = this.#batchesOf(producer, to?.partition);
+    if (to !== undefined && batches.length === 0) return this.#decideFirst(stamp, producer, to);
+    const expected = nextSequence(batches);
+    if (stamp.sequence === expected) {
+      return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
+    }
+    // The table has all batches since the producer became known there, so an earlier one is missing.
+    const isFirstMissing =
+      to?.acceptsAnySequence === true && batches.length < limits.producerBatchesMax;
+    return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
+  }
+
+  /**
+   * Like `decide`, for a batch that the rules of transactions have accepted for `row`. Only a batch of
+   * the open transaction can be repeated: an earlier one may be aborted, and some clients use its
+   * sequence again. The error is never `DUPLICATE_SEQUENCE`, which clients take for success.
+   */
+  decideTransactional(
+    stamp: ProducerStamp,
+    recordCount: number,
+    committedIndex: number,
+    { open }: TransactionRow,
+    { partition, acceptsAnySequence = false }: Omit<ProducerTarget, "isDeleted">,
+  ): ProducerDecision {
+    const batches = this.#partitions.batchesOf(stamp, partition);
+    const expected = nextSequence(batches);
+    if (expected === stamp.sequence) {
+      return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
+    }
+    // The table has forgotten the batches. Those of an earlier epoch show that this one has none.
+    if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
+      return APPEND;
+    }
+    const own = batches.filter(({ index }) => index >= (open?.firstIndex ?? Infinity));
+    return decideOutOfOrder(own, expected, stamp, recordCount, committedIndex, true);
+  }
+
+  /** See `ProducerPartitions.lastBatchesIn`. The producers of `default` are included. */
+  lastBatchesIn(partitions: readonly (PartitionId | undefined)[]): (readonly LastBatch[])[] {
+    const inTopics = this.#partitions.lastBatchesIn(partitions);
+    let inDefault: LastBatch[] | undefined;
+    return inTopics.map((found, at) =>
+      partitions[at]?.topicId === 0 ? (inDefault ??= this.#lastBatchesInDefault()) : found,
+    );
+  }
+
+  #lastBatchesInDefault(): LastBatch[] {
+    return [...this.#byId.values()].flatMap(({ id, epoch, batches }) => {
+      const last = batches.at(-1);
+      return last === undefined ? [] : lastBatchOf({ id, epoch }, last);
+    });
+  }
+
+  #transactional({ id, epoch }: ProducerIdentity): ProducerIdentity & { readonly owner: string } {
+    return { id, epoch, owner: this.transactionOwnerOf(id) ?? "" };
+  }
+
+  /**
+   * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
+   * topic, its producers go on with their sequences in a new one.
+   */
+  #decideFirst(stamp: ProducerStamp, { owner }: Producer, to: ProducerTarget): ProducerDecision {
+    if (stamp.sequence === 0 || to.acceptsAnySequence === true) return APPEND;
+    const searches = this.#searches.get(owner) ?? 0;
+    if (searches >= SEARCHES_PER_TURN) {
+      const message =
+        "too many batches continue sequences that their topics do not have; retry later";
+      return { kind: "refuse", error: exhausted(message) };
+    }
+    this.#searches.set(owner, searches + 1);
+    if (this.#partitions.continues(stamp, to.partition, to.isDeleted)) return APPEND;
+    const message = `the batches of producer ${stamp.id} in this topic have expired`;
+    return refuse("UNKNOWN_PRODUCER", message, stamp);
+  }
+
+  #batchesOf(producer: Producer, partition: PartitionId | undefined): readonly ProducerBatch[] {
+    return partition === undefined
+      ? producer.batches
+      : this.#partitions.batchesOf(producer, partition);
+  }
+
+  #batchesBefore(stamp: ProducerStamp, partition?: PartitionId): readonly ProducerBatch[] {
+    if (partition !== undefined) return this.#partitions.batchesOf(stamp, partition);
+    return this.#byId.get(stamp.id)?.batches ?? [];
+  }
+
+  /** The number of uncommitted batches in the log of a producer whose stamp was accepted. */
+  unanswered(stamp: ProducerStamp, committedIndex: number, partition?: PartitionId): number {
+    const batches = this.#batchesBefore(stamp, partition);
+    return batches.filter(({ index }) => index > committedIndex).length;
+  }
+
+  /** The error for a repeated sequence with records that differ from those in the log. */
+  otherRecords(stamp: ProducerStamp, partition?: PartitionId): ProglogError {
+    return otherRecords(stamp, nextSequence(this.#batchesBefore(stamp, partition)));
+  }
+
+  /**
+   * The payload of the entry at `index` that creates `subject`'s producer `name`. If the subject
+   * has a producer with this name, or the name has no owner, its id is reused with the next epoch.
+   * Any other name, or an empty one, gets a new id.
+   */
+  nextIdentity(name: string, index: number, subject?: string): ProducerCreated {
+    const stored = storedName(name, ownerOf(subject), index);
+    // Checks the producer without an owner first. The new entry then ends both the producer whose
+    // id it reuses and the one with the same stored name.
+    const known =
+      name === "" ? undefined : (this.#named(storedName(name, "", index)) ?? this.#named(stored));
+    if (known === undefined) {
+      // A producer of another cluster may have this id (`adopted`), and is fenced.
+      const other = this.#byId.get(index);
+      if (other === undefined || other.epoch >= PRODUCER_EPOCH_MAX) {
+        return { id: 0, epoch: 0, name: stored };
+      }
+      return { id: index, epoch: other.epoch + 1, name: stored };
+    }
+    // All epochs are used, so the id cannot be reused. The equal stored name ends the old producer.
+    if (known.epoch >= PRODUCER_EPOCH_MAX) return { id: 0, epoch: 0, name: known.name };
+    return { id: known.id, epoch: known.epoch + 1, name: stored };
+  }
+
+  /**
+   * The payload of an entry that makes the producer of a batch known, by Kafka's rule; undefined if it
+   * is known, or cannot be accepted. Kafka's clients raise their epoch themselves, and go on with the
+   * identity that they got from a log that has forgotten it, or from another cluster.
+   *
+   * In `default`, a new producer must begin with sequence 0, because released servers ignore its
+   * batches otherwise. Its client then raises the epoch.
+   */
+  adopted(
+    { id, epoch, sequence }: ProducerStamp,
+    index: number,
+    subject: string | undefined,
+    isDefault: boolean,
+  ): ProducerCreated | undefined {
+    // An entry with the id 0 would create a producer with another id.
+    if (id === 0) return undefined;
+    const known = this.#byId.get(id);
+    if (known === undefined) {
+      if (isDefault && sequence !== 0) return undefined;
+      return { id, epoch, name: storedName("", ownerOf(subject), index) };
+    }
+    const isUsable = known.owner === "" || known.owner === subject;
+    if (!isUsable || epoch <= known.epoch || sequence !== 0) return undefined;
+    return { id, epoch, name: known.name };
+  }
+
+  #named(stored: string): Producer | undefined {
+    const id = this.#idByName.get(stored);
+    return id === undefined ? undefined : this.#byId.get(id);
+  }
+
+  /** Applies the next entry of the log. */
+  apply(entry: Entry): void {
+    if (entry.type === ENTRY_TYPE.records) this.#applyBatch(entry);
+    else if (entry.type === ENTRY_TYPE.topicRecords) this.#applyParts(entry);
+    else if (entry.type === ENTRY_TYPE.producerCreated) this.#applyCreated(entry);
+  }
+
+  /**
+   * Encodes the table. Equal tables have equal bytes. Producers that have written only to `default`
+   * are stored as in released versions. Otherwise: version u32 (2) · bytes of those u32 · those ·
+   * their batches in topics.
+   */
+  encode(): Uint8Array {
+    const producers = encodeProducers(this.#byId);
+    if (this.#partitions.isEmpty) return producers;
+    const head = new Uint8Array(TOPICS_HEAD_BYTES);
+    putU32(head, 0, TOPICS_VERSION);
+    putU32(head, 4, producers.length);
+    return concatBytes([head, producers, this.#partitions.encode()]);
+  }
+
+  /** Replaces the table by an encoded one. An empty array is the empty table. */
+  restore(bytes: Uint8Array): void {
+    const hasTopics = bytes.length >= TOPICS_HEAD_BYTES && getU32(bytes, 0) === TOPICS_VERSION;
+    const start = hasTopics ? TOPICS_HEAD_BYTES : 0;
+    const end = hasTopics ? TOPICS_HEAD_BYTES + getU32(bytes, 4) : bytes.length;
+    const producers = decodeProducers(bytes.subarray(start, end));
+    this.#byId.clear();
+    this.#idByName.clear();
+    this.#shares.clear();
+    for (const producer of producers) {
+      this.#insert(withFields(producer, { batches: [...producer.batches] }));
+    }
+    // Rows outlive their producers, and the owner with the most producers loses them first.
+    const largest = this.#shares.largestOwner();
+    this.#partitions.restore(bytes.subarray(end), (id) => this.#byId.get(id)?.owner ?? largest);
+  }
+
+  #applyBatch(entry: Entry): void {
+    const header = readBatchHeader(entry.payload);
+    if (header.producerId < 0) return;
+    const producer = this.#byId.get(header.producerId);
+    if (producer?.epoch !== header.producerEpoch) return;
+    if (header.baseSequence !== nextSequence(producer.batches)) return;
+    producer.batches.push(batchIn(entry, withFields(header, { baseOffset: entry.baseOffset })));
+    if (producer.batches.length > limits.producerBatchesMax) producer.batches.shift();
+    this.#used(producer, entry.index);
+  }
+
+  #applyParts(entry: Entry): void {
+    for (const part of partsOf(entry.payload)) {
+      const header = readBatchHeader(part.batch);
+      if ((header.attributes & BATCH_ATTRIBUTES.transactional) !== 0) {
+        const stored = {
+          id: header.producerId,
+          epoch: header.producerEpoch + TRANSACTIONAL_EPOCHS,
+        };
+        this.#partitions.add(this.#transactional(stored), part, batchIn(entry, header));
+        continue;
+      }
+      const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
+      if (producer?.epoch !== header.producerEpoch) continue;
+      if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
+      // An entry can have several batches of one producer. The producer moves to the end of the table once.
+      if (producer.lastIndex < entry.index) this.#used(producer, entry.index);
+    }
+  }
+
+  #used(producer: MutableProducer, index: number): void {
+    producer.lastIndex = index;
+    this.#byId.delete(producer.id);
+    this.#byId.set(producer.id, producer);
+    this.#shares.used(producer);
+  }
+
+  #applyCreated(entry: Entry): void {
+    const created = decodeProducerCreated(entry.payload);
+    const id = created.id === 0 ? entry.index : created.id;
+    this.#forget(id);
+    const holder = this.#idByName.get(created.name);
+    if (holder !== undefined) this.#forget(holder);
+    const { epoch, name } = created;
+    const owner = storedOwner(name);
+    this.#insert({ id, epoch, name, owner, lastIndex: entry.index, batches: [] });
+    while (this.#byId.size > this.#producersMax) this.#forgetOne();
+  }
+
+  #forgetOne(): void {
+    const [longestUnused] = this.#byId.values();
+    const first = this.#shares.firstAboveShare() ?? longestUnused;
+    if (first === undefined) return;
+    this.#forget(first.id);
+    this.onDropped(first);
+  }
+
+  #insert(created: Omit<MutableProducer, "successorName">): void {
+    const producer = withFields(created, { successorName: nameWithoutOwner(created.name) });
+    this.#byId.set(producer.id, producer);
+    this.#shares.add(producer);
+    if (producer.name !== "") this.#idByName.set(producer.name, producer.id);
+  }
+
+  #forget(id: number): void {
+    const producer = this.#byId.get(id);
+    if (producer === undefined) return;
+    this.#byId.delete(id);
+    this.#shares.remove(producer);
+    if (producer.name !== "") this.#idByName.delete(producer.name);
+  }
+}
+
+/** The producer's state after one more batch; `unanswered` counts the earlier ones. */
+export function producerAfter(
+  { sequence, epoch }: ProducerStamp,
+  recordCount: number,
+  subject: string | undefined,
+  unanswered: number,
+): ProducerAhead {
+  return {
+    subject,
+    epoch,
+    sequence: (sequence + recordCount) % SEQUENCES,
+    unanswered: unanswered + 1,
+  };
+}
+
+/** Whether the batch is the next one of this producer and may be appended. */
+export function isNextOf(
+  ahead: ProducerAhead,
+  { sequence, epoch }: ProducerStamp,
+  subject: string | undefined,
+): boolean {
+  const isSame = ahead.epoch === epoch && ahead.subject === subject;
+  return isSame && ahead.sequence === sequence && ahead.unanswered < limits.producerBatchesMax;
+}
+
+function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): ProducerBatch {
+  const { baseSequence, recordCount, baseOffset } = header;
+  return { baseSequence, recordCount, baseOffset, index, term, appendedAt };
+}
+
+const SEARCHES_PER_TURN = 4;
+const TOPICS_VERSION = 2;
+const TOPICS_HEAD_BYTES = 8;
+
+/** Whether another batch would remove an unanswered batch from the table. */
+function isFull(batches: readonly ProducerBatch[], committedIndex: number): boolean {
+  return (
+    batches.length >= limits.producerBatchesMax &&
+    (batches[0] as ProducerBatch).index > committedIndex
+  );
+}
+
+function decideOutOfOrder(
+  batches: readonly ProducerBatch[],
+  expected: number,
+  stamp: ProducerStamp,
+  recordCount: number,
+  committedIndex: number,
+  isGap: boolean,
+): ProducerDecision {
+  for (const batch of batches) {
+    if (batch.baseSequence === stamp.sequence && batch.recordCount === recordCount) {
+      return { kind: "duplicate", batch };
+    }
+  }
+  // Sequences wrap. A sequence up to half the range below the next one is old; any other is ahead.
+  const behind = (expected - stamp.sequence + SEQUENCES) % SEQUENCES;
+  if (behind <= SEQUENCES / 2 && batches.length > 0 && !isGap) {
+    return refuse(
+      "DUPLICATE_SEQUENCE",
+      `sequence ${stamp.sequence} of producer ${stamp.id} was used before, but the log remembers no batch of ` +
+        `${recordCount} records with it; the next sequence is ${expected}`,
+      stamp,
+      expected,
+    );
+  }
+  if (isFull(batches, committedIndex)) return tooManyInFlight(stamp);
+  return refuse(
+    "SEQUENCE_GAP",
+    `sequence ${stamp.sequence} of producer ${stamp.id} is out of order; the next sequence is ${expected}`,
+    stamp,
+    expected,
+  );
+}
+
+/**
+ * The log has different records with this sequence, so these were not appended: two clients use the
+ * same producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as
+ * success.
+ */
+function otherRecords(stamp: ProducerStamp, expected: number): ProglogError {
+  const text =
+    `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
+    `not appended. The next sequence is ${expected}. Check whether another client uses this producer`;
+  return refusal("SEQUENCE_GAP", text, stamp, expected);
+}
+
+function exhausted(message: string): ProglogError {
+  return limitError("producer_batches", message, { notAppended: true });
+}
+
+function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {
+  return refuse(
+    "TOO_MANY_IN_FLIGHT",
+    `producer ${stamp.id} already has ${limits.producerBatchesMax} unanswered batches; wait for an answer before sending more`,
+    stamp,
+  );
+}
+
+type Refusal =
+  | "UNKNOWN_PRODUCER"
+  | "PRODUCER_FENCED"
+  | "DUPLICATE_SEQUENCE"
+  | "TOO_MANY_IN_FLIGHT"
+  | "SEQUENCE_GAP";
+
+function refuse(
+  code: Refusal,
+  message: string,
+  stamp: ProducerStamp,
+  expected?: number,
+): ProducerDecision {
+  return { kind: "refuse", error: refusal(code, message, stamp, expected) };
+}
+
+function refusal(
+  code: Refusal,
+  message: string,
+  stamp: ProducerStamp,
+  expected?: number,
+): ProglogError {
+  const details: Record<string, string> = {
+    producerId: String(stamp.id),
+    epoch: String(stamp.epoch % TRANSACTIONAL_EPOCHS),
+    sequence: String(stamp.sequence),
+  };
+  if (expected !== undefined) details["expectedSequence"] = String(expected);
+  // A used sequence was probably used by an earlier attempt to append these records.
+  const notAppended = code !== "DUPLICATE_SEQUENCE";
+  return new ProglogError(code, message, { details, notAppended });
+}

@@ -1,0 +1,130 @@
+import { largestShare } from "#base";
+
+/**
+ * A subject can grow while it has at most this part of the room that the others leave. So the largest
+ * is refused first, and always leaves room for smaller ones: the dynamic thresholds of Choudhury and
+ * Hahne, 1998.
+ */
+const GROWS_UP_TO = 7 / 8;
+/** The same while no other subject has a producer. It leaves 128 KiB for the first one that comes. */
+const GROWS_ALONE_UP_TO = 79 / 80;
+/**
+ * Rows stay recent as long as they are used. So that the largest subject makes room for others, its
+ * newest producers beyond this part of the room are paused until their rows are no longer recent.
+ */
+const KEEPS_UP_TO = 15 / 16;
+/** Choosing these producers needs sorting, so a choice holds for this time. */
+const PAUSE_CHOSEN_MS = 1_000;
+
+interface Usage {
+  bytes: number;
+  readonly bytesByProducer: Map<number, number>;
+}
+
+/** A batch for a partition of a topic. */
+export interface RoomRequest {
+  readonly owner: string;
+  readonly producerId: number;
+  /** The bytes by which it makes the recent rows grow. */
+  readonly bytes: number;
+  /** No other subject has a producer. */
+  readonly isAlone: boolean;
+  readonly nowMs: number;
+}
+
+/**
+ * Divides the table of `ProducerPartitions` among subjects. It counts the recent rows: those of the
+ * last `producerPartitionKeptMs`, whose clients may still repeat a batch. The table forgets its oldest
+ * rows, so it never forgets a recent one as long as all of them fit.
+ *
+ * Only the leader decides by this. The table itself does not depend on it, and is the same as on servers
+ * of version 0.2.0.
+ */
+export class RecentBatches {
+  readonly #capacityBytes: number;
+  readonly #byOwner = new Map<string, Usage>();
+  #bytes = 0;
+  /** For batches that are decided, and are not in the table yet. */
+  readonly #reservedByOwner = new Map<string, number>();
+  #reservedBytes = 0;
+  #pause: { readonly owner: string; readonly fromId: number } | undefined;
+  #pauseChosenAtMs = -Infinity;
+
+  constructor(capacityBytes: number) {
+    this.#capacityBytes = capacityBytes;
+  }
+
+  get usedRatio(): number {
+    return this.#bytes / this.#capacityBytes;
+  }
+
+  /** Whether no subject can be refused, even if all grow by `bytes` together. */
+  hasRoomForAll(bytes: number): boolean {
+    return this.#bytes + this.#reservedBytes + bytes <= this.#capacityBytes * GROWS_UP_TO;
+  }
+
+  ratioOf(owner: string): number {
+    return (this.#byOwner.get(owner)?.bytes ?? 0) / this.#capacityBytes;
+  }
+
+  largestOwner(): string | undefined {
+    return largestShare(this.#byOwner, ({ bytes }) => bytes);
+  }
+
+  /** Counts a row that became recent, or with negative `bytes` one that no longer is. */
+  count(owner: string, producerId: number, bytes: number): void {
+    let usage = this.#byOwner.get(owner);
+    if (usage === undefined) {
+      usage = { bytes: 0, bytesByProducer: new Map() };
+      this.#byOwner.set(owner, usage);
+    }
+    this.#bytes += bytes;
+    usage.bytes += bytes;
+    const own = (usage.bytesByProducer.get(producerId) ?? 0) + bytes;
+    if (own > 0) usage.bytesByProducer.set(producerId, own);
+    else usage.bytesByProducer.delete(producerId);
+    if (usage.bytes === 0) this.#byOwner.delete(owner);
+  }
+
+  /** Reserves room until `releaseAll`. Returns false if the batch must be refused. */
+  reserve({ owner, producerId, bytes, isAlone, nowMs }: RoomRequest): boolean {
+    if (!isAlone && this.#isPaused(owner, producerId, nowMs)) return false;
+    if (bytes <= 0) return true;
+    const reserved = this.#reservedByOwner.get(owner) ?? 0;
+    const own = (this.#byOwner.get(owner)?.bytes ?? 0) + reserved;
+    const free = this.#capacityBytes - this.#bytes - this.#reservedBytes;
+    if (bytes > free || own > (own + free) * (isAlone ? GROWS_ALONE_UP_TO : GROWS_UP_TO)) {
+      return false;
+    }
+    this.#reservedByOwner.set(owner, reserved + bytes);
+    this.#reservedBytes += bytes;
+    return true;
+  }
+
+  releaseAll(): void {
+    this.#reservedByOwner.clear();
+    this.#reservedBytes = 0;
+  }
+
+  #isPaused(owner: string, producerId: number, nowMs: number): boolean {
+    if (Math.abs(nowMs - this.#pauseChosenAtMs) >= PAUSE_CHOSEN_MS) {
+      this.#pauseChosenAtMs = nowMs;
+      this.#choosePause();
+    }
+    return this.#pause?.owner === owner && producerId >= this.#pause.fromId;
+  }
+
+  #choosePause(): void {
+    this.#pause = undefined;
+    const owner = this.largestOwner();
+    const usage = owner === undefined ? undefined : this.#byOwner.get(owner);
+    if (owner === undefined || usage === undefined) return;
+    let excess = usage.bytes - (this.#capacityBytes - this.#bytes + usage.bytes) * KEEPS_UP_TO;
+    if (excess <= 0) return;
+    for (const [id, bytes] of [...usage.bytesByProducer].sort(([a], [b]) => b - a)) {
+      this.#pause = { owner, fromId: id };
+      excess -= bytes;
+      if (excess <= 0) return;
+    }
+  }
+}

@@ -1,0 +1,94 @@
+import { largestShare } from "#base";
+import type { Producer } from "./codec.ts";
+
+/**
+ * The producers by owner, to find the producer that a full table forgets. An owner with more
+ * producers than its share loses one first.
+ *
+ * The result depends only on the set of producers, not on the order of insertion, because all
+ * replicas must forget the same producer, including those that have just restored their table.
+ */
+export class ProducerShares {
+  readonly #share: number;
+  readonly #byOwner = new Map<string, Map<number, Producer>>();
+  /** Owners above their share; there are fewer than table size / share. */
+  readonly #large = new Set<Map<number, Producer>>();
+  /**
+   * Whether each owner's producers are in the order of last use. Keeping this order has a cost per
+   * batch.
+   */
+  #isOrdered = false;
+
+  constructor(share: number) {
+    this.#share = share;
+  }
+
+  get ownerCount(): number {
+    return this.#byOwner.size;
+  }
+
+  /** The owner with the most producers; empty if there is none. */
+  largestOwner(): string {
+    return largestShare(this.#byOwner, ({ size }) => size) ?? "";
+  }
+
+  /** Adds the most recently used producer. */
+  add(producer: Producer): void {
+    let owned = this.#byOwner.get(producer.owner);
+    if (owned === undefined) {
+      owned = new Map();
+      this.#byOwner.set(producer.owner, owned);
+    }
+    owned.set(producer.id, producer);
+    if (owned.size > this.#share) this.#large.add(owned);
+  }
+
+  remove({ id, owner }: Producer): void {
+    const owned = this.#byOwner.get(owner);
+    if (owned?.delete(id) !== true) return;
+    if (owned.size <= this.#share) this.#large.delete(owned);
+    if (owned.size === 0) this.#byOwner.delete(owner);
+  }
+
+  /** Marks a producer as the most recently used one. */
+  used(producer: Producer): void {
+    if (!this.#isOrdered) return;
+    const owned = this.#byOwner.get(producer.owner);
+    owned?.delete(producer.id);
+    owned?.set(producer.id, producer);
+  }
+
+  clear(): void {
+    this.#byOwner.clear();
+    this.#large.clear();
+    this.#isOrdered = false;
+  }
+
+  /**
+   * The least recently used producer of the owner with the most producers; among equal owners, the
+   * least recently used. Undefined if no owner exceeds its share.
+   */
+  firstAboveShare(): Producer | undefined {
+    if (!this.#isOrdered) this.#order();
+    let found: Producer | undefined;
+    let size = 0;
+    for (const owned of this.#large) {
+      if (owned.size < size) continue;
+      const [first] = owned.values();
+      if (first === undefined) continue;
+      if (owned.size > size || first.lastIndex < (found?.lastIndex ?? Infinity)) found = first;
+      size = owned.size;
+    }
+    return found;
+  }
+
+  /** Sorts all producers when the table is full for the first time. */
+  #order(): void {
+    for (const owned of this.#byOwner.values()) {
+      const producers = [...owned.values()].sort((a, b) => a.lastIndex - b.lastIndex);
+      owned.clear();
+      for (const producer of producers) owned.set(producer.id, producer);
+    }
+    this.#isOrdered = true;
+  }
+}

@@ -1,0 +1,51 @@
+import { membersOf, soleVoter, withFields } from "#base";
+import type { ConfigurationMember } from "#base";
+import { ENTRY_TYPE, nextAppendedAt } from "#storage/log";
+import type { Log } from "#storage/log";
+import { encodeConfigurationEntry } from "#cluster/raft";
+
+/**
+ * Makes a replica the only voter of its log, at the operator's request, after the other replicas
+ * were lost and no majority is left. Everything on its disk becomes committed. Damaged records
+ * remain damaged and return `DATA_LOSS`.
+ *
+ * The configuration entry has a new term. It must not reach replicas of the old cluster, so the
+ * caller first assigns a new cluster id. An interrupted recovery is repeated from the start.
+ */
+export async function recoverAlone(
+  log: Log,
+  member: ConfigurationMember,
+  nowMs: number,
+): Promise<{ readonly before: readonly ConfigurationMember[] }> {
+  const { configuration } = log.hardState;
+  const before = membersOf(configuration);
+  const term = Math.max(log.hardState.term, log.lastTerm) + 1;
+  await log.saveHardState(withFields(log.hardState, { term, vote: member.replicaId }));
+  const index = log.lastIndex + 1;
+  const others = before.filter(({ replicaId }) => replicaId !== member.replicaId);
+  const alone = soleVoter(member);
+  const payload = encodeConfigurationEntry({
+    version: 2,
+    transition: "auto",
+    configuration: alone,
+    operations: others.map((other) => ({ kind: "remove", member: other })),
+  });
+  log.append({
+    index,
+    term,
+    payload,
+    type: ENTRY_TYPE.configuration,
+    recordCount: 0,
+    baseOffset: log.nextOffset,
+    appendedAt: nextAppendedAt(nowMs, log.lastAppendedAt),
+  });
+  await log.sync();
+  await log.saveHardState({
+    term,
+    vote: member.replicaId,
+    damaged: false,
+    configuration: alone,
+    configurationIndex: index,
+  });
+  return { before };
+}

@@ -1,0 +1,183 @@
+import { assert, DEFAULT_TOPIC_ID, ProglogError, withFields } from "#base";
+import type { Clock, Observer } from "#base";
+import { emptiedTopics, encodeRemovals, removalOfAll, REMOVALS_MAX } from "#storage/log";
+import type { Erasure, LogStart, PartitionRecords, Removal } from "#storage/log";
+import type { Appends } from "./appends/appends.ts";
+import type { ReplicaLog } from "./dependencies.ts";
+import * as limits from "./limits.ts";
+import type { TotalRetentionOptions } from "./options.ts";
+import { TotalRetention } from "./total-retention.ts";
+import type { TotalRetentionDeps } from "./total-retention.ts";
+
+/** How much of `default` is kept; 0 disables a limit. */
+export interface RetentionRule {
+  readonly retentionBytes: number;
+  readonly retentionMs: number;
+}
+
+export interface RetentionDeps extends TotalRetentionDeps {
+  /** Continues to delete segments that an earlier log start left. */
+  readonly trimMore: () => void;
+  readonly total: TotalRetentionOptions | undefined;
+  readonly clock: Clock;
+}
+
+/**
+ * Decides where the log starts. Each decision is a log entry, so that all replicas start at the
+ * same offset; `Applier` applies it after it is committed.
+ */
+export class Retention {
+  readonly #log: ReplicaLog;
+  readonly #appends: Appends;
+  readonly #trimMore: () => void;
+  readonly #total: TotalRetention | undefined;
+  readonly #isCompacting: RetentionDeps["isCompacting"];
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  #cancel: (() => void) | undefined;
+
+  constructor(deps: RetentionDeps) {
+    this.#log = deps.log;
+    this.#appends = deps.appends;
+    this.#trimMore = deps.trimMore;
+    const { total } = deps;
+    if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
+    this.#isCompacting = deps.isCompacting;
+    this.#clock = deps.clock;
+    this.#observer = deps.observer;
+  }
+
+  /** Applies the rule every `retentionIntervalMs`. */
+  start(): void {
+    this.#cancel = this.#clock.after(limits.retentionIntervalMs, () => void this.#pass());
+  }
+
+  stop(): void {
+    this.#cancel?.();
+    this.#cancel = undefined;
+  }
+
+  /** Changes the rule. Appends nothing if the rule is unchanged. */
+  async set(rule: RetentionRule): Promise<void> {
+    const { retentionBytes, retentionMs } = rule;
+    const present = this.#log.control.logStart;
+    const isSame = present.retentionBytes === retentionBytes && present.retentionMs === retentionMs;
+    if (isSame && this.#isInForce) return;
+    const plan = (): LogStart =>
+      withFields(this.#log.control.logStart, {
+        retentionBytes,
+        retentionMs,
+      });
+    await this.#appends.propose({ kind: "logStart", plan }, {});
+  }
+
+  /** Removes the records of a partition below `offset`, which must be committed. */
+  async removeBefore(records: PartitionRecords, offset: number): Promise<void> {
+    if (records.topicId === DEFAULT_TOPIC_ID) return this.#startDefaultAt(offset);
+    const row = this.#log.topics.partition(records);
+    assert(row !== undefined, "the caller has just found the partition");
+    if (offset <= records.lowestOffset) return;
+    await this.#remove([await this.#log.removalBefore(row, offset)]);
+  }
+
+  /** Removes the committed records of the partitions of one topic, by one entry. Resolves with their ends. */
+  async removeAll(partitions: readonly PartitionRecords[]): Promise<number[]> {
+    const ends = new Map(partitions.map((records) => [records, records.highWatermark]));
+    const removals: Removal[] = [];
+    for (const [records, end] of ends) {
+      if (records.topicId === DEFAULT_TOPIC_ID) await this.#startDefaultAt(end);
+      else if (end > records.lowestOffset) removals.push(await this.#removalTo(end, records));
+    }
+    await this.#remove(removals);
+    return [...ends.values()];
+  }
+
+  async #removalTo(end: number, records: PartitionRecords): Promise<Removal> {
+    const row = this.#log.topics.partition(records);
+    if (row === undefined) throw new ProglogError("UNKNOWN_LOG", "the topic is being deleted");
+    // Unless an append is in flight, the size of the removed records is known exactly.
+    return end === row.nextOffset ? removalOfAll(row) : this.#log.removalBefore(row, end);
+  }
+
+  /** `default` has no row in the table of topics: its lowest offset is a part of the log start. */
+  async #startDefaultAt(offset: number): Promise<void> {
+    const plan = (): LogStart => {
+      const present = this.#log.control.logStart;
+      return offset > present.offset ? this.#log.logStartAt(offset) : present;
+    };
+    if (this.#isInForce && plan() === this.#log.control.logStart) return;
+    await this.#appends.propose({ kind: "logStart", plan }, {});
+  }
+
+  /** Removes the records of topics that their settings do not keep, and then empty topics. */
+  async #removeFromTopics(): Promise<void> {
+    if (this.#log.committedTopics.table.size === 0) return;
+    const removals = await this.#log.planTopicRemovals(this.#clock.now());
+    if (!this.#appends.isLeading) return;
+    await this.#removeOutsideRounds(removals);
+    const mayContinue = (): boolean => this.#cancel !== undefined && this.#appends.isLeading;
+    const inSegments = await this.#log.planBatchRemovals(this.#clock.now(), mayContinue);
+    await this.#removeOutsideRounds(inSegments);
+    for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
+      await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
+    }
+  }
+
+  /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
+  #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
+    return this.#remove(removals.filter((removal) => this.#isCompacting?.(removal) !== true));
+  }
+
+  async #remove(removals: readonly Removal[]): Promise<void> {
+    if (removals.length === 0) return;
+    await this.#appends.propose({ kind: "removal", payload: encodeRemovals(removals) }, {});
+  }
+
+  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  async #expire(): Promise<void> {
+    const { retentionMs } = this.#log.control.logStart;
+    const offset = await this.#log.planExpiry(this.#clock.now());
+    if (offset === undefined) return;
+    const plan = (): LogStart => {
+      const present = this.#log.control.logStart;
+      // An operator may have changed the rule meanwhile.
+      const isDue = present.retentionMs === retentionMs && offset > present.offset;
+      return isDue ? this.#log.logStartAt(offset) : present;
+    };
+    await this.#appends.propose({ kind: "logStart", plan }, {});
+  }
+
+  /** Erases the content of records, in the order of the ranges. */
+  async erase(erasures: readonly Erasure[]): Promise<void> {
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      await this.#appends.propose({ kind: "removal", payload }, {});
+    }
+  }
+
+  /**
+   * Whether the current log start is committed. An uncommitted one may be lost, so a repeated
+   * request must be decided again.
+   */
+  get #isInForce(): boolean {
+    return this.#log.commitIndex >= this.#log.lastIndex;
+  }
+
+  async #pass(): Promise<void> {
+    const planned = (): LogStart | undefined => this.#log.planRetention(this.#clock.now());
+    const plan = (): LogStart => planned() ?? this.#log.control.logStart;
+    try {
+      // Followers plan too, because the log learns the age of old segments this way, and the next
+      // leader needs it.
+      if (planned() === undefined || !this.#appends.isLeading) this.#trimMore();
+      else await this.#appends.propose({ kind: "logStart", plan }, {});
+      if (this.#appends.isLeading && planned() === undefined) await this.#expire();
+      await this.#removeFromTopics();
+      if (this.#total !== undefined && this.#cancel !== undefined) await this.#total.pass();
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      this.#observer.log("warn", "replica.retention-failed", { code: error.code });
+    }
+    if (this.#cancel !== undefined) this.start();
+  }
+}

@@ -1,0 +1,152 @@
+import { DEFAULT_TOPIC, withFields } from "#base";
+import type { Observer } from "#base";
+import { encodeRemovals } from "#storage/log";
+import type { LogStart, Partition, PartitionId, Removal, TotalCut } from "#storage/log";
+import type { Appends } from "./appends/appends.ts";
+import type { ReplicaLog } from "./dependencies.ts";
+import * as limits from "./limits.ts";
+import type { TotalRetentionOptions } from "./options.ts";
+
+export interface TotalRetentionDeps {
+  readonly log: ReplicaLog;
+  readonly appends: Appends;
+  readonly observer: Observer;
+  /** Whether a round of compaction is running on a partition. */
+  readonly isCompacting?: ((partition: PartitionId) => boolean) | undefined;
+  /** Asks for a round of compaction, which writes the records of a partition to the end of the log. */
+  readonly relocate?: ((partition: PartitionId) => void) | undefined;
+}
+
+/** The records of a partition from `from` up to but not including `to`. */
+interface Deleted {
+  readonly topic: string;
+  readonly partition: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/**
+ * Keeps the log below a size by deleting the oldest records of all topics, whatever their own
+ * retention is. Only topics that are compacted and have no `delete` in their policy lose none.
+ *
+ * It appends only removals and log starts, which every replica with topics can apply.
+ * Topics and producers are in the state before each segment, so they outlast their entries.
+ */
+export class TotalRetention {
+  readonly #deps: TotalRetentionDeps;
+  readonly #options: TotalRetentionOptions;
+  /** Only sets the pace: each cut removes everything before it. */
+  #cutIndex = 0;
+
+  constructor(deps: TotalRetentionDeps, options: TotalRetentionOptions) {
+    this.#deps = deps;
+    this.#options = options;
+    deps.observer.count("retention_total_deleted_records_total", 0);
+  }
+
+  /** Makes at most one cut. After an error, the next pass repeats what is left of it. */
+  async pass(): Promise<void> {
+    const { log, appends, observer } = this.#deps;
+    if (!appends.isLeading) {
+      this.#cutIndex = 0;
+      return;
+    }
+    const { bytesMax } = this.#options;
+    const cut = await log.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
+    if (cut === undefined) return;
+    if (cut.removals === undefined) {
+      const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
+      observer.log("warn", "replica.retention-failed", { code: "DATA_LOSS", reason });
+    } else if (!(await this.#carryOut(cut, cut.removals))) return;
+    this.#cutIndex = cut.index;
+  }
+
+  /** Resolves with false if the rewrite of the groups failed, so that they still hold old segments. */
+  async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
+    const { log, appends } = this.#deps;
+    const { sizeBytes } = log;
+    const deleted: Deleted[] = [];
+    try {
+      for (let at = 0; at < removals.length; at += limits.totalRemovalsMax) {
+        const part = removals.slice(at, at + limits.totalRemovalsMax);
+        const ranges = part.flatMap((removal) => this.#deletedBy(removal));
+        await appends.propose({ kind: "removal", payload: encodeRemovals(part) }, {});
+        deleted.push(...ranges);
+      }
+      let isComplete = true;
+      for (const topic of cut.internalTopics) {
+        if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
+      }
+      this.#relocate(cut.compacted);
+      await log.findTopicFront();
+      const from = log.control.logStart.offset;
+      await this.#startAt(cut);
+      if (cut.offset > from)
+        deleted.push({ topic: DEFAULT_TOPIC, partition: 0, from, to: cut.offset });
+      return isComplete;
+    } finally {
+      this.#report(deleted, cut, sizeBytes);
+    }
+  }
+
+  #deletedBy(removal: Removal): Deleted[] {
+    const found = this.#deps.log.committedTopics.table.partition(removal);
+    if (found === undefined || removal.offset <= found.lowestOffset) return [];
+    const { topic, partition, lowestOffset: from } = found;
+    return [{ topic: topic.name, partition, from, to: removal.offset }];
+  }
+
+  /**
+   * Frees the old segments that compacted topics keep. If all of them together are large, each move
+   * would cause the next cut. They stay then, and `Reclaim` shrinks their segments.
+   */
+  #relocate(partitions: readonly Partition[]): void {
+    if (partitions.length === 0) return;
+    const { log, isCompacting, relocate } = this.#deps;
+    const all = new Set(partitions);
+    for (const { origin } of log.committedTopics.table.copies) all.add(origin);
+    let bytes = 0;
+    for (const { sizeBytes } of all) bytes += sizeBytes;
+    if (bytes > this.#options.bytesMax * limits.relocatedShareMax) return;
+    for (const partition of partitions)
+      if (isCompacting?.(partition) !== true) relocate?.(partition);
+  }
+
+  /** Each copy of a larger state would cause the next cut, until no other record is left. */
+  #isSmall(topic: string): boolean {
+    const [groups] = this.#deps.log.committedTopics.table.named(topic)?.partitions ?? [];
+    const bytes = groups === undefined ? 0 : groups.appendedBytes - groups.removedBytes;
+    return bytes <= this.#options.bytesMax * limits.rewrittenGroupsShareMax;
+  }
+
+  async #startAt(cut: TotalCut): Promise<void> {
+    const { log, appends } = this.#deps;
+    const plan = (): LogStart => {
+      const present = log.control.logStart;
+      const offset = Math.max(present.offset, cut.offset);
+      const index = Math.max(present.index, Math.min(cut.index, log.logStartAt(offset).index));
+      const isSame = index === present.index && offset === present.offset;
+      return isSame ? present : withFields(present, { index, offset });
+    };
+    if (plan() !== log.control.logStart) await appends.propose({ kind: "logStart", plan }, {});
+  }
+
+  #report(deleted: Deleted[], { appendedAt }: TotalCut, sizeBytes: number): void {
+    if (deleted.length === 0) return;
+    const { observer } = this.#deps;
+    const records = deleted.reduce((sum, { from, to }) => sum + to - from, 0);
+    const largest = deleted
+      .sort((a, b) => b.to - b.from - (a.to - a.from))
+      .slice(0, limits.deletedRangesLoggedMax)
+      .map(({ topic, partition, from, to }) => `${topic}/${partition} ${from}-${to - 1}`);
+    observer.count("retention_total_deleted_records_total", records);
+    observer.log("warn", "retention.records-deleted", {
+      size_bytes: sizeBytes,
+      retention_total_bytes: this.#options.bytesMax,
+      record_count: records,
+      partitions: deleted.length,
+      appended_until: new Date(appendedAt).toISOString(),
+      offsets: largest.join(", "),
+    });
+  }
+}

@@ -1,0 +1,29 @@
+import type { TransactionRow } from "#storage/log";
+
+/** Clients send offsets to the coordinator of the group, perhaps on another connection than the rest. */
+export type RequestPath = "transaction" | "offsets";
+
+/**
+ * Recognises requests from connections that a producer has abandoned. Before transaction version 2,
+ * a request does not say to which transaction it belongs, so a delayed EndTxn would end the next one
+ * (KAFKA-17754).
+ *
+ * Only this leader knows the numbers. It must close the connections that it accepted before it led.
+ */
+export class ConnectionOrder {
+  /** A producer that starts gets a new row, and with it new numbers. */
+  readonly #newest = new WeakMap<TransactionRow, Record<RequestPath, number>>();
+
+  /** Call this only for the current epoch, so that a fenced producer cannot lock out its successor. */
+  admits(row: TransactionRow, path: RequestPath, connection: number | undefined): boolean {
+    if (connection === undefined) return true;
+    let newest = this.#newest.get(row);
+    if (newest === undefined) {
+      newest = { transaction: 0, offsets: 0 };
+      this.#newest.set(row, newest);
+    }
+    if (connection < newest[path]) return false;
+    newest[path] = connection;
+    return true;
+  }
+}

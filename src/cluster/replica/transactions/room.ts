@@ -1,0 +1,113 @@
+/** Divides the transactional ids and the state of open transactions among subjects. */
+import { Shares } from "#base";
+import { transactionRowBytes } from "#storage/log";
+import type { TransactionRow, TransactionTable } from "#storage/log";
+import * as limits from "../limits.ts";
+
+/** The limits of the whole table. Tests use lower ones. */
+export interface TransactionCapacity {
+  readonly transactionalIdsMax: number;
+  readonly transactionalIdsBytesMax: number;
+  readonly openTransactionsBytesMax: number;
+}
+
+/** What must happen before a row is stored. */
+export type RoomForId =
+  /** These idle rows are deleted; usually none. */
+  | { readonly kind: "drop"; readonly producerIds: readonly number[] }
+  /** All rows of the largest owner are open. */
+  | { readonly kind: "abort"; readonly row: TransactionRow }
+  | { readonly kind: "full" };
+
+/**
+ * A full table drops idle ids of the subject that has most: first those without a connected client, and
+ * the longest unused of them. `replaced` is the present row of the id, whose owner changes.
+ */
+export function roomForId(
+  table: TransactionTable,
+  { transactionalId, owner }: Pick<TransactionRow, "transactionalId" | "owner">,
+  replaced: TransactionRow | undefined,
+  capacity: TransactionCapacity,
+  isConnected: (row: TransactionRow) => boolean,
+): RoomForId {
+  const addedBytes =
+    transactionRowBytes(transactionalId, owner) - (replaced ? sizeOf(replaced) : 0);
+  let excessIds = table.ids.total + (replaced ? 0 : 1) - capacity.transactionalIdsMax;
+  let excessBytes = table.idBytes.total + addedBytes - capacity.transactionalIdsBytesMax;
+  const producerIds: number[] = [];
+  if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
+  const [shares, added] = excessBytes > 0 ? [table.idBytes, addedBytes] : [table.ids, 1];
+  const { largest = owner } = shares;
+  // A subject must not become the largest at the cost of another one.
+  const loser =
+    shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
+  let open: TransactionRow | undefined;
+  for (const row of unconnectedFirst(table, loser, isConnected)) {
+    if (row === replaced) continue;
+    if (row.open !== undefined) {
+      open ??= row;
+      continue;
+    }
+    producerIds.push(row.producer.id);
+    excessIds -= 1;
+    excessBytes -= sizeOf(row);
+    if (excessIds <= 0 && excessBytes <= 0) return { kind: "drop", producerIds };
+  }
+  // Otherwise a subject could keep all others out, by an open transaction for each of its ids.
+  const isAboveShare = shares.of(loser) > shares.of(owner) + added;
+  return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
+}
+
+function* unconnectedFirst(
+  table: TransactionTable,
+  owner: string,
+  isConnected: (row: TransactionRow) => boolean,
+): Generator<TransactionRow, void> {
+  const connected: TransactionRow[] = [];
+  for (const row of table.all) {
+    if (row.owner !== owner) continue;
+    if (isConnected(row)) connected.push(row);
+    else yield row;
+  }
+  yield* connected;
+}
+
+function sizeOf({ transactionalId, owner }: TransactionRow): number {
+  return transactionRowBytes(transactionalId, owner);
+}
+
+/**
+ * The room for open transactions. A subject can grow up to a part of what the others leave, as in
+ * `RecentBatches`. It also counts what decided batches will add, until the table has them.
+ */
+export class OpenRoom {
+  readonly #bytesMax: number;
+  readonly #reserved = new Shares();
+  readonly #reservedPartitions = new Map<TransactionRow, number>();
+
+  constructor({ openTransactionsBytesMax }: TransactionCapacity) {
+    this.#bytesMax = openTransactionsBytesMax;
+  }
+
+  fits({ ids, openBytes }: TransactionTable, owner: string, bytes: number): boolean {
+    const own = openBytes.of(owner) + this.#reserved.of(owner);
+    const free = this.#bytesMax - openBytes.total - this.#reserved.total;
+    const isAlone = ids.of(owner) === ids.total;
+    return own + bytes <= (own + free) * (isAlone ? 1 : limits.openTransactionsShareMax);
+  }
+
+  partitionsOf(row: TransactionRow): number {
+    return (row.open?.partitions.size ?? 0) + (this.#reservedPartitions.get(row) ?? 0);
+  }
+
+  reservePartition(row: TransactionRow, bytes: number): void {
+    this.#reserved.add(row.owner, bytes);
+    this.#reservedPartitions.set(row, (this.#reservedPartitions.get(row) ?? 0) + 1);
+  }
+
+  releaseAll(): void {
+    if (this.#reservedPartitions.size === 0) return;
+    this.#reserved.clear();
+    this.#reservedPartitions.clear();
+  }
+}

@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ProducerIdentity } from "#base";
+import { encodeTransaction, ENTRY_TYPE, TopicTable } from "#storage/log";
+import type { Entry } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { TransactionCapacity } from "./room.ts";
+import { TransactionRules } from "./rules.ts";
+import type { TransactionRequest } from "./rules.ts";
+
+const noRoom = (limit: string) => ({ details: { limit, reason: "no-room" } });
+
+/** Rules with a small table. The subject of an id is its first letter. */
+function leaderWith(capacity: Partial<TransactionCapacity>) {
+  const topics = new TopicTable();
+  const rules = new TransactionRules({ topics }, { ...limits, ...capacity });
+  const at = { index: 1, term: 1, appendedAt: 1 };
+  const apply = (payload: Uint8Array): void => {
+    topics.apply({ ...at, type: ENTRY_TYPE.transaction, payload } as Entry);
+    at.index += 1;
+  };
+  const ask = (asked: TransactionRequest): ProducerIdentity | undefined => {
+    const step = rules.decide(asked, asked.request.transactionalId[0], at);
+    if (step.kind !== "answer") apply(step.payload);
+    return step.kind === "prepare" ? ask(asked) : step.producer;
+  };
+  const of = (transactionalId: string) => {
+    const { producer } = topics.transactions.named(transactionalId) ?? assert.fail("dropped");
+    return { transactionalId, producer };
+  };
+  return {
+    apply,
+    ask,
+    of,
+    init: (...ids: string[]): void => {
+      for (const transactionalId of ids) {
+        ask({ kind: "init", request: { transactionalId, timeoutMs: 1 } });
+      }
+    },
+    open: (id: string, bytes = 0): void => {
+      ask({ kind: "offsets", request: { ...of(id), entry: new Uint8Array(bytes), opens: true } });
+    },
+    ids: (): string => Array.from(topics.transactions.all, (row) => row.transactionalId).join(" "),
+  };
+}
+
+test("a full table drops the longest unused idle id of the subject with the most", () => {
+  const { init, open, ids } = leaderWith({ transactionalIdsMax: 5 });
+  init("b1", "a1", "a2", "a3", "a4");
+  open("a1");
+  init("a2", "a5");
+  assert.equal(ids(), "b1 a1 a4 a2 a5");
+  init("b2", "b3");
+  assert.equal(ids(), "a1 a2 a5 b2 b3");
+});
+
+test("a full table drops the ids of connected clients last", () => {
+  const { ask, init, open, of, ids } = leaderWith({ transactionalIdsMax: 4 });
+  const [quiet, gone, moved] = [
+    { isConnected: true },
+    { isConnected: true },
+    { isConnected: true },
+  ];
+  ask({ kind: "init", request: { transactionalId: "a1", timeoutMs: 1, client: quiet } });
+  ask({ kind: "init", request: { transactionalId: "a2", timeoutMs: 1, client: gone } });
+  init("a3");
+  open("a3");
+  // After a change of the leader, the producer does not initialize again.
+  ask({ kind: "end", request: { ...of("a3"), client: moved, commit: true, raisesEpoch: false } });
+  init("a4", "a5", "a6");
+  assert.equal(ids(), "a1 a2 a3 a6");
+  gone.isConnected = false;
+  init("a7");
+  assert.equal(ids(), "a1 a3 a6 a7");
+});
+
+test("of the ids of one connection, only the latest counts as connected", () => {
+  const { ask, ids } = leaderWith({ transactionalIdsMax: 3 });
+  const [quiet, busy] = [{ isConnected: true }, { isConnected: true }];
+  for (const transactionalId of ["a0", "a1", "a2", "a3", "a4"]) {
+    const client = transactionalId === "a0" ? quiet : busy;
+    ask({ kind: "init", request: { transactionalId, timeoutMs: 1, client } });
+  }
+  assert.equal(ids(), "a0 a3 a4");
+});
+
+test("a long id makes room by dropping several short ones", () => {
+  const { init, ids } = leaderWith({ transactionalIdsBytesMax: 140 });
+  const long = "b".repeat(20);
+  init("a1", "a2", "a3", "a4", long);
+  assert.equal(ids(), `a3 a4 ${long}`);
+});
+
+test("a subject cannot keep others out by an open transaction for each id", () => {
+  const { init, open, ids } = leaderWith({ transactionalIdsMax: 3 });
+  init("a1", "a2", "a3");
+  for (const id of ["a1", "a2", "a3"]) open(id);
+  assert.throws(() => init("a4"), noRoom("transactional_ids"));
+  init("b1");
+  assert.equal(ids(), "a2 a3 b1");
+});
+
+test("open transactions leave room for other subjects, and an end frees it", () => {
+  const { init, open, ask, of } = leaderWith({ openTransactionsBytesMax: 8_000 });
+  init("a1", "a2", "b1");
+  open("a1", 6_900);
+  assert.throws(() => open("a2", 100), noRoom("open_transactions"));
+  open("b1", 800);
+  ask({ kind: "end", request: { ...of("a1"), commit: false, raisesEpoch: false } });
+  open("a2", 100);
+});
+
+test("after the last epoch, the producer gets a new id, also if it repeats the end", () => {
+  const { apply, open, ask, of } = leaderWith({});
+  const producer = { id: 0, epoch: limits.transactionEpochMax };
+  apply(
+    encodeTransaction({ kind: "init", producer, transactionalId: "a", owner: "", timeoutMs: 1 }),
+  );
+  open("a");
+  const last = of("a");
+  const end = { kind: "end", request: { ...last, commit: true, raisesEpoch: true } } as const;
+  const next = { id: 3, epoch: 0 };
+  assert.deepEqual([ask(end), ask(end), of("a").producer], [next, next, next]);
+  const add = { kind: "add", request: { ...last, partitions: [] } } as const;
+  assert.throws(() => ask(add), { code: "PRODUCER_FENCED" });
+});

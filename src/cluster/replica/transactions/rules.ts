@@ -1,0 +1,422 @@
+import {
+  assert,
+  DEFAULT_TOPIC,
+  encodeBatch,
+  GROUPS_TOPIC,
+  isInternalTopic,
+  unknownPartition,
+  unknownTopic,
+  utf8Length,
+} from "#base";
+import type {
+  AbortTransaction,
+  AddToTransaction,
+  AddTransactionOffsets,
+  EndTransaction,
+  InitTransactions,
+  ProducerIdentity,
+  ProglogError,
+  TopicPartition,
+  TransactionalAppend,
+  TransactionResult,
+} from "#base";
+import {
+  encodeEnd,
+  encodeTransaction,
+  NEW_PRODUCER_ID,
+  OPEN_BYTES,
+  successorOf,
+} from "#storage/log";
+import type {
+  Partition,
+  TopicPart,
+  TopicTable,
+  TransactionRow,
+  TransactionTable,
+} from "#storage/log";
+import * as limits from "../limits.ts";
+import { ownerOf } from "../producers/codec.ts";
+import { ConnectedIds } from "./clients.ts";
+import { ConnectionOrder } from "./connection-order.ts";
+import type { RequestPath } from "./connection-order.ts";
+import { noRoom, refusal } from "./errors.ts";
+import { OpenRoom, roomForId } from "./room.ts";
+import type { TransactionCapacity } from "./room.ts";
+
+export type TransactionRequest =
+  | { readonly kind: "init"; readonly request: InitTransactions }
+  | { readonly kind: "add"; readonly request: AddToTransaction }
+  | { readonly kind: "offsets"; readonly request: AddTransactionOffsets }
+  | { readonly kind: "end"; readonly request: EndTransaction }
+  | { readonly kind: "abort"; readonly request: AbortTransaction };
+
+/** The entry that a decision would become. */
+export interface NextEntry {
+  readonly index: number;
+  readonly term: number;
+  readonly appendedAt: number;
+}
+
+/** `producer` is the identity of the transactional id afterwards. */
+export type TransactionStep =
+  /** The log already is as requested. */
+  | { readonly kind: "answer"; readonly producer: ProducerIdentity | undefined }
+  /** `ends`: an open transaction. That releases readers and retention, so it may use the disk's reserve. */
+  | {
+      readonly kind: "append";
+      readonly payload: Uint8Array;
+      readonly producer: ProducerIdentity;
+      readonly ends: TransactionResult | undefined;
+    }
+  /** Aborts a transaction that is in the way. The request is then decided again. */
+  | { readonly kind: "prepare"; readonly payload: Uint8Array };
+
+/** A transactional batch. */
+export interface TransactionalBatch {
+  readonly transaction: TransactionalAppend;
+  readonly producer: ProducerIdentity;
+  readonly subject: string | undefined;
+  /** Undefined for `default`. */
+  readonly partition: Partition | undefined;
+  /** A decided batch of this producer and epoch for this partition is not in the table yet. */
+  readonly isAhead: boolean;
+}
+
+type ProducerRequest = Pick<
+  AddToTransaction,
+  "transactionalId" | "producer" | "connection" | "client"
+>;
+
+/**
+ * Decides the requests and batches of transactions on the leader. It has no clock and no I/O.
+ *
+ * - It reads the appended view of the table. Before `decide`, the table must have all decided entries,
+ *   and after it, the entry of the step.
+ * - Each step is one entry or none, so a request can be repeated at another leader.
+ * - Methods throw a `ProglogError` with `notAppended` to refuse.
+ */
+export class TransactionRules {
+  /** Called for each id that a step drops, because the table is full. */
+  onDropped: (row: TransactionRow) => void = () => undefined;
+  readonly #log: { readonly topics: TopicTable };
+  readonly #capacity: TransactionCapacity;
+  readonly #room: OpenRoom;
+  readonly #order = new ConnectionOrder();
+  readonly #connected: ConnectedIds;
+  #opening: TransactionRow[] = [];
+
+  constructor(log: { readonly topics: TopicTable }, capacity: TransactionCapacity = limits) {
+    this.#log = log;
+    this.#capacity = capacity;
+    this.#connected = new ConnectedIds(capacity.transactionalIdsMax);
+    this.#room = new OpenRoom(capacity);
+  }
+
+  get #table(): TransactionTable {
+    return this.#log.topics.transactions;
+  }
+
+  /** The rows whose transactions may have been opened since the last call. */
+  takeOpening(): readonly TransactionRow[] {
+    const rows = this.#opening;
+    if (rows.length > 0) this.#opening = [];
+    return rows;
+  }
+
+  decide(asked: TransactionRequest, subject: string | undefined, at: NextEntry): TransactionStep {
+    switch (asked.kind) {
+      case "init":
+        return this.#init(asked.request, subject, at);
+      case "add":
+        return this.#add(asked.request, subject);
+      case "offsets":
+        return this.#offsets(asked.request, subject);
+      case "end":
+        return this.#end(asked.request, subject, at);
+      case "abort":
+        return this.#abort(asked.request, at);
+    }
+  }
+
+  /** Returns the row of the batch's producer. The sequence is checked by `ProducerTable`. */
+  checkBatch(batch: TransactionalBatch): TransactionRow {
+    const { transaction, producer, subject, partition, isAhead } = batch;
+    const { transactionalId, addsPartition } = transaction;
+    const row = this.#current({ transactionalId, producer }, subject, "transaction");
+    if (partition === undefined) throw invalidTopic(DEFAULT_TOPIC);
+    if (row.open?.partitions.get(partition) !== undefined) return row;
+    if (!addsPartition) {
+      const place = `partition ${partition.partition} of "${partition.topic.name}"`;
+      throw refusal("invalid-state", `${place} is not in an open transaction of ${nameOf(row)}`);
+    }
+    if (isInternalTopic(partition.topic)) throw invalidTopic(partition.topic.name);
+    if (!isAhead) this.#checkPartitions(row, 1);
+    return row;
+  }
+
+  /** Call this for a batch that will be appended, unless it `isAhead`. */
+  acceptBatch(producerId: number, partition: Partition): void {
+    const row = this.#table.ofProducer(producerId);
+    assert(row !== undefined, "the producer of an accepted batch has a row");
+    if (row.open?.partitions.get(partition) !== undefined) return;
+    const opens = row.open === undefined && this.#room.partitionsOf(row) === 0;
+    this.#room.reservePartition(row, OPEN_BYTES.partition + (opens ? OPEN_BYTES.transaction : 0));
+    if (opens) this.#opening.push(row);
+  }
+
+  /** Call this when the table gets the accepted batches, or when they are dropped. */
+  releaseAll(): void {
+    this.#room.releaseAll();
+  }
+
+  /** Why a batch outside of a transaction must not have this producer id; undefined if it may. */
+  plainRefusal(producerId: number): ProglogError | undefined {
+    if (this.#table.ofProducer(producerId) === undefined) return undefined;
+    const message = `producer ${producerId} can append only in transactions`;
+    // With this code, a client of gRPC or HTTP creates another producer.
+    return refusal("invalid-state", message, "UNKNOWN_PRODUCER");
+  }
+
+  #init(request: InitTransactions, subject: string | undefined, at: NextEntry): TransactionStep {
+    checkInit(request);
+    const { transactionalId, timeoutMs, isOperator = false } = request;
+    const row = this.#table.named(transactionalId);
+    const isOwn = row === undefined || row.owner === ownerOf(subject);
+    if (row !== undefined && !isOperator) checkOwner(row, subject);
+    const owner = isOwn || !isOperator ? ownerOf(subject) : "";
+    // Without a row, nothing is known that the client's identity could contradict.
+    const previous = row && request.producer;
+    if (row !== undefined && previous !== undefined && !isSame(previous, row.producer)) {
+      if (isSame(previous, row.previous)) return { kind: "answer", producer: row.producer };
+      throw fenced(row, previous);
+    }
+    if (row?.open !== undefined) {
+      return { kind: "prepare", payload: this.#fence(row, previous, at).payload };
+    }
+    const isConnected = (other: TransactionRow): boolean =>
+      this.#connected.has(other.transactionalId);
+    const room = roomForId(
+      this.#table,
+      { transactionalId, owner },
+      row,
+      this.#capacity,
+      isConnected,
+    );
+    if (room.kind === "abort") {
+      return { kind: "prepare", payload: this.#fence(room.row, room.row.producer, at).payload };
+    }
+    if (room.kind === "full") {
+      const message =
+        "the cluster has no room for another transactional id of this client, and its others have open transactions; retry later, or use fewer ids";
+      throw noRoom("transactional_ids", message);
+    }
+    const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
+    const { producerIds: dropped } = room;
+    for (const id of dropped) this.onDropped(this.#table.ofProducer(id) as TransactionRow);
+    this.#connected.note(transactionalId, request.client);
+    const payload = encodeTransaction({
+      kind: "init",
+      producer,
+      transactionalId,
+      owner,
+      timeoutMs,
+      previous,
+      dropped,
+    });
+    return { kind: "append", payload, producer: resolved(producer, at), ends: undefined };
+  }
+
+  #add(request: AddToTransaction, subject: string | undefined): TransactionStep {
+    const row = this.#current(request, subject, "transaction");
+    const { producer, open } = row;
+    const added = new Set<Partition>();
+    for (const each of request.partitions) {
+      const partition = this.#partitionOf(each);
+      if (open?.partitions.get(partition) === undefined) added.add(partition);
+    }
+    if (open !== undefined && added.size === 0) return { kind: "answer", producer };
+    this.#checkPartitions(row, added.size);
+    if (open === undefined) this.#opening.push(row);
+    const payload = encodeTransaction({ kind: "add", producer, partitions: [...added] });
+    return { kind: "append", payload, producer, ends: undefined };
+  }
+
+  #offsets(request: AddTransactionOffsets, subject: string | undefined): TransactionStep {
+    const row = this.#current(request, subject, "offsets");
+    const { producer, open } = row;
+    const { entry: offsets, opens } = request;
+    if (open === undefined && !opens) throw notOpen(row);
+    const { transactionOffsetBytesMax: bytesMax, transactionOffsetEntriesMax: countMax } = limits;
+    const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
+    if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
+      const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in all; end it sooner`;
+      throw refusal("too-many-offsets", message);
+    }
+    this.#checkRoom(row, OPEN_BYTES.offsets + offsets.length);
+    if (open === undefined) this.#opening.push(row);
+    const payload = encodeTransaction({ kind: "offsets", producer, offsets });
+    return { kind: "append", payload, producer, ends: undefined };
+  }
+
+  #end(request: EndTransaction, subject: string | undefined, at: NextEntry): TransactionStep {
+    const { producer, commit, raisesEpoch } = request;
+    const result = commit ? "commit" : "abort";
+    const known = this.#table.named(request.transactionalId);
+    const hasEnded = known?.lastResult !== undefined && known.open === undefined;
+    if (raisesEpoch && hasEnded && isSame(producer, known.previous)) {
+      checkOwner(known, subject);
+      return repeatedEnd(known, result);
+    }
+    const row = this.#current(request, subject, "transaction");
+    if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
+    // With version 2, a client aborts also if none of its batches has arrived, to fence them.
+    if (row.open === undefined && commit) throw notOpen(row);
+    const next = raisesEpoch ? successorOf(producer) : producer;
+    const { term, appendedAt } = at;
+    const payload = encodeEnd(this.#log.topics, row, {
+      result,
+      next,
+      previous: raisesEpoch ? producer : undefined,
+      term,
+      appendedAt,
+      parts: commit ? this.#offsetParts(row, at) : [],
+    });
+    const ends = row.open === undefined ? undefined : result;
+    return { kind: "append", payload, producer: resolved(next, at), ends };
+  }
+
+  #abort({ transactionalId, firstIndex }: AbortTransaction, at: NextEntry): TransactionStep {
+    const row = this.#table.named(transactionalId);
+    if (row?.open === undefined || (firstIndex ?? row.open.firstIndex) !== row.open.firstIndex) {
+      return { kind: "answer", producer: undefined };
+    }
+    return this.#fence(row, row.producer, at);
+  }
+
+  /**
+   * Aborts against the will of the producer. Its epoch ends, so that it cannot commit the rest of its
+   * records as a new transaction. With `previous`, it can get the new epoch by `init` (KIP-588).
+   */
+  #fence(
+    row: TransactionRow,
+    previous: ProducerIdentity | undefined,
+    at: NextEntry,
+  ): Extract<TransactionStep, { kind: "append" }> {
+    const { term, appendedAt } = at;
+    const next = successorOf(row.producer);
+    const options = { result: "abort", next, previous, term, appendedAt } as const;
+    const payload = encodeEnd(this.#log.topics, row, options);
+    return { kind: "append", payload, producer: resolved(next, at), ends: "abort" };
+  }
+
+  /** The pending offsets as records of the groups. If their topic was deleted, so were the groups. */
+  #offsetParts({ open }: TransactionRow, { term, appendedAt }: NextEntry): TopicPart[] {
+    const to = this.#log.topics.named(GROUPS_TOPIC)?.partitions[0];
+    if (to === undefined || open === undefined || open.offsets.length === 0) return [];
+    const batch = encodeBatch(
+      open.offsets.map((value) => ({ value })),
+      { baseOffset: to.nextOffset, leaderEpoch: term, nowMs: appendedAt },
+    );
+    return [{ topicId: to.topicId, partition: to.partition, batch }];
+  }
+
+  /** The row, if the request is of its present producer. */
+  #current(
+    { transactionalId, producer, connection, client }: ProducerRequest,
+    subject: string | undefined,
+    path: RequestPath,
+  ): TransactionRow {
+    const row = this.#table.named(transactionalId);
+    if (row !== undefined) checkOwner(row, subject);
+    if (
+      row === undefined ||
+      (producer.id !== row.producer.id && producer.id !== row.previous?.id)
+    ) {
+      const message = `the transactional id ${nameOf({ transactionalId })} has no producer ${producer.id}; it may have been dropped, so initialize it again`;
+      throw refusal("unknown-producer", message);
+    }
+    if (!isSame(producer, row.producer)) throw fenced(row, producer);
+    if (!this.#order.admits(row, path, connection)) {
+      throw refusal("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
+    }
+    this.#connected.note(transactionalId, client);
+    return row;
+  }
+
+  #partitionOf(of: TopicPartition): Partition {
+    if (of.topic === DEFAULT_TOPIC) throw invalidTopic(of.topic);
+    const topic = this.#log.topics.named(of.topic);
+    if (topic === undefined) throw unknownTopic(of.topic);
+    if (isInternalTopic(topic)) throw invalidTopic(of.topic);
+    const partition = topic.partitions[of.partition];
+    if (partition === undefined) throw unknownPartition(of, topic.partitions.length);
+    return partition;
+  }
+
+  #checkPartitions(row: TransactionRow, added: number): void {
+    if (this.#room.partitionsOf(row) + added > limits.transactionPartitionsMax) {
+      const message = `the transaction of ${nameOf(row)} can have at most ${limits.transactionPartitionsMax} partitions; end it sooner`;
+      throw refusal("too-many-partitions", message);
+    }
+    this.#checkRoom(row, added * OPEN_BYTES.partition);
+  }
+
+  #checkRoom({ owner, open }: TransactionRow, bytes: number): void {
+    const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
+    if (this.#room.fits(this.#table, owner, needed)) return;
+    const message =
+      "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
+    throw noRoom("open_transactions", message);
+  }
+}
+
+function checkInit({ transactionalId, timeoutMs }: InitTransactions): void {
+  const { transactionalIdBytesMax: bytesMax, transactionTimeoutMsMax: msMax } = limits;
+  const bytes = utf8Length(transactionalId);
+  if (bytes === 0 || bytes > bytesMax) {
+    throw refusal("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
+  }
+  if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs > msMax) {
+    const message = `the transaction timeout is ${timeoutMs} ms; it must be from 1 to ${msMax}`;
+    throw refusal("invalid-timeout", message);
+  }
+}
+
+function checkOwner(row: TransactionRow, subject: string | undefined): void {
+  if (row.owner === "" || row.owner === subject) return;
+  const message = `the transactional id ${nameOf(row)} belongs to another client; use another id`;
+  throw refusal("other-owner", message);
+}
+
+/** The answer to an end whose transaction is not open. */
+function repeatedEnd(row: TransactionRow, result: TransactionResult): TransactionStep {
+  if (row.lastResult === result) return { kind: "answer", producer: row.producer };
+  if (row.lastResult === undefined) throw notOpen(row);
+  const ended = row.lastResult === "commit" ? "committed" : "aborted";
+  throw refusal("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
+}
+
+function isSame(a: ProducerIdentity, b: ProducerIdentity | undefined): boolean {
+  return a.id === b?.id && a.epoch === b.epoch;
+}
+
+function resolved(producer: ProducerIdentity, { index }: NextEntry): ProducerIdentity {
+  return producer.id === NEW_PRODUCER_ID ? { id: index, epoch: producer.epoch } : producer;
+}
+
+function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): string {
+  return JSON.stringify(transactionalId.slice(0, limits.transactionalIdBytesMax));
+}
+
+function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {
+  const message = `producer ${id} with epoch ${epoch} is not the present one of ${nameOf(row)}: another producer has started with this transactional id, or its transaction has ended`;
+  return refusal("fenced", message);
+}
+
+function notOpen(row: TransactionRow): ProglogError {
+  return refusal("invalid-state", `${nameOf(row)} has no open transaction`);
+}
+
+function invalidTopic(name: string): ProglogError {
+  return refusal("invalid-topic", `the topic "${name}" cannot be written in a transaction`);
+}

@@ -1,0 +1,96 @@
+import type { AbortTransaction, Clock } from "#base";
+import type { OpenTransaction, TopicTable, TransactionRow } from "#storage/log";
+import * as limits from "../limits.ts";
+
+export interface TransactionTimeoutsDeps {
+  readonly log: { readonly topics: TopicTable };
+  readonly clock: Clock;
+  /** Proposes the abort. If the transaction stays open, this is called again. */
+  readonly expire: (row: TransactionRow, request: AbortTransaction) => void;
+}
+
+/**
+ * Aborts transactions that are open for longer than their timeout, by the leader's monotonic clock. An
+ * ended transaction costs nothing: one timer looks at all open ones when the earliest known deadline has
+ * come.
+ */
+export class TransactionTimeouts {
+  readonly #deps: TransactionTimeoutsDeps;
+  /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
+  #deadlines: WeakMap<OpenTransaction, number> | undefined;
+  /**
+   * The time that was left when this replica ceased to lead. Without it, each election would give
+   * the grace period again, and a stall that causes one every few seconds would prevent the abort.
+   */
+  readonly #leftMs = new WeakMap<OpenTransaction, number>();
+  #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
+
+  constructor(deps: TransactionTimeoutsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this after each turn of a leader, with the rows that it may have opened. */
+  watch(opening: readonly TransactionRow[]): void {
+    if (this.#deadlines !== undefined && opening.length === 0) return;
+    const { log, clock } = this.#deps;
+    const isInherited = this.#deadlines === undefined;
+    const deadlines = (this.#deadlines ??= new WeakMap());
+    const nowMs = clock.monotonic();
+    for (const { open, timeoutMs } of isInherited ? log.topics.transactions.open : opening) {
+      if (open === undefined || deadlines.has(open)) continue;
+      const restMs = isInherited ? restOf(timeoutMs, clock.now() - open.startedAt) : timeoutMs;
+      const atMs = nowMs + Math.min(restMs, this.#leftMs.get(open) ?? restMs);
+      deadlines.set(open, atMs);
+      this.#wakeAt(atMs, nowMs);
+    }
+  }
+
+  /** Call this when the replica ceases to lead. */
+  stop(): void {
+    const { log, clock } = this.#deps;
+    const deadlines = this.#deadlines;
+    for (const { open } of deadlines === undefined ? [] : log.topics.transactions.open) {
+      const atMs = open === undefined ? undefined : deadlines?.get(open);
+      if (atMs !== undefined) this.#leftMs.set(open as OpenTransaction, atMs - clock.monotonic());
+    }
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#deadlines = undefined;
+  }
+
+  #wakeAt(atMs: number, nowMs: number): void {
+    if (atMs >= (this.#timer?.atMs ?? Infinity)) return;
+    this.#timer?.cancel();
+    const waitMs = Math.max(atMs - nowMs, limits.transactionSweepMsMin);
+    this.#timer = { atMs, cancel: this.#deps.clock.after(waitMs, () => this.#sweep()) };
+  }
+
+  #sweep(): void {
+    this.#timer = undefined;
+    const deadlines = this.#deadlines;
+    if (deadlines === undefined) return;
+    const { log, clock, expire } = this.#deps;
+    const nowMs = clock.monotonic();
+    let nextMs = Infinity;
+    for (const row of log.topics.transactions.open) {
+      const { transactionalId, timeoutMs } = row;
+      const open = row.open as OpenTransaction;
+      let atMs = deadlines.get(open) ?? nowMs + timeoutMs;
+      if (atMs <= nowMs) {
+        expire(row, { transactionalId, firstIndex: open.firstIndex });
+        atMs = nowMs + limits.transactionAbortRetryMs;
+      }
+      deadlines.set(open, atMs);
+      nextMs = Math.min(nextMs, atMs);
+    }
+    this.#wakeAt(nextMs, nowMs);
+  }
+}
+
+/**
+ * The time that is left for a transaction of an earlier leader. Elections must not extend it without
+ * end, but its age is by two wall clocks, and its producer has to find the new leader.
+ */
+function restOf(timeoutMs: number, ageMs: number): number {
+  return Math.min(timeoutMs, Math.max(timeoutMs - ageMs, limits.transactionGraceMs));
+}

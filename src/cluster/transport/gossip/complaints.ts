@@ -1,0 +1,40 @@
+import { labelsBy } from "#base";
+import type { Clock, Observer } from "#base";
+import * as limits from "../limits.ts";
+
+const REASON = labelsBy("reason");
+
+/** Counts messages that could not be processed, and logs at most one per second. */
+export class Complaints {
+  readonly #observer: Observer;
+  readonly #clock: Clock;
+  #toldAt = -Infinity;
+  #untold = 0;
+
+  constructor(observer: Observer, clock: Clock) {
+    this.#observer = observer;
+    this.#clock = clock;
+  }
+
+  /** Creates these counters with the value 0, so that an alert detects the first increase. */
+  expect(what: readonly string[]): void {
+    for (const reason of what) this.#observer.count("gossip_dropped_total", 0, REASON(reason));
+  }
+
+  /**
+   * `what` becomes a label, so it must come from a fixed list. `detail` appears only in the log.
+   */
+  add(event: string, what: string, from: string, detail?: string): void {
+    this.#observer.count("gossip_dropped_total", 1, REASON(what));
+    const now = this.#clock.monotonic();
+    if (now - this.#toldAt < limits.gossipComplaintIntervalMs) {
+      this.#untold += 1;
+      return;
+    }
+    const why = detail === undefined ? {} : { detail };
+    const more = this.#untold === 0 ? {} : { more_since_last: this.#untold };
+    this.#observer.log("warn", event, { reason: what, ...why, from, ...more });
+    this.#toldAt = now;
+    this.#untold = 0;
+  }
+}

@@ -1,0 +1,291 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import type { TestContext } from "node:test";
+import { ProglogError, silentObserver } from "#base";
+import * as limits from "../limits.ts";
+import { ManualClock, PeerServer, until } from "../testing/peer-server.ts";
+import type { PeerServerOptions } from "../testing/peer-server.ts";
+import { PeerCalls } from "./calls.ts";
+import type { PeerCallsOptions } from "./calls.ts";
+import type { Hello } from "./hello.ts";
+
+interface Caller {
+  readonly server: PeerServer;
+  readonly calls: PeerCalls;
+  readonly member: { readonly name: string; readonly replicaId: number };
+}
+
+const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
+const bytes = (words: string): Uint8Array => new TextEncoder().encode(words);
+const PATIENT = { timeoutMs: 10_000 };
+
+function caller(
+  t: TestContext,
+  ports: Map<string, number>,
+  name: string,
+  options: Partial<PeerServerOptions> & { readonly calls?: Partial<PeerCallsOptions> } = {},
+): Caller {
+  const early: { calls?: PeerCalls } = {};
+  const replicaId = name.length;
+  const server = new PeerServer(ports, {
+    name,
+    replicaId,
+    ...options,
+    handle: (message, hello) => {
+      if (message.kind === "call" || message.kind === "reply") early.calls?.receive(message, hello);
+    },
+  });
+  const calls = new PeerCalls({
+    links: server.links,
+    identity: () => server.identity,
+    log: "default",
+    ...options.calls,
+  });
+  early.calls = calls;
+  t.after(async () => {
+    calls.close();
+    await server.close();
+  });
+  return { server, calls, member: { name, replicaId } };
+}
+
+/** Two servers without a configuration. */
+async function pair(
+  t: TestContext,
+  options: Parameters<typeof caller>[3] = {},
+): Promise<[a: Caller, b: Caller]> {
+  const ports = new Map<string, number>();
+  const both: [Caller, Caller] = [caller(t, ports, "a", options), caller(t, ports, "bb", options)];
+  await Promise.all(both.map(({ server }) => server.listen()));
+  return both;
+}
+
+describe("calls between servers", () => {
+  test("a call is answered, also between servers without a cluster", async (t) => {
+    for (const clusterId of [undefined, ""]) {
+      const identity = clusterId === undefined ? {} : { clusterId };
+      const [a, b] = await pair(t, { identity });
+      b.calls.handle("bootstrapAsk", (payload, from) => bytes(`${text(payload)}, ${from.name}`));
+      const answer = await a.calls.call(b.member, "bootstrapAsk", bytes("hello"), PATIENT);
+      assert.equal(text(answer), "hello, a");
+      // The servers know each other from the first call, so the other direction works too.
+      a.calls.handle("bootstrapGrant", () => bytes("granted"));
+      const granted = b.calls.call(a.member, "bootstrapGrant", bytes(""), PATIENT);
+      assert.equal(text(await granted), "granted");
+    }
+  });
+
+  test("a server without a cluster may call only the methods of the bootstrap", async (t) => {
+    const [a, b] = await pair(t, { identity: { clusterId: "" } });
+    for (const method of [
+      "forwardAppends",
+      "control",
+      "work",
+      "workPiece",
+      "findRemoved",
+    ] as const) {
+      b.calls.handle(method, (payload) => payload);
+      const refused = { code: "PERMISSION_DENIED", notAppended: true };
+      await assert.rejects(a.calls.call(b.member, method, bytes(""), PATIENT), refused, method);
+    }
+  });
+
+  test("concurrent calls get their own answers, in any order", async (t) => {
+    const [a, b] = await pair(t);
+    let release = (): void => undefined;
+    const gate = new Promise<void>((resolve) => (release = resolve));
+    b.calls.handle("bootstrapAsk", async (payload) => {
+      if (text(payload) === "0") await gate;
+      return payload;
+    });
+    const order: string[] = [];
+    const asked = ["0", "1", "2", "3"].map(async (word) => {
+      order.push(text(await a.calls.call(b.member, "bootstrapAsk", bytes(word), PATIENT)));
+    });
+    await Promise.all(asked.slice(1));
+    release();
+    await asked[0];
+    assert.deepEqual(order.toSorted(), ["0", "1", "2", "3"]);
+    assert.equal(order.at(-1), "0");
+  });
+
+  test("an error thrown by the handler is returned unchanged", async (t) => {
+    const [a, b] = await pair(t);
+    const details = { leader: "bb" };
+    b.calls.handle("bootstrapAsk", () => {
+      throw new ProglogError("NOT_LEADER", "not here", { details, notAppended: true });
+    });
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await assert.rejects(call, { code: "NOT_LEADER", message: "not here", notAppended: true });
+    await assert.rejects(a.calls.call(b.member, "forwardAppends", bytes(""), PATIENT), {
+      code: "UNKNOWN_METHOD",
+      notAppended: true,
+    });
+  });
+
+  test("a call that was not sent has `notAppended`; one that was in flight does not", async (t) => {
+    const [a, b] = await pair(t);
+    const missing = { name: "nowhere", replicaId: 77 };
+    await assert.rejects(a.calls.call(missing, "bootstrapAsk", bytes(""), PATIENT), {
+      code: "UNAVAILABLE",
+      notAppended: true,
+    });
+    let asked = false;
+    b.calls.handle("bootstrapAsk", () => {
+      asked = true;
+      return new Promise(() => undefined);
+    });
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await until(() => asked);
+    await b.server.vanish();
+    await assert.rejects(call, { code: "UNAVAILABLE", notAppended: false });
+  });
+
+  test("timeouts and signals end the wait, and later replies are ignored", async (t) => {
+    const clock = new ManualClock();
+    const [a, b] = await pair(t, { calls: { clock } });
+    const answers: (() => void)[] = [];
+    b.calls.handle("bootstrapAsk", async (payload) => {
+      await new Promise<void>((resolve) => answers.push(resolve));
+      return payload;
+    });
+    const late = a.calls.call(b.member, "bootstrapAsk", bytes("late"), { timeoutMs: 100 });
+    const given = new AbortController();
+    const { signal } = given;
+    const up = a.calls.call(b.member, "bootstrapAsk", bytes("up"), { ...PATIENT, signal });
+    await until(() => answers.length === 2);
+    clock.advance(100);
+    given.abort();
+    await assert.rejects(late, { code: "DEADLINE_EXCEEDED", notAppended: false });
+    await assert.rejects(up, { code: "CANCELLED", notAppended: false });
+    for (const answer of answers) answer();
+    const third = a.calls.call(b.member, "bootstrapAsk", bytes("third"), PATIENT);
+    await until(() => answers.length === 3);
+    answers[2]?.();
+    assert.equal(text(await third), "third");
+    await assert.rejects(
+      a.calls.call(b.member, "bootstrapAsk", bytes(""), { ...PATIENT, signal }),
+      {
+        code: "CANCELLED",
+        notAppended: true,
+      },
+    );
+  });
+
+  test("a caller that was unreachable is answered at once", async (t) => {
+    const clock = new ManualClock();
+    const ports = new Map<string, number>();
+    const a = caller(t, ports, "a");
+    const b = caller(t, ports, "bb", { clock });
+    await Promise.all([a.server.listen(), b.server.listen()]);
+    await b.server.connected(a.server);
+    await a.server.vanish();
+    // Without the call, the next connection attempt would wait for the clock, which does not
+    // advance.
+    await until(() => !b.server.links.isOpen(a.member.replicaId));
+    await a.server.listen();
+    b.calls.handle("bootstrapAsk", (payload) => payload);
+    const answer = await a.calls.call(b.member, "bootstrapAsk", bytes("again"), PATIENT);
+    assert.equal(text(answer), "again");
+  });
+
+  test("a reply from another server is ignored", async (t) => {
+    const [a, b] = await pair(t);
+    let answer = (): void => undefined;
+    let number = 0;
+    b.calls.handle("bootstrapAsk", async (payload) => {
+      await new Promise<void>((resolve) => (answer = resolve));
+      return payload;
+    });
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes("mine"), PATIENT);
+    await until(() => b.server.received.length === 1);
+    for (const message of b.server.received) if (message.kind === "call") number = message.call;
+    const forged = { kind: "reply", log: "default", call: number, status: 0 } as const;
+    const stranger = { from: b.server.identity } as Hello;
+    a.calls.receive({ ...forged, from: 99, to: 1, payload: bytes("forged") }, stranger);
+    const impostor = { from: { ...b.server.identity, name: "ccc" } } as Hello;
+    const { replicaId } = b.member;
+    a.calls.receive({ ...forged, from: replicaId, to: 1, payload: bytes("forged") }, impostor);
+    answer();
+    assert.equal(text(await call), "mine");
+  });
+
+  test("the number of concurrent calls per server is limited", async (t) => {
+    const [a, b] = await pair(t);
+    let running = 0;
+    const waiting: (() => void)[] = [];
+    b.calls.handle("bootstrapAsk", async (payload) => {
+      running += 1;
+      await new Promise<void>((resolve) => waiting.push(resolve));
+      return payload;
+    });
+    await a.server.connected(b.server);
+    const ask = (): Promise<Uint8Array> =>
+      a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    const calls: Promise<Uint8Array>[] = [];
+    for (let at = 0; at < limits.peerCallsServedMax; at++) {
+      calls.push(ask());
+      await until(() => running === at + 1);
+    }
+    await assert.rejects(ask(), { code: "RESOURCE_EXHAUSTED", notAppended: true });
+    b.calls.handle("forwardAppends", (payload) => payload);
+    const other = await a.calls.call(b.member, "forwardAppends", bytes("served"), PATIENT);
+    assert.equal(text(other), "served", "each method has its own limit");
+    for (const resolve of waiting) resolve();
+    await Promise.all(calls);
+    const next = ask();
+    await until(() => running === limits.peerCallsServedMax + 1);
+    waiting.at(-1)?.();
+    await next;
+  });
+
+  test("both limits of calls are reported", async () => {
+    const reports: string[] = [];
+    const ignore = (): void => undefined;
+    const calls = new PeerCalls({
+      links: { send: ignore, learn: ignore, heard: ignore, onEnded: () => ignore },
+      identity: () => ({ name: "a", replicaId: 1 }) as Hello["from"],
+      log: "default",
+      observer: {
+        ...silentObserver,
+        log: (_level, event, { limit, subject } = {}) =>
+          reports.push(`${event} ${limit} ${subject}`),
+      },
+    });
+    const b = { name: "b", replicaId: 2 };
+    const payload = bytes("");
+    calls.handle("bootstrapAsk", () => new Promise(ignore));
+    for (let call = 0; call <= limits.peerCallsServedMax; call++) {
+      const message = {
+        kind: "call",
+        log: "default",
+        from: 2,
+        to: 1,
+        call,
+        method: 1,
+        payload,
+      } as const;
+      calls.receive(message, { from: b } as Hello);
+    }
+    const sent = Array.from({ length: limits.peerCallsMax + 1 }, () =>
+      calls.call(b, "control", payload, PATIENT),
+    );
+    calls.close();
+    await Promise.allSettled(sent);
+    assert.deepEqual(reports, [
+      "limit.reached peer_calls node:b",
+      "limit.reached peer_calls node:a",
+    ]);
+  });
+
+  test("closing rejects pending calls", async (t) => {
+    const [a, b] = await pair(t);
+    b.calls.handle("bootstrapAsk", () => new Promise(() => undefined));
+    const call = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await until(() => b.server.received.length === 1);
+    a.calls.close();
+    await assert.rejects(call, { code: "UNAVAILABLE", notAppended: false });
+    const after = a.calls.call(b.member, "bootstrapAsk", bytes(""), PATIENT);
+    await assert.rejects(after, { code: "UNAVAILABLE", notAppended: true });
+  });
+});

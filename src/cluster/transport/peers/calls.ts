@@ -1,0 +1,308 @@
+import {
+  assert,
+  AssertionError,
+  below,
+  decodeError,
+  encodeError,
+  onAbort,
+  PendingMap,
+  ProglogError,
+  reportLimit,
+  Shares,
+  silentObserver,
+  systemClock,
+  systemRandom,
+} from "#base";
+import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import type { ReplicaId } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import type { Hello, PeerIdentity } from "./hello.ts";
+import type { Call, Reply } from "./message.ts";
+
+/** Requests between servers besides Raft. Their numbers on the wire never change. */
+export const PEER_METHODS = {
+  /** Asks for the server's state: its log, a grant, and the expected number of servers. */
+  bootstrapAsk: 1,
+  bootstrapGrant: 2,
+  /** The proposer announces the outcome of its proposal. */
+  bootstrapDecide: 3,
+  /** Asks the proposer for the outcome. */
+  bootstrapOutcome: 4,
+  /** Appends forwarded by a follower. */
+  forwardAppends: 16,
+  /** An operator's request, forwarded by a follower. */
+  control: 17,
+  /** The call of a worker, forwarded by a follower, and a piece of a long answer to it. */
+  work: 18,
+  workPiece: 19,
+  /** The leader asks which deleted and compacted records on a disk an erasure must cover. */
+  findRemoved: 20,
+} as const;
+export type PeerMethod = keyof typeof PEER_METHODS;
+
+/** All that a server may call before it has joined a cluster. */
+const BOOTSTRAP_METHODS: ReadonlySet<number> = new Set([
+  PEER_METHODS.bootstrapAsk,
+  PEER_METHODS.bootstrapGrant,
+  PEER_METHODS.bootstrapDecide,
+  PEER_METHODS.bootstrapOutcome,
+]);
+
+/** Answers a call. Thrown errors are returned to the caller. */
+export type PeerHandler = (
+  payload: Uint8Array,
+  caller: PeerIdentity,
+) => Uint8Array | Promise<Uint8Array>;
+
+/** The links for calls and replies; implemented by `PeerLinks`. */
+export interface CallLinks {
+  send(message: Call | Reply, onLost: () => void): void;
+  learn(member: ConfigurationMember): void;
+  /**
+   * Connects at once to a replica that has just sent a message. Messages sent meanwhile are queued.
+   */
+  heard(replicaId: ReplicaId): void;
+  /** Registers a listener for closed data connections; returns the unsubscribe function. */
+  onEnded(listener: (replicaId: ReplicaId) => void): () => void;
+}
+
+export interface PeerCallsOptions {
+  readonly links: CallLinks;
+  /** The current identity of this server. */
+  readonly identity: () => PeerIdentity;
+  /** The name of the log. */
+  readonly log: string;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  readonly observer?: Observer | undefined;
+}
+
+export interface PeerCallOptions {
+  /** The maximum time to wait for an answer. */
+  readonly timeoutMs: number;
+  /** Stops waiting. The other server may still complete the request. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+interface Pending {
+  readonly to: ConfigurationMember;
+  readonly resolve: (payload: Uint8Array) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+const DONE = 0;
+const FAILED = 1;
+
+/**
+ * Requests and replies over the links between replicas. A call is sent at most once. An error has
+ * `notAppended` if the other server certainly did not handle the call, because it was not sent or
+ * was refused. Otherwise the outcome is unknown.
+ */
+export class PeerCalls {
+  readonly #options: PeerCallsOptions;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #handlers = new Map<number, PeerHandler>();
+  readonly #pending = new PendingMap<Pending>();
+  /** The running calls by caller and method, so that slow commands leave room for appends. */
+  readonly #served = new Shares();
+  readonly #unsubscribe: () => void;
+  #next: number;
+  #isClosed = false;
+
+  constructor(options: PeerCallsOptions) {
+    this.#options = options;
+    this.#clock = options.clock ?? systemClock;
+    this.#observer = options.observer ?? silentObserver;
+    // Starts at a random number, so that replies to calls from before a restart do not match.
+    this.#next = below(options.random ?? systemRandom, 2 ** 31) * 2 ** 16;
+    this.#unsubscribe = options.links.onEnded((replicaId) => this.#ended(replicaId));
+  }
+
+  /** Sets the handler for a method. */
+  handle(method: PeerMethod, handler: PeerHandler): void {
+    this.#handlers.set(PEER_METHODS[method], handler);
+  }
+
+  /**
+   * Calls another server. Rejects with the error of its handler, `UNAVAILABLE` (no connection, or
+   * the connection was lost), `DEADLINE_EXCEEDED`, `CANCELLED`, or `RESOURCE_EXHAUSTED` (too many
+   * calls).
+   */
+  call(
+    to: ConfigurationMember,
+    method: PeerMethod,
+    payload: Uint8Array,
+    options: PeerCallOptions,
+  ): Promise<Uint8Array> {
+    assert(payload.length <= limits.peerCallBytesMax, "a call fits into a frame");
+    const { signal, timeoutMs } = options;
+    if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
+    if (this.#isClosed) return refused("UNAVAILABLE", "the server is shutting down");
+    if (this.#pending.size >= limits.peerCallsMax) {
+      reportLimit(this.#observer, "peer_calls", `node:${this.#options.identity().name}`);
+      return refused(
+        "RESOURCE_EXHAUSTED",
+        "too many calls to other servers are pending; retry later",
+      );
+    }
+    const call = this.#next++;
+    return new Promise((resolve, reject) => {
+      const cancelled = (): void => this.#fail(call, "CANCELLED", "the call was cancelled");
+      const cancelTimer = this.#clock.after(timeoutMs, () =>
+        this.#fail(call, "DEADLINE_EXCEEDED", `${to.name} did not answer in time`),
+      );
+      const end = (): void => {
+        cancelTimer();
+        release();
+      };
+      const release = onAbort(signal, cancelled);
+      this.#pending.set(call, {
+        to,
+        resolve: (answer) => {
+          end();
+          resolve(answer);
+        },
+        reject: (error) => {
+          end();
+          reject(error);
+        },
+      });
+      this.#send(to, { call, method: PEER_METHODS[method], payload });
+    });
+  }
+
+  /** Handles a received call or reply, without waiting. `hello` identifies the sender. */
+  receive(message: Call | Reply, hello: Hello): void {
+    if (this.#isClosed) return;
+    if (message.kind === "reply") {
+      this.#replied(message, hello);
+      return;
+    }
+    // Connects back for the reply. The caller may not be a member here, or may have been
+    // unreachable until now.
+    this.#options.links.learn(hello.from);
+    this.#options.links.heard(hello.from.replicaId);
+    this.#answer(message, hello);
+  }
+
+  /** Rejects all pending calls and ignores later messages. */
+  close(): void {
+    this.#isClosed = true;
+    this.#unsubscribe();
+    for (const [call] of [...this.#pending]) {
+      this.#fail(call, "UNAVAILABLE", "the server is shutting down");
+    }
+  }
+
+  #send(
+    to: ConfigurationMember,
+    { call, method, payload }: Readonly<{ call: number; method: number; payload: Uint8Array }>,
+  ): void {
+    const { links, log, identity } = this.#options;
+    links.learn(to);
+    const from = identity().replicaId;
+    links.send({ kind: "call", log, from, to: to.replicaId, call, method, payload }, () =>
+      this.#fail(call, "UNAVAILABLE", `${to.name} cannot be reached`, true),
+    );
+  }
+
+  #fail(
+    call: number,
+    code: "UNAVAILABLE" | "DEADLINE_EXCEEDED" | "CANCELLED",
+    text: string,
+    notAppended = false,
+  ): void {
+    this.#pending.take(call)?.reject(new ProglogError(code, text, { notAppended }));
+  }
+
+  /**
+   * Rejects the calls on a lost connection. They may have arrived, and their replies may be lost.
+   */
+  #ended(replicaId: ReplicaId): void {
+    for (const [call, { to }] of [...this.#pending]) {
+      if (to.replicaId === replicaId) this.#fail(call, "UNAVAILABLE", "the connection was lost");
+    }
+  }
+
+  #replied({ call, from, status, payload }: Reply, hello: Hello): void {
+    // Ignores a reply that is late, or from a server that was not asked. Until there is a
+    // configuration only the name is proved, so the replica id alone does not identify the sender.
+    const asked = this.#pending.get(call)?.to;
+    if (asked?.replicaId !== from || asked.name !== hello.from.name) return;
+    const pending = this.#pending.take(call);
+    if (status === DONE) pending?.resolve(payload);
+    else pending?.reject(decodeError(payload));
+  }
+
+  #answer(call: Call, { from }: Hello): void {
+    const handler = this.#handlers.get(call.method);
+    const kind = `${from.replicaId} ${handler === undefined ? "unknown" : call.method}`;
+    if (this.#served.of(kind) >= limits.peerCallsServedMax) {
+      reportLimit(this.#observer, "peer_calls", `node:${from.name}`);
+      const error = new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "too many calls from this server are pending; retry later",
+        {
+          notAppended: true,
+        },
+      );
+      this.#reply(call, FAILED, encodeError(error));
+      return;
+    }
+    this.#served.add(kind, 1);
+    void this.#run(handler, call, from)
+      .then(
+        (payload) => this.#reply(call, DONE, payload),
+        (caught: unknown) => this.#reply(call, FAILED, encodeError(failureOf(caught))),
+      )
+      .finally(() => this.#served.add(kind, -1));
+  }
+
+  async #run(
+    handler: PeerHandler | undefined,
+    { method, payload }: Call,
+    from: PeerIdentity,
+  ): Promise<Uint8Array> {
+    if (handler === undefined) {
+      const text = `method ${method} is not supported by this server; it may have an older version`;
+      throw new ProglogError("UNKNOWN_METHOD", text, { notAppended: true });
+    }
+    if (from.clusterId === "" && !BOOTSTRAP_METHODS.has(method)) {
+      const text = `${from.name} has not joined a cluster, so it cannot forward requests`;
+      throw new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
+    }
+    return handler(payload, from);
+  }
+
+  #reply({ from, to, call, log }: Call, status: number, payload: Uint8Array): void {
+    if (this.#isClosed) return;
+    assert(payload.length <= limits.peerCallBytesMax, "a reply fits into a frame");
+    // The caller receives no reply and times out.
+    const lost = (): void => this.#observer.count("peer_replies_lost_total");
+    this.#options.links.send(
+      { kind: "reply", log, from: to, to: from, call, status, payload },
+      lost,
+    );
+  }
+}
+
+function refused(
+  code: "CANCELLED" | "UNAVAILABLE" | "RESOURCE_EXHAUSTED",
+  text: string,
+): Promise<never> {
+  return Promise.reject(new ProglogError(code, text, { notAppended: true }));
+}
+
+/**
+ * An assertion error is not sent as a reply. It is rethrown outside the promise, so that it ends
+ * the process.
+ */
+function failureOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) {
+    queueMicrotask(() => {
+      throw caught;
+    });
+  }
+  return ProglogError.from(caught);
+}

@@ -1,0 +1,254 @@
+import type { Duplex } from "node:stream";
+import { backoffMs, below, isError, onAbort } from "#base";
+import type { Clock, Observer, Random } from "#base";
+import * as limits from "../limits.ts";
+import type { PeerComplaints } from "./complaints.ts";
+import type { Frame } from "./frame.ts";
+import type { Hello, HelloAnswer } from "./hello.ts";
+import { OutgoingConnection } from "./outgoing.ts";
+
+export interface ChannelDeps {
+  /** Called for each connection, because both identities may change. */
+  readonly hello: () => Hello;
+  /** Opens a connection. Rejects if `signal` is aborted. */
+  readonly dial: (signal: AbortSignal) => Promise<Duplex>;
+  readonly onAnswer: (answer: HelloAnswer) => void;
+  /** Called when a message was dropped. */
+  readonly onUnreachable: () => void;
+  /** Called when an open connection has ended. */
+  readonly onEnded: () => void;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly observer: Observer;
+  /** Shared by the connections to a peer. */
+  readonly complaints: PeerComplaints;
+}
+
+/**
+ * One of the connections to a peer, which is reopened after failures. Its queue is limited; the
+ * oldest messages are dropped first, because the latest ones are the most useful. While the peer is
+ * unreachable, messages are dropped immediately, because Raft repeats them.
+ */
+export class PeerChannel {
+  readonly #deps: ChannelDeps;
+  #isClosed = false;
+  /** Aborts the current connection attempt, or the pause after it. */
+  #interrupt = new AbortController();
+  /** Shortens the current pause to at most this time. */
+  #hasten: ((ms: number) => void) | undefined;
+  /** The time of the last attempt that was started early because the peer sent a message. */
+  #wokenAt = -Infinity;
+  readonly #running: Promise<void>;
+  #queue: Frame[] = [];
+  #queueBytes = 0;
+  #state: "dialing" | "open" | "away" = "dialing";
+  #connection: OutgoingConnection | undefined;
+  #failures = 0;
+  #openedAt: number | undefined;
+  #wasRefused = false;
+
+  constructor(deps: ChannelDeps) {
+    this.#deps = deps;
+    this.#running = this.#run();
+  }
+
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
+  send(frame: Frame): void {
+    if (this.#state === "away" || this.#isClosed) {
+      this.#lost([frame]);
+      return;
+    }
+    this.#queue.push(frame);
+    this.#queueBytes += frame.bytes;
+    if (this.#state === "open") this.#pump();
+    this.#makeRoom();
+  }
+
+  /**
+   * Connects at once, because the peer has just sent a message; messages sent meanwhile are queued.
+   * The rate is limited: if connections in both directions are accepted but closed immediately,
+   * each hello would otherwise trigger the next attempt.
+   */
+  wake(): void {
+    if (this.#state !== "away" || this.#wasRefused || this.#hasten === undefined) return;
+    this.#state = "dialing";
+    const nowMs = this.#deps.clock.monotonic();
+    this.#wokenAt = Math.max(nowMs, this.#wokenAt + limits.peerWakePauseMs);
+    this.#hasten(this.#wokenAt - nowMs);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#interrupt.abort();
+    this.#connection?.cut("closed by this server");
+    await this.#running;
+  }
+
+  /** Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. */
+  #makeRoom(): void {
+    const dropped: Frame[] = [];
+    const inSocket = this.#connection?.waitingBytes ?? 0;
+    while (
+      this.#queue.length > limits.peerQueueMessagesMax ||
+      (this.#queue.length > 1 && this.#queueBytes + inSocket > limits.peerQueueBytesMax)
+    ) {
+      const oldest = this.#queue.shift();
+      if (oldest === undefined) break;
+      this.#queueBytes -= oldest.bytes;
+      dropped.push(oldest);
+    }
+    this.#lost(dropped);
+  }
+
+  #lost(frames: readonly Frame[]): void {
+    if (frames.length === 0) return;
+    this.#deps.observer.count("peer_messages_dropped_total", frames.length);
+    if (!this.#isClosed) this.#deps.onUnreachable();
+    for (const { onLost } of frames) onLost?.();
+  }
+
+  #pump(): void {
+    const connection = this.#connection;
+    let sent = 0;
+    for (const frame of this.#queue) {
+      if (connection?.isWritable !== true) break;
+      connection.write(frame);
+      this.#queueBytes -= frame.bytes;
+      sent += 1;
+    }
+    if (sent > 0) this.#queue.splice(0, sent);
+  }
+
+  async #run(): Promise<void> {
+    while (!this.#hasEnded()) {
+      this.#state = "dialing";
+      this.#openedAt = undefined;
+      this.#wasRefused = false;
+      const reason = await this.#connect();
+      this.#connection = undefined;
+      this.#state = "away";
+      const lost = this.#queue;
+      this.#queue = [];
+      this.#queueBytes = 0;
+      this.#lost(lost);
+      if (this.#wasOpen()) this.#deps.onEnded();
+      if (this.#hasEnded()) break;
+      this.#deps.observer.count("peer_connections_failed_total");
+      this.#deps.complaints.ended(this.#deps.hello().to.name, reason, this.#wasOpen());
+      await this.#pause();
+    }
+  }
+
+  /** A method, because the value can change during each `await`. */
+  #hasEnded(): boolean {
+    return this.#isClosed;
+  }
+
+  #wasOpen(): boolean {
+    return this.#openedAt !== undefined;
+  }
+
+  /** Opens a connection and resolves with the reason when it has ended. */
+  async #connect(): Promise<string> {
+    const { dial, hello, clock, observer } = this.#deps;
+    this.#interrupt = new AbortController();
+    const { signal } = this.#interrupt;
+    const cancel = clock.after(limits.handshakeTimeoutMs, () => {
+      this.#interrupt.abort(new Error("no connection within the time limit"));
+    });
+    let socket: Duplex;
+    try {
+      observer.count("peer_dials_total");
+      socket = await orAborted(dial(signal), signal);
+    } catch (error) {
+      return reasonOf(error);
+    } finally {
+      cancel();
+    }
+    if (socket.destroyed) return "closed immediately";
+    return new Promise((resolve) => {
+      this.#connection = new OutgoingConnection({
+        socket,
+        hello: hello(),
+        clock,
+        onAnswer: (answer) => this.#answered(answer),
+        onDrain: () => {
+          if (this.#state === "open") this.#pump();
+        },
+        onEnd: resolve,
+      });
+      if (this.#hasEnded()) this.#connection.cut("closed by this server");
+    });
+  }
+
+  #answered(answer: HelloAnswer): void {
+    this.#wasRefused = answer.kind === "refused";
+    this.#deps.onAnswer(answer);
+    if (answer.kind === "refused") return;
+    this.#openedAt = this.#deps.clock.monotonic();
+    this.#deps.complaints.opened();
+    this.#state = "open";
+    this.#pump();
+  }
+
+  #pause(): Promise<void> {
+    const { clock } = this.#deps;
+    const lived = this.#openedAt === undefined ? 0 : clock.monotonic() - this.#openedAt;
+    if (lived >= limits.peerRetryMsMax) this.#failures = 0;
+    const ms = this.#pauseMs();
+    this.#failures += 1;
+    this.#interrupt = new AbortController();
+    const { signal } = this.#interrupt;
+    const endsAt = clock.monotonic() + ms;
+    return new Promise((resolve) => {
+      const end = (): void => {
+        cancel();
+        this.#hasten = undefined;
+        resolve();
+      };
+      let cancel = clock.after(ms, end);
+      this.#hasten = (sooner) => {
+        cancel();
+        if (sooner <= 0) end();
+        else cancel = clock.after(Math.min(sooner, endsAt - clock.monotonic()), end);
+      };
+      onAbort(signal, end);
+    });
+  }
+
+  #pauseMs(): number {
+    const { peerRetryMsMin, peerRetryMsMax } = limits;
+    const doubled = backoffMs(this.#failures + 1, peerRetryMsMin, peerRetryMsMax);
+    const longest = this.#wasRefused ? peerRetryMsMax : doubled;
+    return longest / 2 + below(this.#deps.random, longest / 2 + 1);
+  }
+}
+
+/** If all addresses of a host have failed, the error has a code but no message. */
+function reasonOf(error: unknown): string {
+  if (!isError(error)) return String(error);
+  return error.message === ""
+    ? ((error as NodeJS.ErrnoException).code ?? error.name)
+    : error.message;
+}
+
+/**
+ * Resolves with the connection, or rejects if `signal` is aborted. A connection that opens later is
+ * closed.
+ */
+function orAborted(dialled: Promise<Duplex>, signal: AbortSignal): Promise<Duplex> {
+  return new Promise((resolve, reject) => {
+    onAbort(signal, () => reject(signal.reason as Error));
+    dialled.then((socket) => {
+      if (!signal.aborted) {
+        resolve(socket);
+        return;
+      }
+      socket.on("error", () => undefined);
+      socket.destroy();
+    }, reject);
+  });
+}

@@ -1,0 +1,28 @@
+import type { Observer } from "#base";
+
+/** Logs an unreachable peer once, not separately for both of its connections. */
+export class PeerComplaints {
+  readonly #observer: Observer;
+  #isLossTold = false;
+  #failure = "";
+
+  constructor(observer: Observer) {
+    this.#observer = observer;
+  }
+
+  /** A connection was opened, so later failures are logged again. */
+  opened(): void {
+    this.#isLossTold = false;
+    this.#failure = "";
+  }
+
+  /**
+   * A connection was closed (`wasOpen`) or could not be opened. Repeated reasons are not logged.
+   */
+  ended(peer: string, reason: string, wasOpen: boolean): void {
+    if (wasOpen ? this.#isLossTold : reason === this.#failure) return;
+    if (wasOpen) this.#isLossTold = true;
+    else this.#failure = reason;
+    this.#observer.log("warn", "peer.connection-ended", { peer, reason });
+  }
+}

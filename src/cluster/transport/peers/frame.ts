@@ -1,0 +1,141 @@
+/**
+ * Frames on connections between replicas: length u32 (of everything after the checksum), CRC-32 u32
+ * (over the four bytes of the length and everything after the checksum), then the body.
+ */
+import { crc32 } from "node:zlib";
+import { getU32, ProglogError, putU32 } from "#base";
+
+export const FRAME_HEAD_BYTES = 8;
+/**
+ * Precedes the first frame in each direction. No HTTP method and no TLS record starts with these
+ * bytes.
+ */
+export const RAFT_MAGIC: Uint8Array = Uint8Array.of(0xb1, 0x50, 0x4c, 0x52);
+
+/** The parts of a frame, to be written in order. */
+export interface Frame {
+  readonly parts: readonly Uint8Array[];
+  readonly bytes: number;
+  /** Called if the frame was dropped before any of its bytes were sent. */
+  readonly onLost?: (() => void) | undefined;
+}
+
+/**
+ * Creates a frame from the parts of its body. The first part must have `FRAME_HEAD_BYTES` free at
+ * the start.
+ */
+export function sealFrame(parts: readonly [Uint8Array, ...Uint8Array[]]): Frame {
+  const [first, ...others] = parts;
+  let bytes = 0;
+  for (const part of parts) bytes += part.length;
+  putU32(first, 0, bytes - FRAME_HEAD_BYTES);
+  let checksum = crc32(first.subarray(FRAME_HEAD_BYTES), crc32(first.subarray(0, 4)));
+  // Node 20 can return 0 for an empty array, regardless of the previous checksum.
+  for (const part of others) if (part.length > 0) checksum = crc32(part, checksum);
+  putU32(first, 4, checksum);
+  return { parts, bytes };
+}
+
+/**
+ * Splits the data of a connection, after the magic bytes, into the bodies of frames. A frame within
+ * one chunk is a view of it. Other frames are copied into new memory after their size was checked.
+ */
+export class FrameReader {
+  #bytesMax: number;
+  #magicBytes = 0;
+  readonly #head: Uint8Array = new Uint8Array(FRAME_HEAD_BYTES);
+  #headBytes = 0;
+  #frame: Uint8Array | undefined;
+  #frameBytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Applies to the following frames. */
+  set bytesMax(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Whether an incomplete frame is being collected from several chunks. */
+  get isGathering(): boolean {
+    return this.#frame !== undefined;
+  }
+
+  /**
+   * Returns the bodies that are complete with this chunk. Throws `UNAVAILABLE` if the data is
+   * invalid; the connection must then be closed.
+   */
+  *read(chunk: Uint8Array): Generator<Uint8Array, void> {
+    let at = this.#skipMagic(chunk);
+    while (at < chunk.length) {
+      if (this.#frame === undefined && this.#headBytes === 0) {
+        const total = this.#wholeAt(chunk, at);
+        if (total > 0) {
+          const frame = chunk.subarray(at, at + total);
+          at += total;
+          yield bodyOf(frame);
+          continue;
+        }
+      }
+      at = this.#gather(chunk, at);
+      const frame = this.#frame;
+      if (frame === undefined || this.#frameBytes < frame.length) continue;
+      this.#frame = undefined;
+      this.#headBytes = 0;
+      yield bodyOf(frame);
+    }
+  }
+
+  #skipMagic(chunk: Uint8Array): number {
+    let at = 0;
+    while (this.#magicBytes < RAFT_MAGIC.length && at < chunk.length) {
+      if (chunk[at++] !== RAFT_MAGIC[this.#magicBytes++]) {
+        throw new ProglogError(
+          "UNAVAILABLE",
+          "the connection does not use the protocol between replicas",
+        );
+      }
+    }
+    return at;
+  }
+
+  /** The length of the frame at `at` if the chunk contains all of it; otherwise 0. */
+  #wholeAt(chunk: Uint8Array, at: number): number {
+    if (chunk.length - at < FRAME_HEAD_BYTES) return 0;
+    const total = this.#total(getU32(chunk, at));
+    return chunk.length - at < total ? 0 : total;
+  }
+
+  #gather(chunk: Uint8Array, from: number): number {
+    let at = from;
+    if (this.#frame === undefined) {
+      while (this.#headBytes < FRAME_HEAD_BYTES && at < chunk.length) {
+        this.#head[this.#headBytes++] = chunk[at++] as number;
+      }
+      if (this.#headBytes < FRAME_HEAD_BYTES) return at;
+      this.#frame = Buffer.allocUnsafeSlow(this.#total(getU32(this.#head, 0)));
+      this.#frame.set(this.#head);
+      this.#frameBytes = FRAME_HEAD_BYTES;
+    }
+    const end = Math.min(chunk.length, at + this.#frame.length - this.#frameBytes);
+    this.#frame.set(chunk.subarray(at, end), this.#frameBytes);
+    this.#frameBytes += end - at;
+    return end;
+  }
+
+  #total(length: number): number {
+    if (length === 0 || length > this.#bytesMax - FRAME_HEAD_BYTES) {
+      throw new ProglogError("UNAVAILABLE", `a frame has an invalid length of ${length} bytes`);
+    }
+    return FRAME_HEAD_BYTES + length;
+  }
+}
+
+function bodyOf(frame: Uint8Array): Uint8Array {
+  const body = frame.subarray(FRAME_HEAD_BYTES);
+  if (crc32(body, crc32(frame.subarray(0, 4))) !== getU32(frame, 4)) {
+    throw new ProglogError("UNAVAILABLE", "a frame has a wrong checksum");
+  }
+  return body;
+}

@@ -1,0 +1,106 @@
+import type { ConfigurationMember } from "#base";
+import { PEER_PROTOCOL } from "./hello.ts";
+import type { Hello, PeerIdentity, Refusal } from "./hello.ts";
+
+/** A server's name must be a DNS label, because it is resolved by DNS to connect back. */
+const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i;
+
+/** The identity of the other side, according to its certificate. */
+export type PeerRole =
+  /** The server with this name. */
+  | { readonly kind: "peer"; readonly name: string }
+  /**
+   * Any server: all share one certificate, or there are none. The name in its hello is not
+   * verified.
+   */
+  | { readonly kind: "anyPeer" }
+  | { readonly kind: "refused"; readonly reason: string };
+
+export interface Refused {
+  readonly refusal: Refusal;
+  /** The reason, for the log of the connecting server. */
+  readonly text: string;
+}
+
+/** The server that answers a hello, with its current state. */
+export interface Greeter extends PeerIdentity {
+  /** The name of its log. */
+  readonly log: string;
+  /** The members of its configuration, in any role. */
+  readonly members: readonly ConfigurationMember[];
+}
+
+/**
+ * Why a hello is rejected; undefined if it is accepted. An empty cluster id is accepted on either
+ * side: a server without a log asks about bootstrap or is being added. `mayOnlyCall` limits what it
+ * may send.
+ */
+export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused | undefined {
+  const { from, to } = hello;
+  if (hello.protocolMax < PEER_PROTOCOL.min || hello.protocolMin > PEER_PROTOCOL.max) {
+    const spoken = `${PEER_PROTOCOL.min} to ${PEER_PROTOCOL.max}`;
+    return { refusal: "protocol", text: `this server supports protocol versions ${spoken}` };
+  }
+  if (from.clusterName !== own.clusterName) {
+    return {
+      refusal: "clusterName",
+      text: `this server belongs to the cluster ${own.clusterName}`,
+    };
+  }
+  if (from.clusterId !== "" && own.clusterId !== "" && from.clusterId !== own.clusterId) {
+    return {
+      refusal: "clusterId",
+      text: `this server belongs to the cluster with id ${own.clusterId}`,
+    };
+  }
+  if (to.name !== own.name) return { refusal: "recipient", text: `this is the server ${own.name}` };
+  if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
+    return {
+      refusal: "replica",
+      text: `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader replaces the former replica`,
+    };
+  }
+  if (role.kind === "peer" && role.name !== from.name) {
+    return { refusal: "identity", text: `the certificate belongs to ${role.name}` };
+  }
+  if (!LABEL.test(from.name))
+    return { refusal: "identity", text: "the server name is not a valid DNS label" };
+  if (from.replicaId === 0 || from.replicaId === own.replicaId) {
+    return {
+      refusal: "identity",
+      text: `replica id ${from.replicaId} is invalid, or belongs to this server`,
+    };
+  }
+  const owner = otherOwner(from, own.members);
+  if (owner !== undefined) {
+    return {
+      refusal: "identity",
+      text: `replica id ${from.replicaId} belongs to the server ${owner.name}`,
+    };
+  }
+  if (hello.log !== own.log)
+    return { refusal: "log", text: `this server has only the log ${own.log}` };
+  return undefined;
+}
+
+/**
+ * The member that has the sender's replica id under another name. The certificate proves the name
+ * only, but votes and acknowledgements are counted by replica id. An id that no member has is
+ * accepted: it may be that of a server which was added by an entry that has not arrived here yet.
+ */
+export function otherOwner(
+  from: ConfigurationMember,
+  members: readonly ConfigurationMember[],
+): ConfigurationMember | undefined {
+  return members.find(({ replicaId, name }) => replicaId === from.replicaId && name !== from.name);
+}
+
+/** The highest protocol version that both ends speak. The hello must have been accepted. */
+export function chosenProtocol(hello: Hello): number {
+  return Math.min(hello.protocolMax, PEER_PROTOCOL.max);
+}
+
+/** A server that belongs to no cluster has no log, so it may not send messages about one. */
+export function mayOnlyCall(hello: Hello): boolean {
+  return hello.from.clusterId === "";
+}

@@ -1,0 +1,159 @@
+/**
+ * The handshake on a connection between replicas. Its format is the same in all versions, because
+ * it negotiates the protocol version. New fields can only be added at the end.
+ */
+import { FieldReader, FieldWriter, ProglogError } from "#base";
+import type { ReplicaId } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
+import type { Frame } from "./frame.ts";
+import type { Channel } from "./message.ts";
+
+/** The ALPN name of the protocol. */
+export const RAFT_ALPN = "proglog-raft";
+/** The supported versions of the message format. */
+export const PEER_PROTOCOL = { min: 1, max: 1 } as const;
+
+/** The identity and state of a server. */
+export interface PeerIdentity {
+  readonly clusterName: string;
+  /** Empty if the server belongs to no cluster yet. */
+  readonly clusterId: string;
+  readonly name: string;
+  readonly replicaId: ReplicaId;
+  /** The highest feature level that its version supports. */
+  readonly featureLevelMax: number;
+  /** The server may have lost acknowledged data. */
+  readonly damaged: boolean;
+  /** The last entry that it knows to be committed. Every leader has this entry. */
+  readonly committedIndex: number;
+}
+
+export interface Hello {
+  readonly protocolMin: number;
+  readonly protocolMax: number;
+  readonly channel: Channel;
+  readonly from: PeerIdentity;
+  /** The server to connect to. The id is 0 if it is not known yet. */
+  readonly to: { readonly name: string; readonly replicaId: ReplicaId };
+  readonly log: string;
+}
+
+/** Reasons to refuse a hello, in the order of their numbers on the wire, from 1. */
+export const REFUSALS = [
+  "protocol",
+  "clusterName",
+  "clusterId",
+  "recipient",
+  "replica",
+  "identity",
+  "log",
+  "removed",
+  "busy",
+  "featureLevel",
+] as const;
+export type Refusal = (typeof REFUSALS)[number];
+
+export type HelloAnswer =
+  | { readonly kind: "welcome"; readonly protocol: number; readonly from: PeerIdentity }
+  | {
+      readonly kind: "refused";
+      /** `other`: a reason that only newer versions know. */
+      readonly refusal: Refusal | "other";
+      readonly text: string;
+    };
+
+export function encodeHello(hello: Hello): Frame {
+  const { from, to } = hello;
+  const writer = beginFrame();
+  writer.u16(hello.protocolMin);
+  writer.u16(hello.protocolMax);
+  writer.u8(hello.channel === "control" ? 0 : 1);
+  writeIdentity(writer, from);
+  writer.u64(to.replicaId);
+  writeText(writer, to.name);
+  writeText(writer, hello.log);
+  return finishFrame(writer);
+}
+
+/** Throws `UNAVAILABLE` if the body is not a valid hello. */
+export function decodeHello(body: Uint8Array): Hello {
+  const reader = new FieldReader(body, malformed);
+  const [protocolMin, protocolMax, channel] = [reader.u16(), reader.u16(), reader.u8()];
+  if (protocolMin > protocolMax || channel > 1) throw malformed();
+  const from = readIdentity(reader);
+  const to = { replicaId: reader.u64(), name: readText(reader) };
+  const log = readText(reader);
+  return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
+}
+
+export function encodeAnswer(answer: HelloAnswer): Frame {
+  const writer = beginFrame();
+  if (answer.kind === "welcome") {
+    writer.u16(0);
+    writer.u16(answer.protocol);
+    writeIdentity(writer, answer.from);
+  } else {
+    writer.u16(REFUSALS.findIndex((refusal) => refusal === answer.refusal) + 1);
+    writeText(writer, answer.text);
+  }
+  return finishFrame(writer);
+}
+
+/** Throws `UNAVAILABLE` if the body is not a valid answer. */
+export function decodeAnswer(body: Uint8Array): HelloAnswer {
+  const reader = new FieldReader(body, malformed);
+  const code = reader.u16();
+  if (code !== 0) {
+    return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: readText(reader) };
+  }
+  return { kind: "welcome", protocol: reader.u16(), from: readIdentity(reader) };
+}
+
+function beginFrame(): FieldWriter {
+  const writer = new FieldWriter();
+  writer.raw(new Uint8Array(FRAME_HEAD_BYTES));
+  return writer;
+}
+
+function finishFrame(writer: FieldWriter): Frame {
+  const { parts, bytes } = sealFrame([writer.finishAsView()]);
+  return { parts: [RAFT_MAGIC, ...parts], bytes: RAFT_MAGIC.length + bytes };
+}
+
+function writeIdentity(writer: FieldWriter, identity: PeerIdentity): void {
+  writer.u64(identity.replicaId);
+  writer.u32(identity.featureLevelMax);
+  writer.u8(identity.damaged ? 1 : 0);
+  writer.u64(identity.committedIndex);
+  writeText(writer, identity.name);
+  writeText(writer, identity.clusterName);
+  writeText(writer, identity.clusterId);
+}
+
+function readIdentity(reader: FieldReader): PeerIdentity {
+  return {
+    replicaId: reader.u64(),
+    featureLevelMax: reader.u32(),
+    damaged: reader.u8() === 1,
+    committedIndex: reader.u64(),
+    name: readText(reader),
+    clusterName: readText(reader),
+    clusterId: readText(reader),
+  };
+}
+
+/** A short text, truncated at the limit. */
+function writeText(writer: FieldWriter, text: string): void {
+  const bytes = new TextEncoder().encode(text).subarray(0, limits.peerNameBytesMax);
+  writer.u16(bytes.length);
+  writer.raw(bytes);
+}
+
+function readText(reader: FieldReader): string {
+  return reader.shortText(limits.peerNameBytesMax);
+}
+
+function malformed(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the handshake of a replica is malformed");
+}

@@ -1,0 +1,187 @@
+import type { Socket } from "node:net";
+import { ProglogError } from "#base";
+import type { Clock } from "#base";
+import * as limits from "../limits.ts";
+import { FrameReader } from "./frame.ts";
+import type { Frame } from "./frame.ts";
+import { mayOnlyCall } from "./greeting.ts";
+import { decodeHello, encodeAnswer } from "./hello.ts";
+import type { Hello, HelloAnswer } from "./hello.ts";
+import { channelOf } from "./message.ts";
+import type { PeerMessage } from "./message.ts";
+import { isPing, pingFrame } from "./raft-codec.ts";
+import type { Ends, RaftCodec } from "./raft-codec.ts";
+
+export interface IncomingDeps {
+  readonly socket: Socket;
+  readonly codec: RaftCodec;
+  readonly clock: Clock;
+  /** Returns the answer to a hello, and the addresses for the messages after it. */
+  readonly greet: (hello: Hello) => { readonly answer: HelloAnswer; readonly ends: Ends };
+  /** The next message is read only after the promise has resolved. It must not reject. */
+  readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
+  /** Called once. */
+  readonly onEnd: (reason: string | undefined, error?: ProglogError) => void;
+}
+
+/**
+ * A peer sends a ping every second. Without data for one to two of these intervals, the connection
+ * is closed.
+ */
+const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
+
+/** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
+export class IncomingConnection {
+  readonly #deps: IncomingDeps;
+  readonly #reader = new FrameReader(limits.peerHelloBytesMax);
+  #hello: Hello | undefined;
+  #ends: Ends | undefined;
+  #isWaiting = false;
+  #silentChecks = 0;
+  #shownLifeAt = Number.NEGATIVE_INFINITY;
+  #reason: string | undefined;
+  #error: ProglogError | undefined;
+  #cancelTimer: () => void;
+
+  constructor(deps: IncomingDeps) {
+    this.#deps = deps;
+    const { socket, clock } = deps;
+    this.#cancelTimer = clock.after(limits.handshakeTimeoutMs, () =>
+      this.cut("no hello within the time limit"),
+    );
+    socket.on("data", (chunk: Buffer) => {
+      if (this.#reason !== undefined) return;
+      this.#silentChecks = 0;
+      this.#drain(this.#reader.read(chunk));
+      if (this.#reader.isGathering) this.#showLife();
+    });
+    socket.on("error", (error) => this.cut(error.message));
+    socket.on("end", () => this.cut("closed by the peer"));
+    socket.on("close", () => {
+      this.#cancelTimer();
+      deps.onEnd(this.#reason, this.#error);
+    });
+  }
+
+  get hello(): Hello | undefined {
+    return this.#hello;
+  }
+
+  cut(reason: string): void {
+    this.#reason ??= reason;
+    this.#deps.socket.destroy();
+  }
+
+  /** Handles frames in order, and pauses the socket while one is being handled. */
+  #drain(frames: Iterator<Uint8Array>): void {
+    for (;;) {
+      const waiting = this.#takeNext(frames);
+      if (waiting === "done" || this.#reason !== undefined) return;
+      if (waiting === undefined) continue;
+      this.#isWaiting = true;
+      this.#deps.socket.pause();
+      void waiting.then(() => {
+        this.#isWaiting = false;
+        if (this.#reason !== undefined) return;
+        this.#drain(frames);
+        this.#resume();
+      });
+      return;
+    }
+  }
+
+  /** Resumes reading, unless another message is being handled. */
+  #resume(): void {
+    if (!this.#isWaiting) this.#deps.socket.resume();
+  }
+
+  #takeNext(frames: Iterator<Uint8Array>): Promise<void> | "done" | undefined {
+    let message: PeerMessage | undefined;
+    try {
+      const next = frames.next();
+      if (next.done === true) return "done";
+      message = this.#read(next.value);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      this.#error = error;
+      this.cut(error.message);
+      return "done";
+    }
+    const hello = this.#hello;
+    if (message === undefined || hello === undefined) return undefined;
+    return this.#deps.handle(message, hello) ?? undefined;
+  }
+
+  #read(body: Uint8Array): PeerMessage | undefined {
+    const { codec } = this.#deps;
+    if (this.#hello === undefined || this.#ends === undefined) {
+      this.#greet(decodeHello(body));
+      return undefined;
+    }
+    if (isPing(body, "ping")) {
+      this.#pong();
+      return undefined;
+    }
+    const message = codec.decode(body, this.#ends);
+    const isCall = message.kind === "call" || message.kind === "reply";
+    if (channelOf(message) !== this.#hello.channel || (mayOnlyCall(this.#hello) && !isCall)) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `a message of kind "${message.kind}" is not allowed on this connection`,
+      );
+    }
+    return message;
+  }
+
+  #greet(hello: Hello): void {
+    const { socket, clock, greet } = this.#deps;
+    const { answer, ends } = greet(hello);
+    if (answer.kind === "refused") {
+      this.#reason = `refused (${answer.refusal})`;
+      // The peer closes the connection after it has read the reason. Otherwise the timeout closes
+      // it.
+      this.#write(encodeAnswer(answer));
+      socket.end();
+      socket.resume();
+      return;
+    }
+    this.#hello = hello;
+    this.#ends = ends;
+    this.#write(encodeAnswer(answer));
+    const isControl = hello.channel === "control";
+    this.#reader.bytesMax = isControl ? limits.peerControlFrameBytesMax : limits.peerFrameBytesMax;
+    this.#cancelTimer();
+    const check = (): void => {
+      this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);
+      if (this.#isWaiting) return;
+      if (this.#silentChecks > 0) this.cut("no data within the time limit");
+      this.#silentChecks += 1;
+    };
+    this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);
+  }
+
+  /**
+   * A large frame on a slow link may take longer than the peer's ping timeout, and the peer's ping
+   * waits behind it. Therefore pongs are also sent while a frame arrives. Otherwise the peer would
+   * close the connection each time.
+   */
+  #showLife(): void {
+    const now = this.#deps.clock.monotonic();
+    if (this.#hello === undefined || now - this.#shownLifeAt < limits.peerPingIntervalMs) return;
+    this.#shownLifeAt = now;
+    this.#pong();
+  }
+
+  /** Sends no pong if the peer does not read the earlier ones. */
+  #pong(): void {
+    const { socket } = this.#deps;
+    if (!socket.writableNeedDrain) this.#write(pingFrame("pong"));
+  }
+
+  #write({ parts }: Frame): void {
+    const { socket } = this.#deps;
+    socket.cork();
+    for (const part of parts) socket.write(part);
+    socket.uncork();
+  }
+}

@@ -1,0 +1,135 @@
+import { connect } from "node:net";
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { assert, silentObserver, systemClock, systemRandom } from "#base";
+import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import * as limits from "../limits.ts";
+import { PeerComplaints } from "./complaints.ts";
+import { PEER_PROTOCOL } from "./hello.ts";
+import type { HelloAnswer, PeerIdentity } from "./hello.ts";
+import { PeerChannel } from "./channel.ts";
+import { channelOf } from "./message.ts";
+import type { Channel, LogWire, PeerMessage } from "./message.ts";
+import { RaftCodec } from "./raft-codec.ts";
+
+export interface PeerAddress {
+  /** A host name or an IP address. Names are resolved for each connection. */
+  readonly host: string;
+  readonly port: number;
+}
+
+/**
+ * Opens a connection to the server `name`. With certificates, verifies that it is this server.
+ * Rejects if `signal` is aborted.
+ */
+export type PeerDial = (
+  address: PeerAddress,
+  options: { readonly name: string; readonly signal: AbortSignal },
+) => Promise<Duplex>;
+
+export interface PeerLinkOptions {
+  /** The current identity of this server. */
+  readonly identity: () => PeerIdentity;
+  /** The name of the log. */
+  readonly log: string;
+  readonly wire: LogWire;
+  /** The current address of a server; called for each connection. */
+  readonly resolve: (member: ConfigurationMember) => Promise<PeerAddress> | PeerAddress;
+  /** Default: connections without TLS. */
+  readonly dial?: PeerDial | undefined;
+  /** Called when a message to this replica was dropped, possibly during `send`. */
+  readonly onUnreachable?: ((member: ConfigurationMember) => void) | undefined;
+  /** Called when an open data connection has ended. Messages in flight may be lost. */
+  readonly onEnded?: ((member: ConfigurationMember) => void) | undefined;
+  /** Called with the peer's answer to the hello: its identity, or the reason for a refusal. */
+  readonly onAnswer?: ((member: ConfigurationMember, answer: HelloAnswer) => void) | undefined;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  readonly observer?: Observer | undefined;
+}
+
+/**
+ * The two outgoing connections to a peer. The messages of a channel arrive in order, or not at all.
+ */
+export class PeerLink implements AsyncDisposable {
+  readonly member: ConfigurationMember;
+  readonly #codec: RaftCodec;
+  readonly #channels: Readonly<Record<Channel, PeerChannel>>;
+
+  /** A replica id of 0 accepts any replica with this name. */
+  constructor(member: ConfigurationMember, options: PeerLinkOptions) {
+    this.member = member;
+    this.#codec = new RaftCodec(options.wire);
+    const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer } = options;
+    const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
+    const complaints = new PeerComplaints(observer);
+    const channelTo = (channel: Channel): PeerChannel =>
+      new PeerChannel({
+        hello: () => ({
+          protocolMin: PEER_PROTOCOL.min,
+          protocolMax: PEER_PROTOCOL.max,
+          channel,
+          from: identity(),
+          to: member,
+          log,
+        }),
+        dial: async (signal) => dial(await resolve(member), { name: member.name, signal }),
+        onAnswer: (answer) => onAnswer?.(member, answer),
+        onUnreachable: () => onUnreachable?.(member),
+        onEnded: () => {
+          if (channel === "data") onEnded?.(member);
+        },
+        clock,
+        random,
+        observer,
+        complaints,
+      });
+    this.#channels = { control: channelTo("control"), data: channelTo("data") };
+  }
+
+  /** Whether both connections are open. */
+  get isOpen(): boolean {
+    return this.#channels.control.isOpen && this.#channels.data.isOpen;
+  }
+
+  /**
+   * Sends or drops a message without waiting. `onLost` is called if no byte of it was sent,
+   * possibly during this call.
+   */
+  send(message: PeerMessage, onLost?: () => void): void {
+    const frame = this.#codec.encode(message);
+    assert(frame.bytes <= limits.peerFrameBytesMax, "a message fits into a frame");
+    this.#channels[channelOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
+  }
+
+  /**
+   * Connects at once instead of waiting for the next attempt, because the peer has sent a message.
+   */
+  wake(): void {
+    this.#channels.control.wake();
+    this.#channels.data.wake();
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.#channels.control.close(), this.#channels.data.close()]);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}
+
+/** A connection without TLS. */
+export function dialPlain(
+  { host, port }: PeerAddress,
+  { signal }: { readonly signal: AbortSignal },
+): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const socket = connect({ host, port, noDelay: true, signal });
+    socket.once("error", reject);
+    socket.once("connect", () => {
+      socket.off("error", reject);
+      resolve(socket);
+    });
+  });
+}

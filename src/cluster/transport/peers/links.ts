@@ -1,0 +1,125 @@
+import { withFields } from "#base";
+import type { ConfigurationMember } from "#base";
+import type { ReplicaId } from "#cluster/raft";
+import * as limits from "../limits.ts";
+import { PeerLink } from "./link.ts";
+import type { PeerLinkOptions } from "./link.ts";
+import type { PeerMessage } from "./message.ts";
+
+/** Links to the members of the configuration, and to other replicas that need an answer. */
+export class PeerLinks implements AsyncDisposable {
+  readonly #options: PeerLinkOptions;
+  readonly #members = new Map<ReplicaId, PeerLink>();
+  /** Links to replicas that are not members here, the oldest first. */
+  readonly #learned = new Map<ReplicaId, PeerLink>();
+  readonly #closing = new Set<Promise<void>>();
+  readonly #listeners = new Set<(replicaId: ReplicaId) => void>();
+  #isClosed = false;
+
+  constructor(options: PeerLinkOptions) {
+    const onEnded: PeerLinkOptions["onEnded"] = (member) => {
+      options.onEnded?.(member);
+      for (const listener of this.#listeners) listener(member.replicaId);
+    };
+    this.#options = withFields(options, { onEnded });
+  }
+
+  /** Calls back when a data connection has ended; the result unsubscribes. */
+  onEnded(listener: (replicaId: ReplicaId) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Opens links to these members, and closes those to former members. */
+  connect(members: readonly ConfigurationMember[]): void {
+    if (this.#isClosed) return;
+    const wanted = new Map(members.map((member) => [member.replicaId, member]));
+    for (const [id, link] of this.#members)
+      if (!wanted.has(id)) this.#drop(this.#members, id, link);
+    for (const [id, member] of wanted) {
+      if (this.#members.has(id)) continue;
+      this.#forgetOther(member);
+      const known = this.#learned.get(id);
+      this.#learned.delete(id);
+      this.#members.set(id, known ?? new PeerLink(member, this.#options));
+    }
+  }
+
+  /**
+   * Opens a link to a replica that is not a member here, to answer it. A replica that is being added
+   * does not have its leader's configuration yet, and a removed one must learn of its removal.
+   */
+  learn(member: ConfigurationMember): void {
+    const { replicaId } = member;
+    if (this.#isClosed || this.#members.has(replicaId)) return;
+    this.#forgetOther(member);
+    if (this.#learned.has(replicaId)) return;
+    this.#learned.set(replicaId, new PeerLink(member, this.#options));
+    if (this.#learned.size <= limits.peersLearnedMax) return;
+    for (const [id, link] of this.#learned) {
+      this.#drop(this.#learned, id, link);
+      return;
+    }
+  }
+
+  /** Called when a replica has sent a message: if the link is down, connects again at once. */
+  heard(replicaId: ReplicaId): void {
+    (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.wake();
+  }
+
+  /**
+   * Reconnects to replicas that are not members here, because this server's identity has changed.
+   */
+  renewLearned(): void {
+    if (this.#isClosed) return;
+    for (const [id, link] of [...this.#learned]) {
+      this.#drop(this.#learned, id, link);
+      this.learn(link.member);
+    }
+  }
+
+  /**
+   * Sends a message without waiting. A message to a replica without a link is dropped. `onLost` is
+   * called if the message certainly did not leave this server.
+   */
+  send(message: PeerMessage, onLost?: () => void): void {
+    const link = this.#members.get(message.to) ?? this.#learned.get(message.to);
+    if (link !== undefined) {
+      link.send(message, onLost);
+      return;
+    }
+    this.#options.observer?.count("peer_messages_dropped_total");
+    onLost?.();
+  }
+
+  /** Whether both connections to a replica are open. */
+  isOpen(replicaId: ReplicaId): boolean {
+    return (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.isOpen === true;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const links of [this.#members, this.#learned]) {
+      for (const [id, link] of links) this.#drop(links, id, link);
+    }
+    await Promise.all(this.#closing);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Drops a link for this replica id under another name, because it leads to another server. */
+  #forgetOther({ replicaId, name }: ConfigurationMember): void {
+    const known = this.#learned.get(replicaId);
+    if (known !== undefined && known.member.name !== name) {
+      this.#drop(this.#learned, replicaId, known);
+    }
+  }
+
+  #drop(links: Map<ReplicaId, PeerLink>, id: ReplicaId, link: PeerLink): void {
+    links.delete(id);
+    const closing: Promise<void> = link.close().finally(() => this.#closing.delete(closing));
+    this.#closing.add(closing);
+  }
+}

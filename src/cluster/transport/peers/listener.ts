@@ -1,0 +1,211 @@
+import type { Socket } from "node:net";
+import { silentObserver, systemClock, withFields } from "#base";
+import type { Clock, ConfigurationMember, Fields, Observer, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { Protocol } from "../port/mux.ts";
+import { sniffPrefix } from "../port/sniff.ts";
+import { RAFT_MAGIC } from "./frame.ts";
+import { checkHello, chosenProtocol, otherOwner } from "./greeting.ts";
+import type { PeerRole, Refused } from "./greeting.ts";
+import { RAFT_ALPN } from "./hello.ts";
+import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+import { IncomingConnection } from "./incoming.ts";
+import type { LogWire, PeerMessage } from "./message.ts";
+import { RaftCodec } from "./raft-codec.ts";
+import type { Ends } from "./raft-codec.ts";
+
+export interface PeerListenerOptions {
+  /** The current identity of this server. */
+  readonly identity: () => PeerIdentity;
+  /** The name of the log. */
+  readonly log: string;
+  /** The members of the current configuration. Default: none. */
+  readonly members?: (() => readonly ConfigurationMember[]) | undefined;
+  readonly wire: LogWire;
+  /** The identity that the certificate proves. Called before the first byte is read. */
+  readonly identify: (socket: Socket) => PeerRole;
+  /** Refuses a hello for other reasons than names and ids, such as a removed server. */
+  readonly refuses?: ((hello: Hello) => Refused | undefined) | undefined;
+  /** Called when a hello was accepted, before the first message. */
+  readonly onHello?: ((hello: Hello) => void) | undefined;
+  /**
+   * Handles a message. Until its promise resolves, nothing more is read from that connection. The
+   * promise must not reject.
+   */
+  readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
+  /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
+  readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
+  readonly clock?: Clock | undefined;
+  readonly observer?: Observer | undefined;
+}
+
+/** Accepts the connections of other replicas from the shared port, and passes on their messages. */
+export class PeerListener implements AsyncDisposable {
+  /** The protocol for the shared port. */
+  readonly protocol: Protocol;
+  readonly #options: PeerListenerOptions;
+  readonly #codec: RaftCodec;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #connections = new Map<IncomingConnection, Promise<void>>();
+  #isClosed = false;
+  #complainedAt = Number.NEGATIVE_INFINITY;
+  /** The time when each warning was last logged, oldest first. */
+  readonly #complaints = new Map<string, number>();
+
+  constructor(options: PeerListenerOptions) {
+    this.#options = options;
+    this.#codec = new RaftCodec(options.wire);
+    this.#clock = options.clock ?? systemClock;
+    this.#observer = options.observer ?? silentObserver;
+    this.protocol = {
+      name: RAFT_ALPN,
+      isEssential: true,
+      sniff: (bytes) => sniffPrefix(bytes, RAFT_MAGIC),
+      accept: (socket) => this.accept(socket),
+    };
+  }
+
+  /** The number of connections, including those that have not sent a hello yet. */
+  get connections(): number {
+    return this.#connections.size;
+  }
+
+  /** Accepts a connection whose bytes are all unread. */
+  accept(socket: Socket): void {
+    // The socket may fail before `IncomingConnection` listens for errors.
+    socket.on("error", () => undefined);
+    const from = socket.remoteAddress;
+    const reason = this.#refusalOf(socket);
+    if (typeof reason === "string") {
+      socket.destroy();
+      this.#refused({ from, reason });
+      return;
+    }
+    this.#take(socket, reason);
+  }
+
+  /** Ends the connections whose hello matches. Their servers may connect again. */
+  cut(isMeant: (hello: Hello) => boolean): void {
+    for (const connection of this.#connections.keys()) {
+      if (connection.hello !== undefined && isMeant(connection.hello))
+        connection.cut("closed by this server");
+    }
+  }
+
+  /**
+   * Must be called when the configuration has changed. Ends connections that were accepted while
+   * their replica id was unknown here, if it is now that of another server.
+   */
+  membersChanged(): void {
+    const members = this.#members;
+    this.cut(({ from }) => otherOwner(from, members) !== undefined);
+  }
+
+  /** Ends all connections and accepts no more. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    const ended = [...this.#connections.values()];
+    for (const connection of this.#connections.keys()) connection.cut("this server is stopping");
+    await Promise.all(ended);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  get #members(): readonly ConfigurationMember[] {
+    return this.#options.members?.() ?? [];
+  }
+
+  #refusalOf(socket: Socket): PeerRole | string {
+    if (this.#isClosed || socket.destroyed) return "closed";
+    if (this.#connections.size >= limits.peerConnectionsMax) return "too many connections";
+    const role = this.#options.identify(socket);
+    return role.kind === "refused" ? role.reason : role;
+  }
+
+  #take(socket: Socket, role: PeerRole): void {
+    const from = socket.remoteAddress;
+    let ended: () => void = () => undefined;
+    const end = new Promise<void>((resolve) => (ended = resolve));
+    const connection: IncomingConnection = new IncomingConnection({
+      socket,
+      codec: this.#codec,
+      clock: this.#clock,
+      greet: (hello) => this.#greet(hello, role, from),
+      handle: this.#options.handle,
+      onEnd: (reason, error) => {
+        this.#connections.delete(connection);
+        ended();
+        this.#ended(connection.hello, reason, error);
+      },
+    });
+    this.#connections.set(connection, end);
+  }
+
+  #greet(
+    hello: Hello,
+    role: PeerRole,
+    from: string | undefined,
+  ): { readonly answer: HelloAnswer; readonly ends: Ends } {
+    const own = this.#options.identity();
+    const { log } = this.#options;
+    const ends = { log, from: hello.from.replicaId, to: own.replicaId };
+    const greeter = withFields(own, { log, members: this.#members });
+    const refused = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
+    if (refused !== undefined) {
+      const reason = `${refused.refusal}: ${refused.text}`;
+      this.#refused({ peer: hello.from.name, from, reason });
+      return { answer: { kind: "refused", ...refused }, ends };
+    }
+    this.#replace(hello);
+    this.#options.onHello?.(hello);
+    return { answer: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
+  }
+
+  /** Ends the peer's earlier connection, which may still look open although the peer closed it. */
+  #replace({ from, channel }: Hello): void {
+    for (const connection of this.#connections.keys()) {
+      const earlier = connection.hello;
+      if (earlier?.from.replicaId !== from.replicaId || earlier.channel !== channel) continue;
+      connection.cut("the peer has connected again");
+    }
+  }
+
+  #ended(hello: Hello | undefined, reason: string | undefined, error?: ProglogError): void {
+    if (error === undefined) {
+      this.#observer.log("debug", "peer.left", { peer: hello?.from.name, reason });
+      return;
+    }
+    this.#observer.count("peer_messages_refused_total");
+    this.#complain("peer.not-understood", { peer: hello?.from.name, reason });
+    this.#options.onFailure?.(hello, error);
+  }
+
+  #refused(fields: Fields): void {
+    this.#observer.count("peer_connections_refused_total");
+    this.#complain("peer.refused", fields);
+  }
+
+  /** Logs a warning at a limited rate, because any client of the port can cause it. */
+  #complain(event: string, fields: Fields): void {
+    const now = this.#clock.monotonic();
+    if (now - this.#complainedAt < limits.peerComplaintIntervalMs) return;
+    const complaint = JSON.stringify([event, fields]);
+    const loggedAt = this.#complaints.get(complaint) ?? Number.NEGATIVE_INFINITY;
+    if (now - loggedAt < limits.peerSameComplaintIntervalMs) return;
+    this.#remember(complaint, now);
+    this.#complainedAt = now;
+    this.#observer.log("warn", event, fields);
+  }
+
+  #remember(complaint: string, now: number): void {
+    this.#complaints.delete(complaint);
+    this.#complaints.set(complaint, now);
+    const [oldest] = this.#complaints.keys();
+    if (this.#complaints.size > limits.peerComplaintsMax && oldest !== undefined) {
+      this.#complaints.delete(oldest);
+    }
+  }
+}

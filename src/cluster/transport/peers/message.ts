@@ -1,0 +1,55 @@
+import type { Addressed, Entry, PeerMessage as LogMessage } from "#cluster/raft";
+
+/**
+ * A request between servers that is not about the log's entries: bootstrap, adding a server,
+ * forwarded appends. Method and payload are defined by the caller.
+ */
+export interface Call extends Addressed {
+  readonly kind: "call";
+  /** Repeated in the reply. */
+  readonly call: number;
+  /** u16. */
+  readonly method: number;
+  readonly payload: Uint8Array;
+}
+
+export interface Reply extends Addressed {
+  readonly kind: "reply";
+  readonly call: number;
+  /** u16; 0 means success. */
+  readonly status: number;
+  readonly payload: Uint8Array;
+}
+
+/** All messages between replicas after the handshake. */
+export type PeerMessage = LogMessage | Call | Reply;
+
+/** The wire format of entries and markers, which is that of the log's files. */
+export interface LogWire {
+  /** The size of the header before a payload. */
+  readonly headerBytes: number;
+  /** Writes the header of `entry` at `at`. The payload follows unchanged. */
+  writeHeader(into: Uint8Array, at: number, entry: Entry): void;
+  /** Reads and verifies the entry at `at`, and returns its end. Throws `ProglogError`. */
+  read(bytes: Uint8Array, at: number): { readonly entry: Entry; readonly end: number };
+  /** Encodes the data of a snapshot. */
+  encodeMarker(data: unknown): Uint8Array;
+  /** Throws `ProglogError`. */
+  decodeMarker(bytes: Uint8Array): unknown;
+}
+
+/** A peer has a connection for each channel and direction, so that heartbeats never wait behind large messages. */
+export type Channel = "control" | "data";
+
+const DATA: ReadonlySet<string> = new Set([
+  "appendEntries",
+  "appendEntriesResponse",
+  "installSnapshot",
+  "propose",
+]);
+
+/** `control`: heartbeats, votes and reads. `data`: appends, catch-up, repair and calls. */
+export function channelOf(message: PeerMessage): Channel {
+  if (message.kind !== "raft") return "data";
+  return DATA.has(message.message.kind) ? "data" : "control";
+}

@@ -1,0 +1,118 @@
+import type { Duplex } from "node:stream";
+import { ProglogError } from "#base";
+import type { Clock } from "#base";
+import * as limits from "../limits.ts";
+import { FrameReader } from "./frame.ts";
+import type { Frame } from "./frame.ts";
+import { decodeAnswer, encodeHello } from "./hello.ts";
+import type { Hello, HelloAnswer } from "./hello.ts";
+import { isPing, pingFrame } from "./raft-codec.ts";
+
+export interface OutgoingDeps {
+  readonly socket: Duplex;
+  readonly hello: Hello;
+  readonly clock: Clock;
+  readonly onAnswer: (answer: HelloAnswer) => void;
+  /** Called when the connection accepts frames again. */
+  readonly onDrain: () => void;
+  /** Called once, with a reason for the log. */
+  readonly onEnd: (reason: string) => void;
+}
+
+/**
+ * A connection opened by this server. It sends a hello, receives the answer, and then sends
+ * messages. It receives only pongs; without them, a dead connection would look open for up to 15
+ * minutes.
+ */
+export class OutgoingConnection {
+  readonly #deps: OutgoingDeps;
+  readonly #reader = new FrameReader(limits.peerHelloBytesMax);
+  #answered = false;
+  #pingsUnanswered = 0;
+  #cancelTimer: () => void;
+  #reason: string | undefined;
+
+  constructor(deps: OutgoingDeps) {
+    this.#deps = deps;
+    const { socket, hello, clock } = deps;
+    this.#cancelTimer = clock.after(limits.handshakeTimeoutMs, () =>
+      this.cut("no answer within the time limit"),
+    );
+    socket.on("data", (chunk: Buffer) => this.#read(chunk));
+    socket.on("drain", () => deps.onDrain());
+    socket.on("error", (error) => this.cut(error.message));
+    socket.on("end", () => this.cut("closed by the peer"));
+    socket.on("close", () => {
+      this.#cancelTimer();
+      deps.onEnd(this.#reason ?? "closed");
+    });
+    this.write(encodeHello(hello));
+  }
+
+  /** Whether a frame can be written without exceeding the socket's buffer. */
+  get isWritable(): boolean {
+    const { socket } = this.#deps;
+    return socket.writable && !socket.writableNeedDrain;
+  }
+
+  /** The bytes in the socket's buffer that the kernel has not accepted yet. */
+  get waitingBytes(): number {
+    return this.#deps.socket.writableLength;
+  }
+
+  /** Frames of the same event loop turn are sent with one write. */
+  write({ parts }: Frame): void {
+    const { socket } = this.#deps;
+    if (socket.writableCorked === 0) {
+      socket.cork();
+      process.nextTick(() => socket.uncork());
+    }
+    for (const part of parts) socket.write(part);
+  }
+
+  cut(reason: string): void {
+    this.#reason ??= reason;
+    this.#deps.socket.destroy();
+  }
+
+  #read(chunk: Buffer): void {
+    if (this.#reason !== undefined) return;
+    try {
+      for (const body of this.#reader.read(chunk)) this.#take(body);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      this.cut(error.message);
+    }
+  }
+
+  #take(body: Uint8Array): void {
+    if (this.#answered) {
+      if (!isPing(body, "pong"))
+        throw new ProglogError("UNAVAILABLE", "the peer sent an unexpected message");
+      this.#pingsUnanswered = 0;
+      return;
+    }
+    this.#answered = true;
+    const answer = decodeAnswer(body);
+    this.#cancelTimer();
+    this.#deps.onAnswer(answer);
+    if (answer.kind === "refused") this.cut(`refused (${answer.refusal}): ${answer.text}`);
+    else this.#ping();
+  }
+
+  /**
+   * Counts unanswered pings instead of time, so that a pause of this process is not mistaken for a
+   * silent peer.
+   */
+  #ping(): void {
+    this.#cancelTimer = this.#deps.clock.after(limits.peerPingIntervalMs, () => {
+      if (this.#pingsUnanswered >= limits.peerPingsMissedMax) {
+        this.cut("no answer to pings");
+        return;
+      }
+      this.#pingsUnanswered += 1;
+      this.write(pingFrame("ping"));
+      this.#ping();
+    });
+  }
+}

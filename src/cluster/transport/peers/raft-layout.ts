@@ -1,0 +1,53 @@
+import type { MessageKind } from "#cluster/raft";
+
+/** The format of a message kind, in addition to the common fields. */
+export interface Layout {
+  /** Its number on the wire; never reused. */
+  readonly code: number;
+  /** The names of its u64 fields, in order. */
+  readonly numbers: readonly string[];
+  /** The field that is stored as bit 1 of the flags. */
+  readonly flag?: string;
+  /** The content after the numbers. */
+  readonly tail?: "entries" | "snapshot";
+}
+
+/** The formats of all messages of the core. The type requires one for every kind. */
+export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
+  requestVote: { code: 16, numbers: ["lastIndex", "lastTerm"], flag: "transfer" },
+  requestVoteResponse: { code: 17, numbers: [], flag: "rejected" },
+  requestPreVote: { code: 18, numbers: ["lastIndex", "lastTerm"] },
+  requestPreVoteResponse: { code: 19, numbers: [], flag: "rejected" },
+  appendEntries: {
+    code: 20,
+    numbers: ["previousIndex", "previousTerm", "commit", "damageId", "repairIndex"],
+    tail: "entries",
+  },
+  appendEntriesResponse: {
+    code: 21,
+    numbers: ["index", "hintIndex", "hintTerm", "damageId"],
+    flag: "rejected",
+  },
+  heartbeat: { code: 22, numbers: ["commit", "readRound"] },
+  heartbeatResponse: { code: 23, numbers: ["readRound", "damageId"] },
+  installSnapshot: { code: 24, numbers: [], tail: "snapshot" },
+  timeoutNow: { code: 25, numbers: [] },
+  propose: { code: 26, numbers: [], tail: "entries" },
+  readIndex: { code: 27, numbers: ["readId"] },
+  readIndexResponse: { code: 28, numbers: ["readId", "index"] },
+  transferLeadership: { code: 29, numbers: ["target"] },
+};
+
+/** The numbers of messages that are not from the core. */
+export const OTHER_CODES = {
+  ping: 1,
+  pong: 2,
+  fetchEntries: 48,
+  fetchedEntries: 49,
+  call: 50,
+  reply: 51,
+} as const;
+
+export const RAFT_KINDS: ReadonlyMap<number, MessageKind> = new Map(
+  Object.entries(RAFT_LAYOUTS).map(([kind, { code }]) => [code, kind as MessageKind]),
+);

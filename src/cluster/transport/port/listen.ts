@@ -1,0 +1,94 @@
+/** Opens the TCP ports that clients use. */
+import { once } from "node:events";
+import { createServer } from "node:net";
+import type { AddressInfo, Server, Socket } from "node:net";
+import { formatAddress } from "#base";
+import type { Observer } from "#base";
+import * as limits from "../limits.ts";
+import { bindError } from "./address.ts";
+
+/**
+ * The address of `localhost` that a bound address leaves out. Clients choose among the addresses of a
+ * name, librdkafka at random, and some do not try a second one. `::` includes IPv4. An address such
+ * as 127.0.0.2 has no entry, so that servers on several of those can have the same port.
+ */
+const OTHER_LOOPBACK: Readonly<Record<string, string>> = {
+  "127.0.0.1": "::1",
+  "0.0.0.0": "::1",
+  "::1": "127.0.0.1",
+};
+
+/** The codes of a machine that does not have an address, such as one without IPv6. */
+const NO_SUCH_ADDRESS: readonly unknown[] = ["EADDRNOTAVAIL", "EAFNOSUPPORT", "EPROTONOSUPPORT"];
+
+/** The event for a port that has only one of the addresses of `localhost`. */
+export const LOOPBACK_INCOMPLETE = "listener.loopback-incomplete";
+
+export interface ListenOptions {
+  readonly host: string;
+  /** 0 for a port that is free on all addresses. */
+  readonly port: number;
+  /** Names the listener in errors. */
+  readonly purpose?: string;
+  readonly observer: Pick<Observer, "log">;
+  /** Receives the connections of all addresses. */
+  readonly accept: (socket: Socket) => void;
+}
+
+export interface OpenPort {
+  /** The address that was asked for, with the chosen port. */
+  readonly address: AddressInfo;
+  /** Accepts no new connections. Existing ones remain open. */
+  stop(): void;
+}
+
+/**
+ * Listens on `host`, and on the same port of the other address of `localhost`. If only the latter
+ * fails, the port opens with a warning. Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if `host` is not
+ * available.
+ */
+export async function openPort(options: ListenOptions): Promise<OpenPort> {
+  const { host, port, purpose, observer } = options;
+  for (let attempt = 1; ; attempt++) {
+    const first = await listen(host, port, options).catch((cause: unknown) => {
+      throw bindError(host, port, cause, purpose);
+    });
+    const address = first.address() as AddressInfo;
+    const other = OTHER_LOOPBACK[address.address];
+    const servers = [first];
+    try {
+      if (other !== undefined) servers.push(await listen(other, address.port, options));
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException;
+      if (code === "EADDRINUSE" && port === 0 && attempt < limits.freePortAttemptsMax) {
+        first.close();
+        continue;
+      }
+      if (!NO_SUCH_ADDRESS.includes(code)) {
+        const missing = formatAddress(other ?? "", address.port);
+        const problem =
+          code === "EADDRINUSE"
+            ? `another program uses ${missing}, so clients of localhost:${address.port} can reach that program`
+            : `cannot listen on ${missing} (${message}), so clients of localhost:${address.port} can fail`;
+        const own = formatAddress(other === "::1" ? "127.0.0.1" : "::1", address.port);
+        const reason = `${problem}: connect to ${own}, or choose another port`;
+        observer.log("warn", LOOPBACK_INCOMPLETE, { address: missing, reason });
+      }
+    }
+    const stop = (): void => {
+      for (const server of servers.splice(0)) server.close();
+    };
+    return { address, stop };
+  }
+}
+
+async function listen(host: string, port: number, options: ListenOptions): Promise<Server> {
+  const server = createServer({ noDelay: true }, options.accept);
+  server.listen(port, host);
+  await once(server, "listening");
+  // A failed accept (no file descriptors left) must not end the process.
+  server.on("error", (error) => {
+    options.observer.log("error", "listener.failed", { error: error.message });
+  });
+  return server;
+}

@@ -1,0 +1,364 @@
+import type { Server as HttpServer } from "node:http";
+import type { AddressInfo, Socket } from "node:net";
+import type { SecureContextOptions, TLSSocket } from "node:tls";
+import { assert, reportLimit, silentObserver, systemClock } from "#base";
+import type { Clock, Observer } from "#base";
+import * as limits from "../limits.ts";
+import { processSlots } from "./connection-slots.ts";
+import type { ConnectionSlots } from "./connection-slots.ts";
+import { openPort } from "./listen.ts";
+import type { OpenPort } from "./listen.ts";
+import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
+import type { Verdict } from "./sniff.ts";
+import { TlsListener } from "./tls-listener.ts";
+import type { TlsListenerOptions } from "./tls-listener.ts";
+import { addressOf } from "./tls-refusal.ts";
+import type { Refusal } from "./tls-refusal.ts";
+
+/** A protocol on the shared port. */
+export interface Protocol {
+  /** The ALPN name. */
+  readonly name: string;
+  /** Whether it is accepted even if clients use all available connections. */
+  readonly isEssential?: boolean | undefined;
+  /** Closes connections without a request. */
+  readonly closeIdle?: (() => void) | undefined;
+  /** Checks the first bytes. Called again with more bytes while the result is "maybe". */
+  sniff(bytes: Uint8Array): Verdict;
+  /** Receives the connection; its first bytes are still unread. */
+  accept(socket: Socket): void;
+}
+
+/** The protocol of gRPC. `accept` receives sockets with HTTP/2. */
+export function http2Protocol(accept: (socket: Socket) => void, closeIdle?: () => void): Protocol {
+  return { name: "h2", sniff: sniffHttp2, accept, closeIdle };
+}
+
+/** HTTP/1.1, for a server that does not listen itself. */
+export function http1Protocol(server: HttpServer): Protocol {
+  // Starts the timeout checks of the server, which otherwise begin when it listens.
+  server.emit("listening");
+  return {
+    name: "http/1.1",
+    sniff: sniffHttp1,
+    accept: (socket) => void server.emit("connection", socket),
+    closeIdle: () => server.closeIdleConnections(),
+  };
+}
+
+export interface MuxOptions {
+  /** An address of `localhost` stands for both, see `openPort`. */
+  readonly host: string;
+  /** 0 for any free port. */
+  readonly port: number;
+  /** Checked in this order. */
+  readonly protocols: readonly Protocol[];
+  readonly connectionsMax?: number;
+  /** Counts the connections of all ports. Default: the slots of the process. */
+  readonly slots?: ConnectionSlots;
+  /** The maximum number of connections whose protocol is not known yet. */
+  readonly handshakesMax?: number;
+  readonly clock?: Clock;
+  readonly observer?: Observer;
+  /** If undefined, the port does not use TLS. */
+  readonly tls?: TlsListenerOptions | undefined;
+}
+
+/**
+ * One TCP port for several protocols. The protocol is determined by the first bytes of a connection
+ * or by its TLS handshake. Connections with an unknown protocol, or without one within
+ * `limits.handshakeTimeoutMs`, are closed.
+ */
+export class Mux implements AsyncDisposable {
+  #port: OpenPort | undefined;
+  readonly #sockets = new Set<Socket>();
+  readonly #protocols: readonly Protocol[];
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #refusals: RefusalLog;
+  readonly #tls: TlsListener | undefined;
+  readonly #connectionsMax: number;
+  readonly #handshakesMax: number;
+  readonly #slots: ConnectionSlots;
+  #leaveSlots: (() => void) | undefined;
+  readonly #undecided = new Map<string, Socket>();
+  #fullToldAt = Number.NEGATIVE_INFINITY;
+
+  private constructor(options: MuxOptions) {
+    this.#protocols = options.protocols;
+    this.#clock = options.clock ?? systemClock;
+    this.#observer = options.observer ?? silentObserver;
+    this.#refusals = new RefusalLog(this.#observer, this.#clock);
+    this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
+    this.#slots = options.slots ?? processSlots();
+    this.#connectionsMax = options.connectionsMax ?? limits.connectionsMax;
+    this.#tls =
+      options.tls &&
+      new TlsListener(options.tls, {
+        names: options.protocols.map(({ name }) => name),
+        onSecure: (socket) => this.#route(socket),
+        onRefused: (refusal) => this.#refusals.refused(refusal),
+      });
+  }
+
+  /** Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available. */
+  static async listen(options: MuxOptions): Promise<Mux> {
+    const mux = new Mux(options);
+    const { host, port } = options;
+    const accept = (socket: Socket): void => mux.#take(socket);
+    mux.#port = await openPort({ host, port, observer: mux.#observer, accept });
+    mux.#leaveSlots = mux.#slots.onFull(() => mux.#closeIdle());
+    return mux;
+  }
+
+  get address(): AddressInfo {
+    assert(this.#port !== undefined, "a port is returned only after it is open");
+    return this.#port.address;
+  }
+
+  /** The number of open connections, including those without a known protocol. */
+  get connections(): number {
+    return this.#sockets.size;
+  }
+
+  /** Sets the certificates for new handshakes. Existing connections are not affected. */
+  renew(context: SecureContextOptions): void {
+    this.#tls?.renew(context);
+  }
+
+  /** Accepts no new connections. Existing ones remain open. */
+  stop(): void {
+    this.#leaveSlots?.();
+    this.#port?.stop();
+  }
+
+  /** Closes all connections. */
+  async close(): Promise<void> {
+    this.stop();
+    const closed = [...this.#sockets].map(
+      (socket) => new Promise((resolve) => socket.on("close", resolve)),
+    );
+    for (const socket of this.#sockets) socket.destroy();
+    await Promise.all(closed);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #take(socket: Socket): void {
+    // A connection may fail at any time, whichever component has it. This is not an error of the
+    // server.
+    socket.on("error", () => undefined);
+    if (this.#sockets.size >= this.#connectionsMax) {
+      socket.destroy();
+      this.#refused("too many connections");
+      reportLimit(this.#observer, "connections", undefined);
+      return;
+    }
+    if (!this.#slots.take(socket)) {
+      socket.destroy();
+      this.#refusedFull();
+      return;
+    }
+    this.#sockets.add(socket);
+    const key = endOf(socket);
+    this.#undecided.set(key, socket);
+    socket.on("close", () => {
+      this.#sockets.delete(socket);
+      if (this.#undecided.get(key) === socket) this.#undecided.delete(key);
+    });
+    this.#makeRoom();
+    if (this.#tls === undefined) this.#sniff(socket);
+    else this.#tls.take(socket);
+  }
+
+  #makeRoom(): void {
+    if (this.#undecided.size <= this.#handshakesMax) return;
+    this.#closeOldestUndecided();
+    this.#refused("too many connections that say nothing");
+  }
+
+  /** Frees file descriptors for a new connection. */
+  #closeIdle(): void {
+    if (this.#undecided.size > limits.handshakesSpared) {
+      this.#closeOldestUndecided();
+      this.#refusedFull();
+    }
+    for (const { closeIdle } of this.#protocols) closeIdle?.();
+  }
+
+  /** The connection that has been silent for longest is the least likely to be used. */
+  #closeOldestUndecided(): void {
+    const [oldest] = this.#undecided.values();
+    oldest?.destroy();
+  }
+
+  /**
+   * Assigns a connection after its TLS handshake. If the client selected no protocol, the first
+   * bytes determine it.
+   */
+  #route(socket: TLSSocket): void {
+    socket.on("error", () => undefined);
+    const protocol = this.#protocols.find(({ name }) => name === socket.alpnProtocol);
+    if (protocol === undefined) this.#sniff(socket);
+    else this.#give(socket, protocol);
+  }
+
+  #sniff(socket: Socket): void {
+    new Sniffing(socket, this.#protocols, this.#clock, {
+      onDecided: (protocol) => this.#give(socket, protocol),
+      onRefused: (reason, peer) => this.#refusals.refused({ reason, peer }),
+    }).begin();
+  }
+
+  #give(socket: Socket, protocol: Protocol): void {
+    this.#undecided.delete(endOf(socket));
+    if (this.#slots.isFull && protocol.isEssential !== true) {
+      socket.destroy();
+      this.#refusedFull();
+      return;
+    }
+    protocol.accept(socket);
+  }
+
+  #refusedFull(): void {
+    reportLimit(this.#observer, "connections", undefined);
+    this.#refused("clients use all file descriptors that they may use");
+    if (this.#clock.monotonic() - this.#fullToldAt < limits.shortageLogIntervalMs) return;
+    this.#fullToldAt = this.#clock.monotonic();
+    this.#observer.log("warn", "connections.full", {
+      max: this.#slots.max,
+      remedy: "raise the limit of open files (ulimit -n, LimitNOFILE)",
+    });
+  }
+
+  #refused(reason: string): void {
+    this.#refusals.refused({ reason });
+  }
+}
+
+const NO_TLS_HERE =
+  "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n\r\nThis port does not use TLS.\n";
+
+interface Outcome {
+  readonly onDecided: (protocol: Protocol) => void;
+  /** `peer` is the client's address, if the operator can fix the problem. */
+  readonly onRefused: (reason: string, peer?: string) => void;
+}
+
+/** Determines the protocol of a new connection. */
+class Sniffing {
+  readonly #socket: Socket;
+  readonly #protocols: readonly Protocol[];
+  readonly #outcome: Outcome;
+  readonly #cancelTimeout: () => void;
+  #bytes: Buffer = Buffer.alloc(0);
+
+  constructor(socket: Socket, protocols: readonly Protocol[], clock: Clock, outcome: Outcome) {
+    this.#socket = socket;
+    this.#protocols = protocols;
+    this.#outcome = outcome;
+    this.#cancelTimeout = clock.after(limits.handshakeTimeoutMs, () => {
+      this.#refuse("no known protocol within the time limit");
+    });
+  }
+
+  begin(): void {
+    this.#socket.on("readable", this.#onReadable);
+    this.#socket.on("end", this.#onEnd);
+    this.#socket.on("close", this.#onEnd);
+  }
+
+  readonly #onReadable = (): void => {
+    const chunk = this.#socket.read() as Buffer | null;
+    if (chunk === null) return;
+    this.#bytes = this.#bytes.length === 0 ? chunk : Buffer.concat([this.#bytes, chunk]);
+    let undecided = false;
+    for (const protocol of this.#protocols) {
+      const verdict = protocol.sniff(this.#bytes);
+      if (verdict === "yes") {
+        this.#handOver(protocol);
+        return;
+      }
+      undecided ||= verdict === "maybe";
+    }
+    if (undecided) return;
+    if (sniffTls(this.#bytes) === "no") this.#refuse("an unknown protocol");
+    else {
+      const peer = addressOf(this.#socket);
+      // Any answer without TLS tells the client the reason; OpenSSL reports a wrong version number.
+      this.#socket.write(NO_TLS_HERE);
+      this.#refuse("the client uses TLS, and this port does not", peer);
+    }
+  };
+
+  readonly #onEnd = (): void => {
+    this.#refuse("it was closed before its protocol was known");
+  };
+
+  #handOver(protocol: Protocol): void {
+    this.#finish();
+    this.#socket.unshift(this.#bytes);
+    this.#outcome.onDecided(protocol);
+  }
+
+  #refuse(reason: string, peer?: string): void {
+    this.#finish();
+    this.#socket.destroySoon();
+    this.#outcome.onRefused(reason, peer);
+  }
+
+  #finish(): void {
+    this.#cancelTimeout();
+    this.#socket.off("readable", this.#onReadable);
+    this.#socket.off("end", this.#onEnd);
+    this.#socket.off("close", this.#onEnd);
+  }
+}
+
+/** Identifies a connection by its addresses, with or without TLS around it. */
+function endOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress ?? ""} ${remotePort ?? 0} ${localAddress ?? ""}`;
+}
+
+/**
+ * Counts and logs refused connections. Those with a client's address are warnings: at most one per
+ * address and reason within `limits.refusalsLogIntervalMs`, and at most `limits.refusalsLoggedMax`
+ * in total. The others have the level debug.
+ */
+export class RefusalLog {
+  readonly #observer: Observer;
+  readonly #clock: Clock;
+  readonly #logged = new Set<string>();
+  #sinceMs = -Infinity;
+  /** The number of warnings omitted since the last one. */
+  #omitted = 0;
+
+  constructor(observer: Observer, clock: Clock) {
+    this.#observer = observer;
+    this.#clock = clock;
+  }
+
+  refused({ reason, peer }: Refusal): void {
+    this.#observer.count("connections_refused_total");
+    if (peer === undefined) {
+      this.#observer.log("debug", "connection.refused", { reason });
+      return;
+    }
+    const nowMs = this.#clock.monotonic();
+    if (nowMs - this.#sinceMs >= limits.refusalsLogIntervalMs) {
+      this.#sinceMs = nowMs;
+      this.#logged.clear();
+    }
+    const key = `${peer.replace(/:\d+$/, "")} ${reason}`;
+    if (this.#logged.has(key) || this.#logged.size >= limits.refusalsLoggedMax) {
+      this.#omitted += 1;
+      return;
+    }
+    this.#logged.add(key);
+    const omitted = this.#omitted === 0 ? undefined : this.#omitted;
+    this.#omitted = 0;
+    this.#observer.log("warn", "connection.refused", { reason, peer, omitted });
+  }
+}

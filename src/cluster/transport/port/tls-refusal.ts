@@ -1,0 +1,85 @@
+import type { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { formatAddress } from "#base";
+import * as limits from "../limits.ts";
+
+/** Why a connection was refused. */
+export interface Refusal {
+  readonly reason: string;
+  /**
+   * `address:port` of the client, if the operator can fix the problem. Undefined for frequent
+   * harmless cases: port scans, and health checks that only connect.
+   */
+  readonly peer?: string | undefined;
+}
+
+/** Problems of client certificates, by Node's verification codes. */
+const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: "has expired",
+  CERT_NOT_YET_VALID: "is not valid yet",
+  INVALID_PURPOSE: "is not for clients; issue a client certificate",
+  CERT_SIGNATURE_FAILURE: "has a wrong signature",
+};
+const UNKNOWN_AUTHORITY = "is signed by an authority that this server does not trust";
+
+/** Problems of handshakes, by OpenSSL's codes. */
+const HANDSHAKE_PROBLEMS: readonly (readonly [code: RegExp, reason: string])[] = [
+  [
+    /PEER_DID_NOT_RETURN_A_CERTIFICATE/,
+    "the client has no certificate, and this port requires one",
+  ],
+  [
+    /HTTP_REQUEST|WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG|BAD_RECORD_TYPE/,
+    "the client does not use TLS, and this port requires it",
+  ],
+  [/UNSUPPORTED_PROTOCOL|ALERT_PROTOCOL_VERSION/, "the client does not support TLS 1.3"],
+  [/NO_APPLICATION_PROTOCOL/, "the client and this port have no protocol in common (ALPN)"],
+  [
+    /NO_SHARED_CIPHER|NO_SUITABLE_(?:KEY_SHARE|GROUPS)/,
+    "the client and this port have no cipher or curve in common",
+  ],
+  [
+    /ALERT_(?:UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_\w+|UNSUPPORTED_CERTIFICATE)/,
+    "the client does not accept this server's certificate",
+  ],
+];
+
+/** The reason for a failed TLS handshake. `socket` may already be closed. */
+export function tlsRefusal(error: Error, socket: TLSSocket): Refusal {
+  const { code = "" } = error as NodeJS.ErrnoException;
+  // Node's types declare an `Error`, but the value is the code of the failed verification.
+  const certificate = socket.authorizationError as unknown;
+  const client = clientOf(socket);
+  const peer = client === undefined ? "unknown" : addressOf(client);
+  if (typeof certificate === "string") {
+    const problem = CERTIFICATE_PROBLEMS[certificate] ?? UNKNOWN_AUTHORITY;
+    return { reason: `the client's certificate ${problem} (${certificate})`, peer };
+  }
+  const known = HANDSHAKE_PROBLEMS.find(([pattern]) => pattern.test(code));
+  if (known !== undefined) return { reason: known[1], peer };
+  if (code === "ECONNRESET" && (client?.bytesRead ?? 0) > 0) {
+    const reason =
+      "the client closed the connection during the TLS handshake; it may not trust this server's certificate or its name";
+    return { reason, peer };
+  }
+  return { reason: `no TLS: ${wordsOf(error)}` };
+}
+
+export function addressOf({ remoteAddress = "unknown", remotePort = 0 }: Socket): string {
+  return formatAddress(remoteAddress, remotePort);
+}
+
+/**
+ * The connection below TLS, from a private field of Node, because a closed TLS socket no longer has
+ * the client's address. If a later version of Node changes this, the address is "unknown", and a
+ * test fails.
+ */
+function clientOf(socket: TLSSocket): Socket | undefined {
+  return (socket as unknown as { readonly _parent?: Socket })._parent;
+}
+
+/** The library's message, shortened to one line. It contains no secrets. */
+function wordsOf(error: Error): string {
+  const { code } = error as NodeJS.ErrnoException;
+  return (code ?? error.message).replaceAll(/[^ -~]+/g, " ").slice(0, limits.errorTextCharsMax);
+}

@@ -1,1 +1,0 @@
-export * from "../log/limits.ts";

@@ -1,0 +1,157 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { GroupSummary, ProglogError } from "#base";
+import { notCoordinating } from "#groups/kafka/driver";
+import type { GroupService } from "#groups/kafka/driver";
+import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server/service";
+import { ConsumerSource } from "./consumer-source.ts";
+import { unknownGroup } from "./errors.ts";
+import { ELEMENT_BYTES } from "./group-source.ts";
+import type { Answered, Asked, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
+import { KafkaSource } from "./kafka-source.ts";
+import * as limits from "./limits.ts";
+import type { DecodeAssignment } from "./progress.ts";
+import { listReaders } from "./readers.ts";
+import { byText, Firsts } from "./top-n.ts";
+
+export interface GroupAdminOptions {
+  readonly topics: Topics;
+  readonly kafka: GroupService;
+  readonly consumers: ConsumerControl;
+  readonly decodeAssignment: DecodeAssignment;
+}
+
+/** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
+const SEARCH_TIME_SHARE = 0.8;
+
+/** The groups of both kinds, for one command. */
+interface Sources {
+  readonly all: readonly GroupSource[];
+  /** Why the groups of consumers are not among them. */
+  readonly damage: ProglogError | undefined;
+  /** Whether this server has led since it has read them. Otherwise, they are incomplete. */
+  readonly areCurrent: () => boolean;
+}
+
+/**
+ * Answers the commands of operators about the groups of consumers and of Kafka's clients, on the leader.
+ * They reject with `UNKNOWN_GROUP`, with `GROUP_IN_USE` if a change needs a group without members, and with
+ * `NOT_LEADER` if nothing was changed because another server leads. With `access`, they reject with
+ * `PERMISSION_DENIED` for a group that the client may not use, and a list has only the others.
+ */
+export class GroupAdmin {
+  readonly #options: GroupAdminOptions;
+
+  constructor(options: GroupAdminOptions) {
+    this.#options = options;
+  }
+
+  list(
+    { prefix = "", after, limit }: Asked<"list">,
+    access?: CallAccess,
+  ): Promise<Answered<"list">> {
+    return this.#withSources(access, async ({ all, damage, areCurrent }) => {
+      const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
+      // One more shows whether there are more.
+      const first = new Firsts<{ name: string; source: GroupSource }>(count + 1, (a, b) =>
+        byText(a.name, b.name),
+      );
+      let seen = 0;
+      for (const source of all) {
+        for (const name of source.names) {
+          if (++seen % limits.groupElementsPerTurn === 0) await nextTurn();
+          const isWanted = (after === undefined || name > after) && name.startsWith(prefix);
+          if (isWanted && source.isListed(name)) first.add({ name, source });
+        }
+      }
+      const found = first.take();
+      const groups: GroupSummary[] = [];
+      let bytes = 0;
+      let taken = 0;
+      for (const { name, source } of found) {
+        bytes += ELEMENT_BYTES + Buffer.byteLength(name);
+        if (groups.length === count || (bytes > limits.groupAnswerBytesMax && groups.length > 0))
+          break;
+        taken += 1;
+        const summary = await source.summary(name);
+        if (summary !== undefined) groups.push(summary);
+      }
+      // If groups were deleted meanwhile, there may be more behind the last one that was found.
+      const more = taken < found.length || (found.length > count && groups.length > 0);
+      if (!areCurrent()) throw notCoordinating();
+      return { groups, more, ...(damage && { problem: damage.message }) };
+    });
+  }
+
+  async readers(
+    { topics: names = [] }: Asked<"readers">,
+    access?: CallAccess,
+  ): Promise<Answered<"readers">> {
+    return this.#withSources(access, async ({ all, damage, areCurrent }) => {
+      const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
+      const answer = await listReaders(all, topics);
+      if (!areCurrent()) throw notCoordinating();
+      return { ...answer, ...(damage && { problem: damage.message }) };
+    });
+  }
+
+  /** Passes a command about one group to the source that has its name. */
+  async ask<Name extends GroupCommand>(
+    command: Name,
+    request: Asked<Name>,
+    access: CallAccess | undefined,
+  ): Promise<Answered<Name>> {
+    const { group, topic }: { group: string; topic?: string | undefined } = request;
+    if (topic) access?.check(topic);
+    return this.#withSources(access, ({ all, damage, areCurrent }) => {
+      if (!areCurrent()) throw notCoordinating();
+      const source: GroupCommands | undefined = all.find((each) => each.has(group));
+      if (source !== undefined) return source[command](request);
+      const isListed = (name: string): boolean =>
+        all.some((each) => each.has(name) && each.isListed(name));
+      const refusal = access?.groupRefusal(group, undefined);
+      throw refusal ?? damage ?? unknownGroup(group, namesIn(all), isListed);
+    });
+  }
+
+  async #withSources<Answer>(
+    access: CallAccess | undefined,
+    work: (sources: Sources) => Promise<Answer>,
+  ): Promise<Answer> {
+    const { topics, kafka, consumers, decodeAssignment } = this.#options;
+    // A server that forwards the command gives up, and offsets must not change after it has said so.
+    const searchEndMs = performance.now() + limits.controlTimeoutMs * SEARCH_TIME_SHARE;
+    // A former leader does not have the latest commits.
+    await topics.readBarrier();
+    const { table, damage } = await consumersOf(consumers);
+    return kafka.use((groups) => {
+      const command = { topics, access, searchEndMs };
+      const hasPort = kafka.running !== undefined;
+      return work({
+        all: [
+          new KafkaSource(command, groups, { hasPort, decodeAssignment }),
+          ...(table === undefined ? [] : [new ConsumerSource(command, table)]),
+        ],
+        damage,
+        areCurrent: () => groups.coordinator.table === groups.table && consumers.table === table,
+      });
+    });
+  }
+}
+
+/** The groups of consumers, or why they cannot be read. Kafka's groups do not depend on them. */
+async function consumersOf(
+  consumers: ConsumerControl,
+): Promise<{ table?: ConsumerTable; damage?: ProglogError }> {
+  if (consumers.damage !== undefined) return { damage: consumers.damage };
+  return consumers.loaded().then(
+    (table) => ({ table }),
+    (error: unknown) => {
+      if (consumers.damage === undefined) throw error;
+      return { damage: consumers.damage };
+    },
+  );
+}
+
+function* namesIn(sources: readonly GroupSource[]): Generator<string, void> {
+  for (const source of sources) yield* source.names;
+}

@@ -1,0 +1,255 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { GroupSummary, GroupTopic, TopicState } from "#base";
+import { CONSUMER } from "#groups/kafka/core";
+import type {
+  ConsumerDescription,
+  ConsumerKey,
+  ConsumerSummary,
+  ConsumerTable,
+  GroupClaims,
+} from "#server/service";
+import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
+import { AnswerBudget } from "./group-source.ts";
+import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import * as limits from "./limits.ts";
+import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
+import { byText } from "./top-n.ts";
+
+/**
+ * The groups of consumers. Each topic of a name is a group of its own, so a client sees and changes those
+ * for whose topic it has the permission. Another client cannot hide them by using the same name.
+ */
+export class ConsumerSource implements GroupSource {
+  readonly kind = "consumer";
+  readonly #command: CommandContext;
+  readonly #table: ConsumerTable;
+  #steps = 0;
+
+  constructor(command: CommandContext, table: ConsumerTable) {
+    this.#command = command;
+    this.#table = table;
+  }
+
+  get names(): Iterable<string> {
+    return this.#table.names;
+  }
+
+  has(name: string): boolean {
+    return this.#table.topicsOf(name).length > 0;
+  }
+
+  isListed(name: string): boolean {
+    return this.#table.topicsOf(name).some((topic) => this.#allows(topic));
+  }
+
+  async summary(name: string): Promise<GroupSummary | undefined> {
+    const groups: ConsumerSummary[] = [];
+    for (const topic of this.#visibleTopics(name)) {
+      if (++this.#steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      const group = this.#table.summary({ group: name, topic });
+      if (group !== undefined) groups.push(group);
+    }
+    const owner = groups[0]?.owner;
+    if (owner === undefined) return undefined;
+    return {
+      name,
+      kind: "consumer",
+      state: stateOf(groups),
+      members: sum(groups, ({ workers }) => workers.length),
+      lagRecords: sum(groups, ({ lagRecords }) => lagRecords),
+      owner: groups.every((each) => each.owner === owner) ? owner : "",
+      sizeBytes: sum(groups, ({ sizeBytes }) => sizeBytes),
+      waitingLanes: sum(groups, ({ waitingLanes }) => waitingLanes),
+      deadRecords: sum(groups, ({ deadRecords }) => deadRecords),
+    };
+  }
+
+  readersOf({ name }: TopicState): Iterable<string> {
+    return this.#allows(name) ? this.#table.namesReading(name) : [];
+  }
+
+  lagsOf(group: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
+    const lagIn = (topic: string): number => this.#table.summary({ group, topic })?.lagRecords ?? 0;
+    return Promise.resolve(new Map(topics.map(({ name }) => [name, lagIn(name)])));
+  }
+
+  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
+    const permitted = this.#permittedTopics(name);
+    const lanesMax = Math.ceil(limits.groupLanesShownMax / permitted.length);
+    const groups: ConsumerDescription[] = [];
+    for (const topic of permitted) {
+      if (++this.#steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      const group = this.#table.describe({ group: name, topic }, lanesMax);
+      if (group !== undefined) groups.push(group);
+    }
+    if (groups.length === 0) throw unknownGroup(name);
+    const all = groups.flatMap((group) => group.partitions);
+    const first = all.slice(0, limits.groupPartitionsShownMax);
+    const partitions = new AnswerBudget().take(first, ({ topic, problem }) => [topic, problem]);
+    const budget = new AnswerBudget();
+    const topics = budget
+      .take(groups, ({ topic, deadTopic }) => [topic, deadTopic])
+      .map((group) => topicOf(group, budget));
+    const omittedLanes = sum(groups, (group) => group.omittedLanes);
+    return {
+      name,
+      kind: "consumer",
+      state: stateOf(groups),
+      protocolType: CONSUMER,
+      lagRecords: sum(groups, ({ lagRecords }) => lagRecords),
+      members: [],
+      topics,
+      partitions,
+      omitted: budget.omitted + omittedLanes + all.length - partitions.length,
+    };
+  }
+
+  async reset(request: Asked<"reset">): Promise<Answered<"reset">> {
+    const key = this.#keyOf(request);
+    const { group, topic } = key;
+    const { partition, to, order } = request;
+    if (to === "none") {
+      if (partition !== undefined || order !== undefined) {
+        throw unsuitable(
+          group,
+          "can only be deleted for a whole topic: give no partition and no order",
+        );
+      }
+      await this.#table.delete(key);
+      return { topic, partitions: [] };
+    }
+    if (to === undefined && partition !== undefined) {
+      throw unsuitable(
+        group,
+        "has one order for all partitions: give no partition, or a position too",
+      );
+    }
+    const { topics } = this.#command;
+    const offsets =
+      to === undefined
+        ? []
+        : await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
+    const before = new Map(
+      this.#table.describe(key, 0)?.partitions.map((each) => [each.partition, each.committed]),
+    );
+    await this.#table.reset({ group, topic, offsets, order });
+    const after =
+      to === undefined
+        ? [...before]
+        : offsets.map((each) => [each.partition, each.offset] as const);
+    return {
+      topic,
+      partitions: after.map(([number, newOffset]) => ({
+        partition: number,
+        oldOffset: before.get(number) ?? null,
+        newOffset,
+      })),
+    };
+  }
+
+  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
+    await this.#table.delete(this.#keyOf({ group }));
+    return {};
+  }
+
+  async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
+    const key = this.#keyOf(request);
+    // The client's workers get the records of that topic, which may be another client's.
+    this.#command.access?.check(this.#deadTopicOf(key));
+    return { topic: key.topic, records: await this.#table.redrive(key) };
+  }
+
+  async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
+    const key = this.#keyOf(request);
+    const { offset, redriven = false } = request;
+    const deadTopic = this.#deadTopicOf(key);
+    const topic = redriven ? deadTopic : key.topic;
+    const partition = request.partition ?? this.#partitionOfLane(key, topic, offset);
+    await this.#table.skip(key, { topic, partition, offset });
+    return { deadTopic };
+  }
+
+  /** Throws unless only one partition can be meant. */
+  #partitionOfLane(key: ConsumerKey, topic: string, offset: number): number {
+    const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
+    if (count === 1) return 0;
+    const redriven = topic !== key.topic;
+    const lanes = this.#table.describe(key, Infinity)?.lanes ?? [];
+    const [lane, other] = lanes.filter(
+      (each) => each.redriven === redriven && each.offset === offset,
+    );
+    if (lane !== undefined && other === undefined) return lane.partition;
+    const where = lane === undefined ? "none" : "several";
+    throw unsuitable(
+      key.group,
+      `has a lane at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
+    );
+  }
+
+  #deadTopicOf(key: ConsumerKey): string {
+    const deadTopic = this.#table.summary(key)?.deadTopic;
+    if (deadTopic === undefined) throw unknownGroup(key.group);
+    return deadTopic;
+  }
+
+  /** The one group that a command means. Throws unless the client may use it. */
+  #keyOf({ group, topic }: Asked<"redrive">): ConsumerKey {
+    const permitted = this.#permittedTopics(group);
+    if (!topic && permitted.length > 1) throw severalTopics(group, permitted);
+    const found = topic ? permitted.find((each) => each === topic) : permitted[0];
+    if (found === undefined) throw notReading(group, topic ?? "", permitted);
+    return { group, topic: found };
+  }
+
+  /** Throws, and logs the denial, if there is none. */
+  #permittedTopics(name: string): readonly string[] {
+    const visible = this.#visibleTopics(name);
+    const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
+    const refusal = this.#command.access?.groupRefusal(name, claimsOf(decisive));
+    if (refusal !== undefined) throw refusal;
+    if (visible.length === 0) throw unknownGroup(name);
+    return visible;
+  }
+
+  #visibleTopics(name: string): string[] {
+    return this.#table
+      .topicsOf(name)
+      .filter((topic) => this.#allows(topic))
+      .sort(byText);
+  }
+
+  #allows(topic: string): boolean {
+    return this.#command.access?.allowsToSee(claimsOf([topic])) ?? true;
+  }
+}
+
+function claimsOf(topics: readonly string[]): GroupClaims {
+  return { topics: [topics], owner: "", isTaken: true };
+}
+
+/** In Kafka's words, which the list has for the other groups. */
+function stateOf(groups: readonly ConsumerSummary[]): string {
+  return groups.some(({ workers }) => workers.length > 0) ? "Stable" : "Empty";
+}
+
+function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): number {
+  return items.reduce((total, item) => total + valueOf(item), 0);
+}
+
+function topicOf(group: ConsumerDescription, budget: AnswerBudget): GroupTopic {
+  // Lanes get room before workers, because they show what is wrong.
+  const lanes = budget.take(group.lanes, ({ worker, error }) => [worker, error]);
+  return {
+    topic: group.topic,
+    order: group.order,
+    workers: budget.take(group.workers, (worker) => [worker]),
+    lagRecords: group.lagRecords,
+    leasedRecords: group.leasedRecords,
+    waitingLanes: group.waitingLanes,
+    deadTopic: group.deadTopic,
+    deadRecords: group.deadRecords,
+    ...(group.deadKeptMs !== undefined && { deadKeptMs: group.deadKeptMs }),
+    skippedRecords: group.skippedRecords,
+    lanes,
+  };
+}

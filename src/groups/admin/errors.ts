@@ -1,0 +1,133 @@
+/** The errors of commands about consumer groups. */
+import { nearest, ProglogError } from "#base";
+import { GROUP_ERROR } from "#groups/kafka/core";
+import * as limits from "./limits.ts";
+
+/** More groups, and longer names, are not compared with an unknown name, because it takes too long. */
+const COMPARED_MAX = 200;
+const COMPARED_CHARS_MAX = 100;
+/** The topics in a message. */
+const NAMED_MAX = 10;
+
+/** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
+export function unknownGroup(
+  name: string,
+  names: Iterable<string> = [],
+  isShown: (name: string) => boolean = () => true,
+): ProglogError {
+  const similar = similarTo(name, names, isShown);
+  const hint = similar === undefined ? "" : `; did you mean ${JSON.stringify(similar)}?`;
+  return new ProglogError("UNKNOWN_GROUP", `there is no consumer group ${quoted(name)}${hint}`, {
+    details: { group: shortened(name), ...(similar !== undefined && { similar }) },
+    notAppended: true,
+  });
+}
+
+function similarTo(
+  name: string,
+  names: Iterable<string>,
+  isShown: (name: string) => boolean,
+): string | undefined {
+  if (name.length > COMPARED_CHARS_MAX) return undefined;
+  const known: string[] = [];
+  for (const each of names) {
+    if (known.length === COMPARED_MAX) return undefined;
+    if (each !== "" && each.length <= COMPARED_CHARS_MAX) known.push(each);
+  }
+  return nearest(name, known.filter(isShown));
+}
+
+/** `hasPort`: the leader has a Kafka port, by which members can leave. */
+function groupInUse(name: string, hasPort: boolean): ProglogError {
+  const hint = hasPort
+    ? "stop its consumers first, and wait until their sessions have ended"
+    : "this server has no Kafka port, so they cannot leave: transfer the leadership to one that has";
+  return new ProglogError(
+    "GROUP_IN_USE",
+    `the consumer group ${quoted(name)} has members: ${hint}`,
+    {
+      details: { group: shortened(name) },
+      notAppended: true,
+    },
+  );
+}
+
+export function withoutOffsets(name: string, topic: string): ProglogError {
+  const text = `the consumer group ${quoted(name)} has no committed offsets there: see proglog group describe`;
+  return new ProglogError("INVALID_ARGUMENT", text, {
+    details: { group: shortened(name), topic },
+    notAppended: true,
+  });
+}
+
+/** A command that does not fit its group. `problem` continues the name of the group. */
+export function unsuitable(name: string, problem: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", `the consumer group ${quoted(name)} ${problem}`, {
+    details: { group: shortened(name) },
+    notAppended: true,
+  });
+}
+
+export function severalTopics(name: string, topics: readonly string[]): ProglogError {
+  return unsuitable(name, `reads several topics, so name one with --topic: ${listed(topics)}`);
+}
+
+/** `topics`: those of the name that the client may see. */
+export function notReading(name: string, topic: string, topics: readonly string[]): ProglogError {
+  const hint = topics.length === 0 ? "" : `; it reads ${listed(topics)}`;
+  const text = `the consumer group ${quoted(name)} does not read ${quoted(topic)}${hint}`;
+  return new ProglogError("UNKNOWN_GROUP", text, {
+    details: { group: shortened(name), topic: shortened(topic) },
+    notAppended: true,
+  });
+}
+
+export function searchTooLong(topic: string, partition: number): ProglogError {
+  const reached = `partition ${partition} of ${topic}`;
+  const text = `the search by time has reached only ${reached}, and no offset was changed: try again, or reset one partition at a time`;
+  return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true, details: { reached } });
+}
+
+/** The error for a code of the coordinator; undefined if there is none. */
+export function errorOf(code: number, name: string, hasPort: boolean): ProglogError | undefined {
+  switch (code) {
+    case GROUP_ERROR.none:
+      return undefined;
+    case GROUP_ERROR.unknownMember:
+    case GROUP_ERROR.groupNotEmpty:
+    case GROUP_ERROR.subscribedToTopic:
+      return groupInUse(name, hasPort);
+    case GROUP_ERROR.groupDenied:
+      return new ProglogError(
+        "PERMISSION_DENIED",
+        `the consumer group ${quoted(name)} now reads a topic that the client may not consume`,
+        { notAppended: true },
+      );
+    case GROUP_ERROR.groupNotFound:
+      return unknownGroup(name);
+    case GROUP_ERROR.invalidCommitSize:
+      return new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "there is no room for more committed offsets: delete consumer groups that are not needed",
+        { notAppended: true },
+      );
+    default:
+      return new ProglogError(
+        "UNAVAILABLE",
+        `the leader has changed or cannot append (Kafka's error ${code}), so the outcome is unknown: look at the group, and repeat the command if it had no effect`,
+      );
+  }
+}
+
+function listed(topics: readonly string[]): string {
+  const more = topics.length > NAMED_MAX ? ` and ${topics.length - NAMED_MAX} more` : "";
+  return topics.slice(0, NAMED_MAX).join(", ") + more;
+}
+
+function shortened(name: string): string {
+  return name.slice(0, limits.topicNameCharsMax);
+}
+
+function quoted(name: string): string {
+  return JSON.stringify(shortened(name));
+}

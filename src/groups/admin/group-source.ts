@@ -1,0 +1,76 @@
+/** What the two kinds of groups have in common for the commands of operators. */
+import type { ControlMethods, GroupKind, GroupSummary, TopicState } from "#base";
+import type { CallAccess, Topics } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** The method that each command answers. */
+interface Methods {
+  list: ControlMethods["ListGroups"];
+  readers: ControlMethods["ListReaders"];
+  describe: ControlMethods["DescribeGroup"];
+  reset: ControlMethods["ResetGroup"];
+  delete: ControlMethods["DeleteGroup"];
+  redrive: ControlMethods["RedriveGroup"];
+  skip: ControlMethods["SkipRecord"];
+}
+
+export type Asked<Name extends keyof Methods> = Methods[Name]["request"];
+export type Answered<Name extends keyof Methods> = Methods[Name]["response"];
+
+/** The commands about one group. */
+export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
+
+/** What a source knows about the command that it answers. */
+export interface CommandContext {
+  readonly topics: Topics;
+  /** Undefined if every client has all permissions. */
+  readonly access: CallAccess | undefined;
+  /** When a search by time gives up, by `performance.now()`. */
+  readonly searchEndMs: number;
+}
+
+/** Each one checks the permission of its client. */
+export type GroupCommands = {
+  readonly [Name in GroupCommand]: (request: Asked<Name>) => Promise<Answered<Name>>;
+};
+
+/** The groups of one kind, for one command of one client. */
+export interface GroupSource extends GroupCommands {
+  /** Also those that the client may not see. */
+  readonly names: Iterable<string>;
+  has(name: string): boolean;
+  /** Whether a list for the client has the group. */
+  isListed(name: string): boolean;
+  /** Undefined if the group is gone. */
+  summary(name: string): Promise<GroupSummary | undefined>;
+  readonly kind: GroupKind;
+  /** The groups that read a topic. The client may see those of them that are listed. */
+  readersOf(topic: TopicState): Iterable<string>;
+  /** The lag of a group in these topics, by their names. */
+  lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>>;
+}
+
+/** The size of an element of an answer without its texts. */
+export const ELEMENT_BYTES = 32;
+
+/** Half of an answer, which lists fill in the order of the calls. */
+export class AnswerBudget {
+  /** The elements that did not fit. */
+  omitted = 0;
+  #leftBytes = limits.groupAnswerBytesMax / 2;
+
+  /** The first elements whose texts fit. */
+  take<Element>(
+    elements: readonly Element[],
+    textsOf: (element: Element) => readonly (string | null)[],
+  ): readonly Element[] {
+    const end = elements.findIndex((element) => {
+      this.#leftBytes -= ELEMENT_BYTES;
+      for (const text of textsOf(element)) this.#leftBytes -= Buffer.byteLength(text ?? "");
+      return this.#leftBytes < 0;
+    });
+    if (end < 0) return elements;
+    this.omitted += elements.length - end;
+    return elements.slice(0, end);
+  }
+}

@@ -1,0 +1,225 @@
+import type { GroupMember, GroupPartition, GroupSummary, TopicState } from "#base";
+import { notCoordinating } from "#groups/kafka/driver";
+import type { Coordinator, GroupClient, LoadedGroups } from "#groups/kafka/driver";
+import type { GroupDescription, GroupTable } from "#groups/kafka/core";
+import { errorOf, unknownGroup, unsuitable, withoutOffsets } from "./errors.ts";
+import { AnswerBudget } from "./group-source.ts";
+import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import * as limits from "./limits.ts";
+import { positionOf, ProgressReader } from "./progress.ts";
+import type { DecodeAssignment, Progress } from "./progress.ts";
+import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
+import { byText, Firsts } from "./top-n.ts";
+
+/** The generation of clients that are no members. */
+const NO_GENERATION = -1;
+
+export interface KafkaSourceOptions {
+  /** Whether members can leave by a Kafka port of this server. */
+  readonly hasPort: boolean;
+  readonly decodeAssignment: DecodeAssignment;
+}
+
+/** The groups of Kafka's clients. A client needs the permission for all topics of a group. */
+export class KafkaSource implements GroupSource {
+  readonly kind = "kafka";
+  readonly #command: CommandContext;
+  readonly #coordinator: Coordinator;
+  readonly #table: GroupTable;
+  readonly #hasPort: boolean;
+  readonly #progress: ProgressReader;
+
+  constructor(command: CommandContext, groups: LoadedGroups, options: KafkaSourceOptions) {
+    this.#command = command;
+    this.#coordinator = groups.coordinator;
+    this.#table = groups.table;
+    this.#hasPort = options.hasPort;
+    this.#progress = new ProgressReader(command.topics, groups.table, options.decodeAssignment);
+  }
+
+  get names(): Iterable<string> {
+    return this.#coordinator.names();
+  }
+
+  has(name: string): boolean {
+    return this.#coordinator.has(name);
+  }
+
+  isListed(name: string): boolean {
+    return this.#coordinator.isListedFor(name, this.#command.access);
+  }
+
+  async summary(name: string): Promise<GroupSummary | undefined> {
+    const group = this.#coordinator.describe(name);
+    if (group === undefined) return undefined;
+    let lagRecords = 0;
+    await this.#progress.forEach(name, (each) => (lagRecords += each.lagRecords));
+    return {
+      name,
+      kind: "kafka",
+      state: group.groupState,
+      members: group.members.length,
+      lagRecords,
+      owner: this.#table.owner(name),
+      sizeBytes: this.#table.bytesOf(name),
+      waitingLanes: 0,
+      deadRecords: 0,
+    };
+  }
+
+  readersOf({ id }: TopicState): Iterable<string> {
+    return this.#table.groupIdsIn(id);
+  }
+
+  async lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
+    const lags = new Map<string, number>();
+    const add = ({ topic, lagRecords }: Progress): void =>
+      void lags.set(topic, (lags.get(topic) ?? 0) + lagRecords);
+    await this.#progress.forEach(name, add, new Set(topics.map(({ id }) => id)));
+    return lags;
+  }
+
+  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
+    const group = await this.#permitted(name);
+    const first = new Firsts<GroupPartition>(
+      limits.groupPartitionsShownMax,
+      (a, b) => byText(a.topic, b.topic) || a.partition - b.partition,
+    );
+    let count = 0;
+    let lagRecords = 0;
+    const isStable = group.groupState === "Stable";
+    await this.#progress.forEach(name, (progress) => {
+      count += 1;
+      lagRecords += progress.lagRecords;
+      const { topic, partition, committed, end } = progress;
+      const member = isStable ? progress.member : null;
+      first.add({
+        topic,
+        partition,
+        committed,
+        end,
+        lagRecords: progress.lagRecords,
+        member,
+        problem: null,
+      });
+    });
+    const members = new AnswerBudget().take<GroupMember>(
+      group.members.map((member) => ({
+        id: member.memberId,
+        instanceId: member.groupInstanceId,
+        clientId: member.clientId,
+        clientHost: member.clientHost,
+      })),
+      ({ id, instanceId, clientId, clientHost }) => [id, instanceId, clientId, clientHost],
+    );
+    const partitions = new AnswerBudget().take(first.take(), ({ topic, member }) => [
+      topic,
+      member,
+    ]);
+    const omitted = group.members.length - members.length + count - partitions.length;
+    const { groupState: state, protocolType } = group;
+    return {
+      name,
+      kind: "kafka",
+      state,
+      protocolType,
+      lagRecords,
+      members,
+      topics: [],
+      partitions,
+      omitted,
+    };
+  }
+
+  async reset({ group, topic, partition, to, order }: Asked<"reset">): Promise<Answered<"reset">> {
+    await this.#permitted(group);
+    if (order !== undefined || to === undefined) throw onlyConsumers(group, "order");
+    if (!topic)
+      throw unsuitable(group, "belongs to Kafka's clients, so name its topic with --topic");
+    if (to === "none") return this.#deleteOffsets(group, topic, partition);
+    const { topics } = this.#command;
+    const offsets = await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
+    const partitions = offsets.map((each) => ({
+      partition: each.partition,
+      oldOffset: positionOf(this.#table.offset(group, each)),
+      newOffset: each.offset,
+    }));
+    // The coordinator refuses this while the group has members.
+    const { errorCodes } = await this.#coordinator.handle<"commit">(
+      group,
+      {
+        kind: "commit",
+        version: 0,
+        generationId: NO_GENERATION,
+        memberId: "",
+        instanceId: null,
+        offsets: offsets.map((each) => ({ leaderEpoch: -1, metadata: "", ...each })),
+      },
+      this.#client,
+    );
+    this.#throwFirstError(errorCodes, group);
+    return { topic, partitions };
+  }
+
+  async #deleteOffsets(
+    group: string,
+    topic: string,
+    partition: number | undefined,
+  ): Promise<Answered<"reset">> {
+    const partitions = partitionsOf(this.#command.topics, topic, partition)
+      .map((each) => ({ topic, topicId: each.topicId, partition: each.partition }))
+      .filter((each) => this.#table.offset(group, each) !== undefined);
+    if (partitions.length === 0) throw withoutOffsets(group, topic);
+    const { errorCode, errorCodes } = await this.#coordinator.handle<"deleteOffsets">(
+      group,
+      { kind: "deleteOffsets", partitions },
+      this.#client,
+    );
+    this.#throwFirstError([errorCode, ...errorCodes], group);
+    return { topic, partitions: [] };
+  }
+
+  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
+    await this.#permitted(group);
+    const request = { kind: "delete" } as const;
+    const { errorCode } = await this.#coordinator.handle<"delete">(group, request, this.#client);
+    this.#throwFirstError([errorCode], group);
+    return {};
+  }
+
+  async redrive({ group }: Asked<"redrive">): Promise<never> {
+    await this.#permitted(group);
+    throw onlyConsumers(group, "dead letters");
+  }
+
+  skip(request: Asked<"skip">): Promise<never> {
+    return this.redrive(request);
+  }
+
+  /** Rejects unless the group exists and the client may use it. */
+  async #permitted(name: string): Promise<GroupDescription> {
+    const refusal = await this.#coordinator.refusalToRead(name, this.#command.access);
+    if (refusal !== undefined) throw refusal;
+    if (this.#coordinator.table !== this.#table) throw notCoordinating();
+    const group = this.has(name) ? this.#coordinator.describe(name) : undefined;
+    if (group === undefined) throw unknownGroup(name);
+    return group;
+  }
+
+  get #client(): GroupClient {
+    const { access } = this.#command;
+    return { subject: access?.caller.subject ?? "", access };
+  }
+
+  #throwFirstError(codes: readonly number[], group: string): void {
+    const error = errorOf(codes.find((code) => code !== 0) ?? 0, group, this.#hasPort);
+    if (error !== undefined) throw error;
+  }
+}
+
+function onlyConsumers(group: string, what: string): Error {
+  return unsuitable(
+    group,
+    `belongs to Kafka's clients, so it has no ${what}: reset its offsets instead`,
+  );
+}

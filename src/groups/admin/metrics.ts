@@ -1,0 +1,124 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { textPrefix } from "#base";
+import type { Labels, Observer } from "#base";
+import type { GroupTable } from "#groups/kafka/core";
+import type { ConsumerControl, ConsumerSummary, ConsumerTable, Topics } from "#server/service";
+import * as limits from "./limits.ts";
+import { ProgressReader } from "./progress.ts";
+import type { DecodeAssignment } from "./progress.ts";
+import { byText, Firsts } from "./top-n.ts";
+
+export interface GroupMetricsOptions {
+  readonly topics: Topics;
+  /** The offsets of Kafka's clients; undefined while another server coordinates their groups. */
+  readonly table: () => GroupTable | undefined;
+  readonly consumers: Pick<ConsumerControl, "table">;
+  readonly decodeAssignment: DecodeAssignment;
+  readonly observer: Observer;
+}
+
+/** Each gauge, with its value for a group of consumers. Kafka's groups have only the lag. */
+const GAUGES = {
+  consumer_group_lag_records: ({ lagRecords }) => lagRecords,
+  consumer_group_leased_records: ({ leasedRecords }) => leasedRecords,
+  consumer_group_waiting_lanes: ({ waitingLanes }) => waitingLanes,
+  consumer_group_dead_records: ({ deadRecords }) => deadRecords,
+  consumer_group_oldest_age_seconds: ({ oldestAgeMs }) => oldestAgeMs / 1_000,
+} satisfies Record<string, (group: ConsumerSummary) => number>;
+
+type Gauge = keyof typeof GAUGES;
+const NAMES = Object.keys(GAUGES) as readonly Gauge[];
+
+interface Sample {
+  readonly group: string;
+  readonly topic: string;
+  readonly value: number;
+}
+
+type Largest = Readonly<Record<Gauge, Firsts<Sample>>>;
+
+/**
+ * The gauges for each group and topic. There may be 100,000 committed offsets, so they are summed up in
+ * steps. Each gauge has series only for its own largest values, so that a large lag of some groups does
+ * not hide the dead letters of another one.
+ */
+export class GroupMetrics {
+  readonly #options: GroupMetricsOptions;
+  readonly #shown = new Map<Gauge, ReadonlyMap<string, Labels>>();
+  #running: Promise<void> | undefined;
+
+  constructor(options: GroupMetricsOptions) {
+    this.#options = options;
+  }
+
+  /** Updates the gauges. Calls at the same time share the work. */
+  update(): Promise<void> {
+    this.#running ??= this.#update().finally(() => {
+      this.#running = undefined;
+    });
+    return this.#running;
+  }
+
+  async #update(): Promise<void> {
+    const options = this.#options;
+    const kafka = options.table();
+    const consumers = options.consumers.table;
+    const largest = Object.fromEntries(
+      NAMES.map((name) => [name, new Firsts<Sample>(limits.groupLagSeriesMax, byValue)]),
+    ) as Largest;
+    if (kafka !== undefined) await this.#addKafka(kafka, largest.consumer_group_lag_records);
+    if (consumers !== undefined) await addConsumers(consumers, largest);
+    // The next leader reports them if this server was deposed meanwhile.
+    const isCurrent = options.table() === kafka && options.consumers.table === consumers;
+    for (const name of NAMES) this.#show(name, isCurrent ? largest[name].take() : []);
+  }
+
+  async #addKafka(table: GroupTable, lags: Firsts<Sample>): Promise<void> {
+    const { topics, decodeAssignment } = this.#options;
+    const progress = new ProgressReader(topics, table, decodeAssignment);
+    for (const groupId of table.groupIds) {
+      const group = textPrefix(groupId, limits.groupLabelCharsMax);
+      const sums = new Map<string, number>();
+      await progress.forEach(groupId, ({ topic, lagRecords }) => {
+        sums.set(topic, (sums.get(topic) ?? 0) + lagRecords);
+      });
+      for (const [topic, value] of sums) lags.add({ group, topic, value });
+    }
+  }
+
+  #show(name: Gauge, samples: readonly Sample[]): void {
+    const { observer } = this.#options;
+    const before = this.#shown.get(name);
+    const shown = new Map<string, Labels>();
+    const values = new Map<Labels, number>();
+    for (const { group, topic, value } of samples) {
+      const key = `${topic}/${group}`;
+      const labels = shown.get(key) ?? before?.get(key) ?? { group, topic };
+      shown.set(key, labels);
+      values.set(labels, (values.get(labels) ?? 0) + value);
+    }
+    // Those that are gone come first, because the number of series is limited.
+    for (const [key, labels] of before ?? []) {
+      if (!shown.has(key)) observer.gauge(name, undefined, labels);
+    }
+    for (const [labels, value] of values) observer.gauge(name, value, labels);
+    this.#shown.set(name, shown);
+  }
+}
+
+async function addConsumers(table: ConsumerTable, largest: Largest): Promise<void> {
+  let steps = 0;
+  for (const group of table.names) {
+    for (const topic of table.topicsOf(group)) {
+      if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      const summary = table.summary({ group, topic });
+      if (summary === undefined) continue;
+      for (const name of NAMES) largest[name].add({ group, topic, value: GAUGES[name](summary) });
+    }
+  }
+}
+
+/** The largest value first. Equal ones have a fixed order, so that the choice does not change. */
+function byValue(a: Sample, b: Sample): number {
+  return b.value - a.value || byText(a.group, b.group) || byText(a.topic, b.topic);
+}

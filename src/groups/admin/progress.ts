@@ -1,0 +1,103 @@
+/** The partitions of consumer groups: how far behind the group is, and which member has them. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { TopicPartition } from "#base";
+import { CONSUMER } from "#groups/kafka/core";
+import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/core";
+import type { Topics } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** The partitions in the assignment of a member; of a malformed one, those before the fault. */
+export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
+
+export interface Progress extends TopicPartition {
+  /** Null if the group has no position in the partition. */
+  readonly committed: number | null;
+  readonly end: number;
+  /** The records from the position on that can still be read; all of them without a position. */
+  readonly lagRecords: number;
+  /** The id of the member that got it in the last rebalance. */
+  readonly member: string | null;
+}
+
+/** The position in a committed offset. Clients commit negative ones to start again by their own rule. */
+export function positionOf(stored: { readonly offset: number } | undefined): number | null {
+  return stored === undefined || stored.offset < 0 ? null : stored.offset;
+}
+
+/** Computes the progress of groups from memory. It lets others run, because there may be 100,000 partitions. */
+export class ProgressReader {
+  readonly #topics: Topics;
+  readonly #table: GroupTable;
+  readonly #decodeAssignment: DecodeAssignment;
+  #steps = 0;
+
+  constructor(topics: Topics, table: GroupTable, decodeAssignment: DecodeAssignment) {
+    this.#topics = topics;
+    this.#table = table;
+    this.#decodeAssignment = decodeAssignment;
+  }
+
+  /** Visits each existing partition in which the group has a position or a member, once. Default: of all topics. */
+  async forEach(
+    groupId: string,
+    visit: (progress: Progress) => void,
+    topicIds?: ReadonlySet<number>,
+  ): Promise<void> {
+    if (this.#isTurnOver()) await nextTurn();
+    const visited = new Set<string>();
+    const visitOnce = (place: GroupPartition, member: string | null): void => {
+      const key = `${place.topicId}/${place.partition}`;
+      const progress = visited.has(key) ? undefined : this.#progressOf(groupId, place, member);
+      if (progress === undefined) return;
+      visited.add(key);
+      visit(progress);
+    };
+    // The table keeps the assignments during a rebalance, so the lag does not drop meanwhile.
+    const isConsumer = this.#table.protocolType(groupId) === CONSUMER;
+    const members = isConsumer ? this.#table.group(groupId)?.members : undefined;
+    for (const { id, assignment } of members ?? []) {
+      for (const { topic, partition } of this.#decodeAssignment(assignment)) {
+        if (this.#isTurnOver()) await nextTurn();
+        const topicId = this.#topics.named(topic)?.id;
+        if (topicId === undefined || topicIds?.has(topicId) === false) continue;
+        visitOnce({ topicId, partition }, id);
+      }
+    }
+    for (const offset of this.#offsetsOf(groupId, topicIds)) {
+      if (this.#isTurnOver()) await nextTurn();
+      if (positionOf(offset) !== null) visitOnce(offset, null);
+    }
+  }
+
+  *#offsetsOf(groupId: string, topicIds?: ReadonlySet<number>): Generator<PartitionOffset, void> {
+    if (topicIds === undefined) yield* this.#table.offsets(groupId);
+    else for (const topicId of topicIds) yield* this.#table.offsetsIn(groupId, topicId);
+  }
+
+  #isTurnOver(): boolean {
+    return ++this.#steps % limits.groupElementsPerTurn === 0;
+  }
+
+  /** Undefined if there is no such partition. */
+  #progressOf(groupId: string, place: GroupPartition, member: string | null): Progress | undefined {
+    const { topicId, partition } = place;
+    const topic = this.#topics.withId(topicId)?.name;
+    const range = topic === undefined ? undefined : this.#rangeOf(topic, partition);
+    if (topic === undefined || range === undefined) return undefined;
+    const { lowestOffset, nextOffset: end } = range;
+    const committed = positionOf(this.#table.offset(groupId, place));
+    const lagRecords = this.#topics.countRecords(place, Math.max(lowestOffset, committed ?? 0));
+    return { topic, partition, committed, end, lagRecords, member };
+  }
+
+  /** From the list if possible: a reader for each of 100,000 partitions would stay in memory. */
+  #rangeOf(
+    topic: string,
+    partition: number,
+  ): { readonly lowestOffset: number; readonly nextOffset: number } | undefined {
+    const listed = this.#topics.listed.named(topic);
+    if (listed !== undefined) return listed.partitions[partition];
+    const reader = this.#topics.partition({ topic, partition });
+    return reader && { lowestOffset: reader.lowestOffset, nextOffset: reader.highWatermark };
+  }
+}

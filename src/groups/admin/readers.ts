@@ -1,0 +1,65 @@
+/** The groups that read some topics. The work depends on these topics, and not on how many others there are. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { TopicReader, TopicReaders, TopicState } from "#base";
+import { AnswerBudget } from "./group-source.ts";
+import type { GroupSource } from "./group-source.ts";
+import * as limits from "./limits.ts";
+import { byText, Firsts } from "./top-n.ts";
+
+interface Reader {
+  readonly topic: TopicState;
+  readonly group: string;
+  readonly source: GroupSource;
+}
+
+export async function listReaders(
+  sources: readonly GroupSource[],
+  topics: readonly TopicState[],
+): Promise<TopicReaders> {
+  const found: Reader[] = [];
+  const incomplete: string[] = [];
+  const budget = new AnswerBudget();
+  // The check of a group takes longer with each of its topics.
+  const listed = new Map<string, boolean>();
+  const isListed = (source: GroupSource, group: string): boolean => {
+    const key = `${source.kind} ${group}`;
+    if (!listed.has(key)) listed.set(key, source.isListed(group));
+    return listed.get(key) === true;
+  };
+  let steps = 0;
+  for (const topic of topics) {
+    const first = new Firsts<Reader>(limits.topicReadersListedMax, (a, b) =>
+      byText(a.group, b.group),
+    );
+    let count = 0;
+    for (const source of sources) {
+      for (const group of source.readersOf(topic)) {
+        if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
+        if (!isListed(source, group)) continue;
+        first.add({ topic, group, source });
+        count += 1;
+      }
+    }
+    const taken = budget.take(first.take(), ({ group }) => [topic.name, group]);
+    if (taken.length < count) incomplete.push(topic.name);
+    found.push(...taken);
+  }
+  return { readers: await withLags(found), incomplete };
+}
+
+/** Asks once for each group, because a Kafka group has one assignment for all its topics. */
+async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
+  const topicsOf = new Map<string, TopicState[]>();
+  for (const { group, topic } of found)
+    topicsOf.set(group, [...(topicsOf.get(group) ?? []), topic]);
+  const lagsOf = new Map<string, ReadonlyMap<string, number>>();
+  const readers: TopicReader[] = [];
+  for (const { topic, group, source } of found) {
+    const lags = lagsOf.get(group) ?? (await source.lagsOf(group, topicsOf.get(group) ?? []));
+    lagsOf.set(group, lags);
+    const lagRecords = lags.get(topic.name) ?? 0;
+    readers.push({ topic: topic.name, group, kind: source.kind, lagRecords });
+    if (readers.length % limits.groupElementsPerTurn === 0) await nextTurn();
+  }
+  return readers;
+}

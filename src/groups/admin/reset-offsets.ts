@@ -1,0 +1,71 @@
+/** The offsets that a reset gives to a group. */
+import { ProglogError } from "#base";
+import type { GroupPosition } from "#base";
+import { findPartition, firstAtTime } from "#server/service";
+import type { PartitionReader, Topics } from "#server/service";
+import { searchTooLong } from "./errors.ts";
+import type { CommandContext } from "./group-source.ts";
+
+export interface NewOffset {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** Rejects if the search for a time is not complete at the command's `searchEndMs`. */
+export async function offsetsAt(
+  partitions: readonly PartitionReader[],
+  to: GroupPosition,
+  command: CommandContext,
+): Promise<NewOffset[]> {
+  const offsets: NewOffset[] = [];
+  for (const log of partitions) {
+    const { topic, topicId, partition } = log;
+    offsets.push({ topicId, partition, offset: await offsetAt(log, to, command) });
+    if (to instanceof Date && performance.now() > command.searchEndMs)
+      throw searchTooLong(topic, partition);
+  }
+  return offsets;
+}
+
+/** One partition of a topic, or all of them. Throws `UNKNOWN_LOG`. */
+export function partitionsOf(
+  topics: Topics,
+  topic: string,
+  wanted: number | undefined,
+): PartitionReader[] {
+  const find = (partition: number): PartitionReader => findPartition(topics, { topic, partition });
+  if (wanted !== undefined) return [find(wanted)];
+  const length = topics.named(topic)?.partitionCount ?? 1;
+  return Array.from({ length }, (_, partition) => find(partition));
+}
+
+/** The offset of a position, as for a consumer that begins there. */
+async function offsetAt(
+  log: PartitionReader,
+  to: GroupPosition,
+  { access, searchEndMs: endMs }: CommandContext,
+): Promise<number> {
+  if (to === "start") return log.lowestOffset;
+  if (to === "end") return log.stableOffset;
+  if (to instanceof Date) {
+    // Records that are appended during the search must be read too.
+    const end = log.stableOffset;
+    const search = {
+      subject: access?.caller.subject ?? "",
+      isolation: "committed",
+      endMs,
+    } as const;
+    return (await firstAtTime(log, to.getTime(), search))?.offset ?? end;
+  }
+  const { topic, partition, lowestOffset: lowest, highWatermark: next } = log;
+  if (to >= lowest && to <= next) return to;
+  throw new ProglogError(
+    "OFFSET_OUT_OF_RANGE",
+    `partition ${partition} of ${topic} has no offset ${to}: give one from ${lowest} to ${next}, which is its end`,
+    {
+      details: { lowest: String(lowest), highest: String(next - 1), next: String(next) },
+      notAppended: true,
+    },
+  );
+}

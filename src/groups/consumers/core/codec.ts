@@ -1,0 +1,275 @@
+/**
+ * The records of `CONSUMERS_TOPIC`. A record has new values, not commands, so that reading it needs no
+ * decisions. Numbers are varints, and texts are those of `FieldWriter`.
+ *
+ * ```text
+ * record   version u8 · items
+ * 1 group    id · name · topic · topic id · owner · order u8 · epoch
+ * 2 deleted  id
+ * 3 source   group id · partition · cursor · skipped · redrive topic id · redrive to · cleared u8
+ * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease]
+ * 5 closed   key
+ * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
+ * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
+ * ```
+ *
+ * Lanes belong to the source before them. A lease without a worker has that of the lease before it.
+ *
+ * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
+ * a further record repeats the lane with the text. Without that record, only the text is missing.
+ */
+import { FieldReader, FieldWriter, ProglogError } from "#base";
+import type { ConsumerOrder } from "#base";
+import * as limits from "./limits.ts";
+import type {
+  GrantValue,
+  GroupValue,
+  LaneValue,
+  LeaseValue,
+  SourceValue,
+  StoredGroups,
+  StoredSource,
+} from "./values.ts";
+
+const VERSION = 1;
+/** Leaders of 0.3.0 show this text. */
+export const ERROR_APART = "the text of the error is not available";
+const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5 } as const;
+const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32 } as const;
+const FLAGS_KNOWN = 63;
+const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+
+/** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
+export const SOURCE_BYTES_MAX = 50;
+export const DELETED_BYTES_MAX = 9;
+/** The version, the key and the framing of the record with an error. */
+const ERROR_RECORD_BYTES_MAX = 64;
+
+export function groupBytesMax({ name, topic, owner }: GroupValue): number {
+  return 34 + name.length + topic.length + 3 * owner.length;
+}
+
+export function laneBytesMax({ error, lease }: LaneValue): number {
+  const { worker = "", requestId = "" } = lease?.grant ?? {};
+  const bytes = 92 + (lease === undefined ? 0 : 37 + 3 * (worker.length + requestId.length));
+  if (error === "") return bytes;
+  const textBytes = ERROR_APART.length + Math.min(3 * error.length, limits.laneErrorBytesMax);
+  return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
+}
+
+/** Writes one record. */
+export class StateWriter {
+  readonly #fields: FieldWriter;
+  #grant: GrantValue | undefined;
+
+  constructor(bytesExpected?: number) {
+    this.#fields = new FieldWriter(bytesExpected);
+    this.#fields.u8(VERSION);
+  }
+
+  group(group: GroupValue): void {
+    const fields = this.#fields;
+    fields.u8(ITEM.group);
+    fields.varint(group.id);
+    fields.shortText(group.name);
+    fields.shortText(group.topic);
+    fields.varint(group.topicId);
+    fields.text(group.owner);
+    fields.u8(ORDERS.indexOf(group.order));
+    fields.varint(group.epoch);
+  }
+
+  deleted(groupId: number): void {
+    this.#fields.u8(ITEM.deleted);
+    this.#fields.varint(groupId);
+  }
+
+  /** `isCleared`: the lanes of earlier records no longer exist. */
+  source(groupId: number, source: SourceValue, isCleared: boolean): void {
+    const fields = this.#fields;
+    fields.u8(ITEM.source);
+    fields.varint(groupId);
+    fields.varint(source.partition);
+    fields.varint(source.cursor);
+    fields.varint(source.skipped);
+    fields.varint(source.redriveTopicId);
+    fields.varint(source.redriveTo);
+    fields.u8(isCleared ? 1 : 0);
+  }
+
+  lane(lane: LaneValue, error: string = lane.error): void {
+    const fields = this.#fields;
+    const { lease, from } = lane;
+    const hasTrouble = isTroubled(lane);
+    let flags = (lane.hasFront ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
+    if (hasTrouble) flags |= FLAG.trouble;
+    if (lease !== undefined) {
+      flags |= FLAG.lease | (lease.isProbe ? FLAG.probe : 0);
+      if (lease.grant !== this.#grant) flags |= FLAG.grant;
+    }
+    fields.u8(ITEM.lane);
+    fields.varint(lane.key);
+    fields.u8(flags);
+    fields.varint(from);
+    fields.varint(lane.count);
+    fields.varint(lane.leasedTo - from);
+    fields.varint(lane.sinceMs);
+    if (hasTrouble) this.#trouble(lane, error);
+    if (lease !== undefined) this.#lease(lease, from);
+  }
+
+  closed(key: number): void {
+    this.#fields.u8(ITEM.closed);
+    this.#fields.varint(key);
+  }
+
+  finish(): Uint8Array {
+    return this.#fields.finishAsView();
+  }
+
+  #trouble(lane: LaneValue, error: string): void {
+    const fields = this.#fields;
+    fields.varint(lane.suspectTo);
+    fields.varint(lane.endedSerial);
+    fields.varint(lane.failures);
+    fields.varint(lane.expiries);
+    fields.varint(lane.expiredProbes);
+    fields.varint(lane.notBeforeMs);
+    fields.shortText(error);
+  }
+
+  #lease({ serial, from, to, grant }: LeaseValue, laneFrom: number): void {
+    const fields = this.#fields;
+    fields.varint(serial);
+    fields.varint(from - laneFrom);
+    fields.varint(to - laneFrom);
+    if (grant === this.#grant) return;
+    this.#grant = grant;
+    fields.shortText(grant.worker);
+    fields.shortText(grant.requestId);
+    fields.varint(grant.leaseMs);
+    fields.u8(grant.isEndless ? 1 : 0);
+  }
+}
+
+function isTroubled(lane: LaneValue): boolean {
+  const sum = lane.suspectTo + lane.endedSerial + lane.failures + lane.expiries;
+  return sum > 0 || lane.notBeforeMs !== 0 || lane.error !== "";
+}
+
+/**
+ * Applies the record at `offset`. Throws `UNSUPPORTED_FORMAT` for a record that this version does not
+ * understand: without it, finished records could be delivered again, or unfinished ones never.
+ */
+export function replay(groups: StoredGroups, record: Uint8Array, offset: number): void {
+  const fields = new FieldReader(record, (why) => unsupported(offset, why));
+  const version = fields.u8();
+  if (version !== VERSION) throw fields.malformed(`has the version ${version}`);
+  let source: StoredSource | undefined;
+  let grant: GrantValue | undefined;
+  while (!fields.isAtEnd) {
+    const item = fields.u8();
+    if (item === ITEM.group) {
+      const value = readGroup(fields);
+      const sources = groups.get(value.id)?.sources ?? new Map<number, StoredSource>();
+      groups.set(value.id, { value, sources });
+    } else if (item === ITEM.deleted) {
+      groups.delete(fields.varint());
+    } else if (item === ITEM.source) {
+      source = replaySource(groups, fields);
+    } else if (item === ITEM.lane && source !== undefined) {
+      const lane = readLane(fields, grant);
+      grant = lane.lease?.grant ?? grant;
+      const former = source.lanes.get(lane.key);
+      const isSame =
+        lane.error === ERROR_APART && former?.from === lane.from && former.error !== "";
+      source.lanes.set(lane.key, isSame ? { ...lane, error: former.error } : lane);
+    } else if (item === ITEM.closed && source !== undefined) {
+      source.lanes.delete(fields.varint());
+    } else {
+      throw fields.malformed(`has an unexpected item of the kind ${item}`);
+    }
+  }
+}
+
+function readGroup(fields: FieldReader): GroupValue {
+  const id = fields.varint();
+  const name = fields.shortText();
+  const topic = fields.shortText();
+  const topicId = fields.varint();
+  const owner = fields.text();
+  const order = ORDERS[fields.u8()];
+  if (order === undefined) throw fields.malformed("has an unknown order");
+  return { id, name, topic, topicId, owner, order, epoch: fields.varint() };
+}
+
+function replaySource(groups: StoredGroups, fields: FieldReader): StoredSource {
+  // If the group is unknown, its record was deleted after a rewrite, which has all its values again.
+  const sources = groups.get(fields.varint())?.sources;
+  const value: SourceValue = {
+    partition: fields.varint(),
+    cursor: fields.varint(),
+    skipped: fields.varint(),
+    redriveTopicId: fields.varint(),
+    redriveTo: fields.varint(),
+  };
+  const known = fields.u8() === 0 ? sources?.get(value.partition) : undefined;
+  const source = { value, lanes: known?.lanes ?? new Map<number, LaneValue>() };
+  sources?.set(value.partition, source);
+  return source;
+}
+
+function readLane(fields: FieldReader, previous: GrantValue | undefined): LaneValue {
+  const key = fields.varint();
+  const flags = fields.u8();
+  if (flags > FLAGS_KNOWN) throw fields.malformed("has a lane with unknown flags");
+  const hasTrouble = (flags & FLAG.trouble) !== 0;
+  const from = fields.varint();
+  return {
+    key,
+    from,
+    hasFront: (flags & FLAG.front) !== 0,
+    isDoomed: (flags & FLAG.doomed) !== 0,
+    count: fields.varint(),
+    leasedTo: from + fields.varint(),
+    sinceMs: fields.varint(),
+    suspectTo: hasTrouble ? fields.varint() : 0,
+    endedSerial: hasTrouble ? fields.varint() : 0,
+    failures: hasTrouble ? fields.varint() : 0,
+    expiries: hasTrouble ? fields.varint() : 0,
+    expiredProbes: hasTrouble ? fields.varint() : 0,
+    notBeforeMs: hasTrouble ? fields.varint() : 0,
+    error: hasTrouble ? fields.shortText() : "",
+    lease: (flags & FLAG.lease) === 0 ? undefined : readLease(fields, flags, from, previous),
+  };
+}
+
+function readLease(
+  fields: FieldReader,
+  flags: number,
+  laneFrom: number,
+  previous: GrantValue | undefined,
+): LeaseValue {
+  const serial = fields.varint();
+  const from = laneFrom + fields.varint();
+  const to = laneFrom + fields.varint();
+  const grant = (flags & FLAG.grant) === 0 ? previous : readGrant(fields);
+  if (grant === undefined) throw fields.malformed("has a lease without a worker");
+  return { serial, from, to, isProbe: (flags & FLAG.probe) !== 0, grant };
+}
+
+function readGrant(fields: FieldReader): GrantValue {
+  return {
+    worker: fields.shortText(),
+    requestId: fields.shortText(),
+    leaseMs: fields.varint(),
+    isEndless: fields.u8() !== 0,
+  };
+}
+
+function unsupported(offset: number, why: string): ProglogError {
+  return new ProglogError(
+    "UNSUPPORTED_FORMAT",
+    `record ${offset} of the consumers' state ${why}: a newer version of proglog may have written it, so upgrade this server`,
+  );
+}

@@ -1,0 +1,350 @@
+import { assert, limitError, type ProglogError, Quota } from "#base";
+import type { ConsumerOrder } from "#base";
+import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
+import { countSkipped, dropLane, isOpen, openLane, place } from "./lanes.ts";
+import { beginLease, endLease, grantFor } from "./leases.ts";
+import * as limits from "./limits.ts";
+import { resume } from "./offer.ts";
+import { expire } from "./results.ts";
+import { Changes, Context, Group, Source } from "./state.ts";
+import type { Lane, LaneLimits, Report } from "./state.ts";
+import { DEAD_LETTERS } from "./values.ts";
+import type { GroupValue, LaneValue, StoredGroups } from "./values.ts";
+
+/** The present: a monotonic time, the time since 1970, and the offset of the next record of the state. */
+export interface Moment {
+  readonly nowMs: number;
+  readonly wallMs: number;
+  readonly offset: number;
+}
+
+/** A record of the state with the error of the record at `offset`. The state is valid without it. */
+export interface StoredError {
+  readonly source: Source;
+  readonly offset: number;
+  readonly record: Uint8Array;
+}
+
+/** What the driver must commit before it answers. */
+export interface StateEntry {
+  readonly record: Uint8Array;
+  /** They follow `record`. */
+  readonly errors: readonly StoredError[];
+  readonly reports: ReadonlyMap<Group, Report>;
+}
+
+/**
+ * The table of all groups. The driver calls `begin`, makes changes while `changes.hasRoom`, and commits
+ * the result of `takeEntry`. If that fails, it discards this object and reads the stored groups again.
+ */
+export class Dispatcher {
+  readonly context: Context;
+  readonly groupQuota: Quota = new Quota(limits.consumerGroupsMax);
+  readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
+  /** By name and topic. */
+  readonly #groups = new Map<string, Map<string, Group>>();
+  /** The same by topic. */
+  readonly #readers = new Map<string, Set<Group>>();
+  /** The errors that this leader has stored. Each record of one takes a range if it is erased. */
+  readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
+  #lastId = 0;
+
+  constructor(laneLimits?: LaneLimits) {
+    this.context = new Context(laneLimits);
+  }
+
+  get names(): Iterable<string> {
+    return this.#groups.keys();
+  }
+
+  /** When `expire` has something to do; Infinity if never. */
+  get nextAtMs(): number {
+    return this.context.timers.firstAtMs;
+  }
+
+  get(name: string, topic: string): Group | undefined {
+    return this.#groups.get(name)?.get(topic);
+  }
+
+  named(name: string): Iterable<Group> {
+    return this.#groups.get(name)?.values() ?? [];
+  }
+
+  reading(topic: string): Iterable<Group> {
+    return this.#readers.get(topic) ?? [];
+  }
+
+  *all(): Generator<Group, void> {
+    for (const byTopic of this.#groups.values()) yield* byTopic.values();
+  }
+
+  begin({ nowMs, wallMs, offset }: Moment): void {
+    this.context.nowMs = nowMs;
+    this.context.wallMs = Math.floor(wallMs);
+    this.context.serial = offset + 1;
+  }
+
+  /** Takes over stored groups. The time of their leases begins again. Yields between steps. */
+  *restore(stored: StoredGroups): Generator<void, void> {
+    let count = 0;
+    for (const { value, sources } of stored.values()) {
+      const group = this.#add(value);
+      const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
+      this.#addSources(group, new Array<number>(partitions).fill(0));
+      for (const [partition, { value: values, lanes }] of sources) {
+        const source = group.sourceAt(partition);
+        assert(source !== undefined, "the partitions of a group are stored together");
+        source.cursor = values.cursor;
+        source.skipped = values.skipped;
+        source.redriveTopicId = values.redriveTopicId;
+        source.redriveTo = values.redriveTo;
+        if (++count % limits.restoredLanesPerTurn === 0) yield;
+        for (const lane of lanes.values()) {
+          restoreLane(source, lane);
+          if (++count % limits.restoredLanesPerTurn === 0) yield;
+        }
+      }
+    }
+  }
+
+  /** `cursors` has an offset for each partition. Throws `RESOURCE_EXHAUSTED`. */
+  create(value: Omit<GroupValue, "id">, cursors: readonly number[]): Group {
+    assert(this.get(value.name, value.topic) === undefined, "a group is created once");
+    if (!this.groupQuota.admits(value.owner, 1)) throw noRoom(value, "groups");
+    if (!this.partitionQuota.admits(value.owner, cursors.length)) throw noRoom(value, "partitions");
+    const { name, topic, topicId, owner, order, epoch } = value;
+    const group = this.#add({ id: this.#lastId + 1, name, topic, topicId, owner, order, epoch });
+    this.#addSources(group, cursors);
+    this.#changeWhole(group);
+    return group;
+  }
+
+  /** Follows a topic that has got further partitions. Throws `RESOURCE_EXHAUSTED`. */
+  grow(group: Group, partitionCount: number): void {
+    const more = partitionCount - group.partitions.length;
+    if (more <= 0) return;
+    if (!this.partitionQuota.admits(group.owner, more)) throw noRoom(group, "partitions");
+    this.#addSources(group, new Array<number>(more).fill(0));
+    // All of them, because the records before a rewrite can be missing.
+    this.#changeWhole(group);
+    group.wake();
+  }
+
+  delete(group: Group): void {
+    const { context } = this;
+    for (const source of group.sources) dropLanes(source);
+    const byTopic = this.#groups.get(group.name);
+    byTopic?.delete(group.topic);
+    if (byTopic?.size === 0) this.#groups.delete(group.name);
+    const readers = this.#readers.get(group.topic);
+    readers?.delete(group);
+    if (readers?.size === 0) this.#readers.delete(group.topic);
+    group.isDeleted = true;
+    this.groupQuota.add(group.owner, -1);
+    this.partitionQuota.add(group.owner, -group.partitions.length);
+    context.timers.delete(group);
+    context.awake.delete(group);
+    context.changes.deleted.push(group.id);
+    context.changes.bytes += DELETED_BYTES_MAX;
+  }
+
+  /** Moves cursors, and forgets the lanes of their sources. The new epoch voids all tokens. */
+  reset(
+    group: Group,
+    cursors: ReadonlyMap<Source, number>,
+    order: ConsumerOrder,
+    epoch: number,
+  ): void {
+    assert(group.leaseCount === 0, "a group with leases is not reset");
+    for (const source of group.sources) {
+      // Lanes of one order mean nothing in another.
+      const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
+      if (cursor !== undefined) this.#clear(source, cursor);
+    }
+    group.order = order;
+    group.epoch = epoch;
+    this.#changeWhole(group);
+  }
+
+  /** Lets the group read the dead letters from `lowest` up to `end`. Returns how many of them are new. */
+  redrive(group: Group, topicId: number, lowest: number, end: number): number {
+    const { dead } = group;
+    if (dead.redriveTopicId !== topicId) this.forgetRedrive(group);
+    // Letters that were removed before any redrive are not the group's loss.
+    if (dead.cursor === dead.redriveTo) dead.cursor = Math.max(dead.cursor, lowest);
+    const count = end - Math.max(dead.redriveTo, lowest);
+    dead.redriveTopicId = topicId;
+    dead.redriveTo = end;
+    this.context.changes.source(dead);
+    group.wake();
+    return count;
+  }
+
+  /** For a topic of dead letters that was deleted. */
+  forgetRedrive({ dead }: Group): void {
+    countSkipped(dead, dead.pending + dead.redriveTo - dead.cursor);
+    this.#clear(dead, 0);
+    dead.redriveTopicId = dead.redriveTo = 0;
+  }
+
+  /**
+   * Ends the leases and waits that were due at this time, as far as the entry has room. A lease stays for
+   * a later call of this method if `mayBeExtended`.
+   */
+  expire(untilMs: number, mayBeExtended?: (group: Group, dueAtMs: number) => boolean): void {
+    const { timers, changes } = this.context;
+    const spared = new Map<Lane, number>();
+    for (
+      let steps = 0;
+      steps - spared.size < limits.groupStepsPerTurn && changes.hasRoom;
+      steps++
+    ) {
+      const dueAtMs = timers.firstAtMs;
+      const due = timers.takeDue(untilMs);
+      if (due === undefined) break;
+      if (due instanceof Group) {
+        due.wakeAtMs = Infinity;
+        due.wake();
+      } else if (due.lease === undefined) resume(due);
+      else if (mayBeExtended?.(due.source.group, dueAtMs) === true) spared.set(due, dueAtMs);
+      else expire(due, due.lease);
+    }
+    for (const [lane, dueAtMs] of spared) timers.set(lane, dueAtMs);
+  }
+
+  /**
+   * Stores all values again, and yields whenever an entry has its part. Records from before the entry of
+   * the first step are not needed when the entry of the last one is committed.
+   */
+  *rewrite(): Generator<void, void> {
+    const isFull = (): boolean =>
+      this.context.changes.bytes >= this.context.limits.rewriteStepBytes;
+    for (const group of [...this.all()]) {
+      if (isFull()) yield;
+      if (group.isDeleted) continue;
+      this.#changeWhole(group);
+      for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
+        if (isFull()) yield;
+        this.#storedErrors.delete(lane);
+        if (isOpen(lane)) this.context.changes.lane(lane);
+      }
+    }
+  }
+
+  /** The changes since the last entry. Its record can be empty. */
+  takeEntry(): StateEntry {
+    const { changes } = this.context;
+    this.context.changes = new Changes();
+    const writer = new StateWriter(1 + Math.ceil(changes.bytes / 4));
+    const errors: StoredError[] = [];
+    for (const id of changes.deleted) writer.deleted(id);
+    for (const group of changes.groups) if (!group.isDeleted) writer.group(group);
+    for (const [source, { isCleared, lanes }] of changes.sources) {
+      if (source.group.isDeleted) continue;
+      writer.source(source.group.id, source, isCleared);
+      for (const lane of lanes) {
+        lane.changedBytes = 0;
+        if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
+        else writer.closed(lane.key);
+        if (isOpen(lane) && this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
+      }
+    }
+    return { record: writer.finish(), errors, reports: changes.reports };
+  }
+
+  #hasNewError(lane: Lane): boolean {
+    const { from, error } = lane;
+    const stored = this.#storedErrors.get(lane);
+    if (error === "") this.#storedErrors.delete(lane);
+    else this.#storedErrors.set(lane, { from, error });
+    return error !== "" && (stored?.from !== from || stored.error !== error);
+  }
+
+  #add(value: GroupValue): Group {
+    const group = new Group(this.context, value);
+    const byTopic = this.#groups.get(group.name) ?? new Map<string, Group>();
+    this.#groups.set(group.name, byTopic.set(group.topic, group));
+    this.#readers.set(group.topic, (this.#readers.get(group.topic) ?? new Set<Group>()).add(group));
+    this.groupQuota.add(group.owner, 1);
+    this.#lastId = Math.max(this.#lastId, group.id);
+    return group;
+  }
+
+  #addSources(group: Group, cursors: readonly number[]): void {
+    const { partitions } = group;
+    for (const cursor of cursors) partitions.push(new Source(group, partitions.length, cursor));
+    this.partitionQuota.add(group.owner, cursors.length);
+  }
+
+  #changeWhole(group: Group): void {
+    const { changes } = this.context;
+    changes.group(group);
+    for (const source of group.sources) changes.source(source);
+  }
+
+  #clear(source: Source, cursor: number): void {
+    dropLanes(source);
+    source.cursor = cursor;
+    const change = this.context.changes.source(source);
+    change.isCleared = true;
+    change.lanes = [];
+  }
+}
+
+/** No record below this offset is unfinished. */
+export function lowestOf({ cursor, lanes }: Source): number {
+  let lowest = cursor;
+  for (const { count, from } of lanes.values()) if (count > 0) lowest = Math.min(lowest, from);
+  return lowest;
+}
+
+function storedErrorOf(lane: Lane): StoredError {
+  const { source, from: offset } = lane;
+  const writer = new StateWriter();
+  writer.source(source.group.id, source, false);
+  writer.lane(lane);
+  return { source, offset, record: writer.finish() };
+}
+
+function dropLanes(source: Source): void {
+  for (const lane of source.lanes.values()) {
+    endLease(lane);
+    dropLane(lane);
+  }
+}
+
+function restoreLane(source: Source, value: LaneValue): void {
+  const { group } = source;
+  const lane = openLane(source, value.key, value.from);
+  source.pending += value.count - lane.count;
+  lane.count = value.count;
+  lane.hasFront = value.hasFront;
+  lane.leasedTo = value.leasedTo;
+  lane.suspectTo = value.suspectTo;
+  lane.endedSerial = value.endedSerial;
+  lane.sinceMs = value.sinceMs;
+  lane.failures = value.failures;
+  lane.expiries = value.expiries;
+  lane.expiredProbes = value.expiredProbes;
+  lane.notBeforeMs = value.notBeforeMs;
+  lane.error = value.error;
+  lane.isDoomed = value.isDoomed;
+  if (group.order === "key" && lane.known < lane.count) {
+    lane.scanFrom = lane.from + lane.known;
+    source.behind.add(lane);
+  }
+  if (value.lease === undefined) {
+    place(lane);
+    return;
+  }
+  const { serial, from, to, isProbe, grant } = value.lease;
+  beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
+}
+
+function noRoom({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
+  return limitError(
+    `consumer_${what}`,
+    `there is no room for the group "${name}": the consumers of its client have their share of ${what}. Delete groups that are not used with proglog group delete, and the topics of dead letters that deleted groups have left`,
+    { details: { retryable: "false" } },
+  );
+}

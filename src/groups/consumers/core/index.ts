@@ -1,0 +1,46 @@
+/**
+ * # groups/consumers/core: which worker gets which record
+ *
+ * The decisions of consumers, without clock, randomness, I/O or promises. `consumers` drives them.
+ *
+ * A *group* reads *sources*: the partitions of its topic, and its dead letters after a redrive. The
+ * *cursor* of a source gives each record to a *lane*: that of its key, or of its partition. A *lease*
+ * gives the front of a lane to one worker for a time.
+ *
+ * Invariants:
+ *
+ * - A record is finished if it is below the cursor, and its key has no lane or it is below the lane's
+ *   `from`. So finished records and idle keys have no state, and a lane has the same size for any
+ *   number of records.
+ * - A lane has at most one lease, and that begins at its first unfinished record.
+ * - A record is finished once: as done, as a dead letter, or as skipped if it no longer exists.
+ * - The entries of `takeEntry`, read by `replay`, give a new leader the same lanes and leases.
+ *
+ * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
+ */
+export { replay } from "./codec.ts";
+export { Dispatcher, lowestOf, type StateEntry, type StoredError } from "./dispatcher.ts";
+export { finish, forgetError, isOpen, isWaiting, place, skipFront } from "./lanes.ts";
+export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
+export {
+  type Found,
+  holeAt,
+  indexAt,
+  type KeyRange,
+  NO_KEY,
+  type Purpose,
+  type SourceRecords,
+} from "./records.ts";
+export { applyResult, doom, type Verdict } from "./results.ts";
+export {
+  type Changes,
+  type Group,
+  type Lane,
+  LANE_LIMITS,
+  type LaneLimits,
+  type Outcome,
+  type Report,
+  requestKey,
+  type Source,
+} from "./state.ts";
+export { DEAD_LETTERS, type StoredGroups } from "./values.ts";

@@ -1,0 +1,186 @@
+/** The life of a lane: it opens, gets records, finishes them, and closes. */
+import { Deque } from "#base";
+import * as limits from "./limits.ts";
+import { unlink } from "./list.ts";
+import { holeAt, NO_KEY } from "./records.ts";
+import type { Hole, SourceRecords } from "./records.ts";
+import { Lane } from "./state.ts";
+import type { Group, Source } from "./state.ts";
+
+/** The key of the lane to which a record belongs. */
+export function laneKeyOf({ order }: Group, offset: number, hash: number): number {
+  if (order === "partition") return 0;
+  return order === "none" || hash === NO_KEY ? -1 - offset : hash;
+}
+
+export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
+  if (laneCount < limits.groupLanesMin) return true;
+  return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
+}
+
+/** A lane with one record. It has no place yet. */
+export function openLane(source: Source, key: number, offset: number): Lane {
+  const { group } = source;
+  const lane = new Lane(source, key, offset);
+  source.lanes.set(key, lane);
+  source.pending += 1;
+  group.laneCount += 1;
+  group.context.lanes.add(group.owner, 1);
+  return lane;
+}
+
+/** Removes a lane that has no lease. */
+export function dropLane(lane: Lane): void {
+  const { source } = lane;
+  const { group } = source;
+  const { context } = group;
+  unlink(lane);
+  context.timers.delete(lane);
+  context.offsetsKept -= lane.later?.length ?? 0;
+  context.lanes.add(group.owner, -1);
+  group.laneCount -= 1;
+  source.pending -= lane.count;
+  source.behind.delete(lane);
+  source.lanes.delete(lane.key);
+}
+
+export function isOpen(lane: Lane): boolean {
+  return lane.source.lanes.get(lane.key) === lane;
+}
+
+/** Adds the record at the cursor to the lane of its key. */
+export function addRecord(lane: Lane, offset: number): void {
+  const { source } = lane;
+  if (lane.known === lane.count && !remember(lane, offset)) {
+    lane.scanFrom = offset;
+    source.behind.add(lane);
+  }
+  lane.count += 1;
+  source.pending += 1;
+  if (lane.changedBytes === 0) source.group.context.changes.lane(lane);
+}
+
+/** Notes the offset of the lane's next record. Returns false if there is no room for it. */
+export function remember(lane: Lane, offset: number): boolean {
+  if (!lane.hasFront) {
+    lane.from = offset;
+    lane.hasFront = true;
+    return true;
+  }
+  const { context } = lane.source.group;
+  if (
+    lane.known >= context.limits.laneOffsetsMax ||
+    context.offsetsKept >= limits.lanesOffsetsMax
+  ) {
+    return false;
+  }
+  (lane.later ??= new Deque()).push(offset);
+  context.offsetsKept += 1;
+  return true;
+}
+
+/**
+ * Finishes the lane's records below `to`, which is above its front. Only in the order `partition` can
+ * these be several. Call `place` afterwards.
+ */
+export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
+  const { source } = lane;
+  const { group } = source;
+  const { context } = group;
+  const count =
+    group.order === "partition" ? recordsBelow(lane, to, outcome === "done" ? 0 : 1) : 1;
+  lane.count -= count;
+  source.pending -= count;
+  if (group.order === "partition") {
+    lane.from = to;
+    lane.hasFront = lane.count > 0;
+  } else {
+    const next = lane.later?.shift();
+    lane.from = next ?? to;
+    lane.hasFront = next !== undefined;
+    if (next !== undefined) context.offsetsKept -= 1;
+  }
+  lane.sinceMs = lane.from < lane.leasedTo ? context.wallMs : 0;
+  lane.failures = lane.expiries = lane.expiredProbes = lane.notBeforeMs = 0;
+  lane.error = "";
+  lane.isDoomed = false;
+  if (!lane.isSuspect) lane.suspectTo = 0;
+  context.changes.lane(lane);
+  if (outcome === "skipped") countSkipped(source, count);
+  else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
+}
+
+/**
+ * In the order `partition`, a lane has all records from its front to the cursor. It does not store where
+ * gaps are between them, so their number is a share that is exact at the lane's end.
+ */
+function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
+  if (to >= source.cursor) return count;
+  const share = Math.floor((count * (to - from)) / (source.cursor - from));
+  return Math.min(count - 1, Math.max(least, share));
+}
+
+/** Moves the front of a lane in the order `partition` past a hole. Call `place` afterwards. */
+export function passHole(lane: Lane, { to, isGap }: Hole): void {
+  const { cursor, group } = lane.source;
+  // A front that has failed was a record, and the next one must not inherit its failures.
+  if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {
+    finish(lane, Math.min(to, cursor), "skipped");
+    return;
+  }
+  lane.from = to;
+  group.context.changes.lane(lane);
+}
+
+/** Passes a first record that no longer exists. The next one does not wait for its next attempt. */
+export function skipFront(lane: Lane, records: SourceRecords): void {
+  lane.notBeforeMs = 0;
+  if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
+  else finish(lane, lane.from + 1, "skipped");
+  place(lane);
+}
+
+/** For a first record that is erased: the error may quote it. */
+export function forgetError(lane: Lane): void {
+  if (lane.error === "") return;
+  lane.error = "";
+  lane.source.group.context.changes.lane(lane);
+}
+
+/** Whether the first record has failed or was postponed. */
+export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
+  return failures + expiries + notBeforeMs > 0 || isDoomed;
+}
+
+export function countSkipped(source: Source, count: number): void {
+  if (count === 0) return;
+  const { changes } = source.group.context;
+  source.skipped += count;
+  changes.source(source);
+  changes.reportOf(source.group).skipped += count;
+}
+
+/** Puts a lane where its state says, or closes it. A leased lane stays as it is. */
+export function place(lane: Lane): void {
+  if (lane.lease !== undefined) return;
+  const { group } = lane.source;
+  const { context } = group;
+  group.wake();
+  if (lane.count === 0) {
+    dropLane(lane);
+    context.changes.lane(lane);
+    return;
+  }
+  unlink(lane);
+  context.timers.delete(lane);
+  const waitMs = Math.min(lane.notBeforeMs - context.wallMs, limits.laneDelayMsMax);
+  if (!lane.hasFront) group.starved.push(lane);
+  else if (lane.isDoomed) group.doomed.push(lane);
+  else if (waitMs > 0) context.timers.set(lane, context.nowMs + waitMs);
+  else makeReady(lane);
+}
+
+export function makeReady(lane: Lane): void {
+  const { group } = lane.source;
+  (lane.isSuspect ? group.probes : group.ready).push(lane);
+}

@@ -1,0 +1,302 @@
+/** Chooses the leases for the polls of a group. */
+import type { LeasedRecord } from "#base";
+import { advance } from "./cursor.ts";
+import type { Budget } from "./cursor.ts";
+import { makeReady, skipFront } from "./lanes.ts";
+import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
+import * as limits from "./limits.ts";
+import { unlink } from "./list.ts";
+import { holeAt } from "./records.ts";
+import type { Found, SourceRecords } from "./records.ts";
+import { refuseFront } from "./results.ts";
+import type { RetryPolicy } from "./results.ts";
+import { scanFor } from "./scanner.ts";
+import { requestKey } from "./state.ts";
+import type { Grant, Group, Lane, Source } from "./state.ts";
+import { tokenOf } from "./token.ts";
+import type { GrantValue } from "./values.ts";
+
+/** The lanes that a cursor opens before the next partition has its turn. */
+const LANES_PER_TURN = 32;
+
+/** A call that wants leases. */
+export interface Poll extends GrantValue, RetryPolicy {
+  readonly maxLeases: number;
+  readonly runRecords: number;
+}
+
+/** A lease, for the offsets from `from` and below `to`. */
+export interface Leased {
+  readonly token: string;
+  readonly source: Source;
+  readonly attempt: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface Offered extends Leased {
+  readonly records: readonly LeasedRecord[];
+}
+
+type Front = Extract<Found, { kind: "record" }>;
+
+/**
+ * The work of one group in one turn of the event loop. Lanes that are ready go first. A cursor advances
+ * only if there are none, so that a group has no more lanes than its workers need.
+ */
+export class Offer implements Budget {
+  steps: number = limits.groupStepsPerTurn;
+  /** Further polls would get nothing in this turn. */
+  isExhausted = false;
+  /** The group may have work that it could not give yet, because it reads or has used its turn. */
+  isBusy = false;
+  readonly #group: Group;
+  readonly #recordsOf: (source: Source) => SourceRecords;
+  /** The sources whose cursors may advance; the last one is next. */
+  #sources: Source[] | undefined;
+
+  constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
+    this.#group = group;
+    this.#recordsOf = recordsOf;
+    this.#collectRead();
+    // Also while cursors find enough work, or a lane that is behind would wait for the end of the topic.
+    this.#scan();
+  }
+
+  take(poll: Poll): Offered[] {
+    const group = this.#group;
+    const offered: Offered[] = [];
+    let grant: Grant | undefined;
+    let bytes = 0;
+    this.steps -= 1;
+    while (offered.length < poll.maxLeases && this.#mayContinue()) {
+      const role = offered.length === 0 ? roleOf(group, poll) : "usual";
+      if (role === "waits") break;
+      const lane = role === "probes" ? group.probes.first : this.#nextLane();
+      if (lane === undefined) break;
+      this.steps -= limits.stepsPerLease;
+      const front = this.#frontOf(lane, poll);
+      if (front === undefined && lane.list === group.probes && this.isBusy) break;
+      if (front === undefined) continue;
+      if (bytes + front.bytes > limits.workRecordsBytesMax) break;
+      const records = [front.record];
+      bytes += front.bytes;
+      if (role === "usual" && poll.runRecords > 1 && group.order === "partition") {
+        bytes += this.#extendRun(
+          lane,
+          records,
+          poll.runRecords,
+          limits.workRecordsBytesMax - bytes,
+        );
+      }
+      grant ??= grantFor(group, poll);
+      offered.push(lease(lane, grant, records));
+      if (role === "probes") break;
+    }
+    return offered;
+  }
+
+  #mayContinue(): boolean {
+    if (this.steps > 0 && this.#group.context.changes.hasRoom) return true;
+    this.isExhausted = this.isBusy = true;
+    this.#group.wake();
+    return false;
+  }
+
+  /** Lanes whose records have been read go first, while these are in memory. */
+  #collectRead(): void {
+    const { unread, ready } = this.#group;
+    while (unread.first !== undefined && this.steps > limits.groupStepsPerTurn / 2) {
+      const lane = unread.first;
+      this.steps -= limits.stepsPerLease;
+      if (this.#recordsOf(lane.source).recordAt(lane.from, "front") === undefined) break;
+      ready.unshift(lane);
+    }
+    if (unread.first === undefined) return;
+    this.isBusy = true;
+    if (ready.first !== undefined) this.#group.wake();
+  }
+
+  /** One step, for the oldest and the newest lane in turns: a long search must not delay all others. */
+  #scan(): boolean {
+    const group = this.#group;
+    const { first, last } = group.starved;
+    if (first === undefined || last === undefined) return false;
+    for (const lane of group.scansNewest ? [last, first] : [first, last]) {
+      const budget = { steps: 0 };
+      if (!scanFor(lane, this.#recordsOf(lane.source), budget)) continue;
+      // A step can cost more than a turn, and must leave some for leases.
+      this.steps += Math.max(budget.steps, -limits.groupStepsPerTurn / 4);
+      group.scansNewest = lane === first;
+      return true;
+    }
+    this.isBusy = true;
+    return false;
+  }
+
+  /** The first of `ready`, after looking for one. */
+  #nextLane(): Lane | undefined {
+    const { ready } = this.#group;
+    while (ready.first === undefined) {
+      if (!this.#mayContinue()) return undefined;
+      if (this.#advance() || this.#scan()) continue;
+      this.isExhausted = true;
+      return undefined;
+    }
+    return ready.first;
+  }
+
+  /** Returns false if no cursor can advance. */
+  #advance(): boolean {
+    const group = this.#group;
+    const sources = (this.#sources ??= this.#unfinishedSources());
+    const source = sources.at(-1);
+    if (source === undefined) return false;
+    if (source.partition !== group.turn) group.turnLanes = 0;
+    group.turn = source.partition;
+    const lane = advance(source, this.#recordsOf(source), this);
+    if (typeof lane === "string") {
+      if (lane !== "end") this.isBusy = true;
+      // A partition with a long backlog of one key must not use all turns.
+      if (lane === "paused") group.turn += 1;
+      sources.pop();
+      return true;
+    }
+    group.ready.push(lane);
+    if (++group.turnLanes >= LANES_PER_TURN || group.order === "partition") {
+      group.turn += 1;
+      sources.unshift(sources.pop() as Source);
+    }
+    return true;
+  }
+
+  #unfinishedSources(): Source[] {
+    const { partitions, dead, turn } = this.#group;
+    const all = dead.cursor < dead.redriveTo ? [dead, ...partitions] : partitions;
+    const sources = all.filter((source) => source.cursor < this.#recordsOf(source).end);
+    const passed = sources.filter(({ partition }) => partition < turn);
+    return [...sources.slice(passed.length), ...passed].reverse();
+  }
+
+  /** The first record of a lane, if it can be leased now. Otherwise the lane gets another place. */
+  #frontOf(lane: Lane, poll: Poll): Front | undefined {
+    if (parkIfTwinned(lane)) return undefined;
+    const group = this.#group;
+    const records = this.#recordsOf(lane.source);
+    const found = records.recordAt(lane.from, "front");
+    if (found?.kind === "record") return found;
+    if (found === undefined) {
+      this.isBusy = true;
+      // A worker is drained for a probe, and waits for it.
+      if (!lane.isSuspect) group.unread.push(lane);
+    } else if (found.kind === "gone") {
+      skipFront(lane, records);
+      // The partition's cursor has waited for its lane.
+      if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
+    } else if (found.kind === "unfit") {
+      refuseFront(lane, found.reason, poll);
+    } else {
+      unlink(lane);
+      group.context.timers.set(lane, group.context.nowMs + limits.unreadableRetryMs);
+    }
+    return undefined;
+  }
+
+  /** Adds the next records, also across gaps. It ends before a lost record, which must be counted. */
+  #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
+    const { source, from } = lane;
+    const records = this.#recordsOf(source);
+    const { end } = records;
+    let bytes = 0;
+    let passed = 0;
+    for (let offset = from + 1; offset < end && run.length < recordsMax;) {
+      const found = records.recordAt(offset, "cursor");
+      const hole = found?.kind === "gone" ? holeAt(records, offset, "cursor") : undefined;
+      if (hole?.isGap === true && --this.steps > 0) {
+        offset = hole.to;
+        continue;
+      }
+      if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
+      run.push(found.record);
+      bytes += found.bytes;
+      if (offset >= source.cursor) passed += 1;
+      offset += 1;
+    }
+    source.cursor = Math.max(source.cursor, endOf(run));
+    source.pending += passed;
+    lane.count += passed;
+    this.steps -= run.length;
+    return bytes;
+  }
+}
+
+/**
+ * A record whose leases keep expiring may end the process of its worker. To tell it from the records
+ * that only shared that process, a worker handles it alone. Each wait for that ends after the time of a
+ * lease, because a handler can run for any time.
+ */
+function roleOf(group: Group, { worker, leaseMs }: Poll): "usual" | "probes" | "waits" {
+  const { nowMs } = group.context;
+  const holder = group.holders.get(worker);
+  if (holder?.probe !== undefined && nowMs < holder.aloneUntilMs) {
+    group.wakeAt(holder.aloneUntilMs);
+    return "waits";
+  }
+  if (group.probes.first === undefined) {
+    group.drain = undefined;
+    return "usual";
+  }
+  if (holder === undefined) return "probes";
+  // The drained worker may have stopped.
+  if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
+    group.drain = { worker, untilMs: nowMs + leaseMs };
+  }
+  if (group.drain.worker !== worker) return "usual";
+  if (nowMs >= group.drain.untilMs) return "probes";
+  group.wakeAt(group.drain.untilMs);
+  return "waits";
+}
+
+function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offered {
+  const { source, from, isSuspect: isProbe } = lane;
+  const { group } = source;
+  const { serial, wallMs, changes } = group.context;
+  const to = endOf(records);
+  const given = { serial, from, to, isProbe, grant };
+  beginLease(lane, given);
+  lane.leasedTo = Math.max(lane.leasedTo, to);
+  lane.sinceMs ||= wallMs;
+  lane.notBeforeMs = 0;
+  changes.lane(lane);
+  if (isProbe && group.drain?.worker === grant.worker) group.drain = undefined;
+  return { token: tokenOf(lane, given), source, attempt: attemptOf(lane), from, to, records };
+}
+
+function endOf(run: readonly LeasedRecord[]): number {
+  return (run.at(-1) as LeasedRecord).offset + 1;
+}
+
+function attemptOf({ failures, expiries }: Lane): number {
+  return 1 + failures + expiries;
+}
+
+/** The leases that an earlier call with this id still has; undefined if it has none. They are extended. */
+export function leasesOfRequest(group: Group, call: GrantValue): Leased[] | undefined {
+  const grant = call.requestId === "" ? undefined : group.grants.get(requestKey(call));
+  if (grant === undefined) return undefined;
+  const leased: Leased[] = [];
+  for (const lane of grant.lanes) {
+    const { lease: given, source, from } = lane;
+    if (given === undefined || from >= given.to) continue;
+    extendLease(lane, given);
+    const token = tokenOf(lane, given);
+    leased.push({ token, source, attempt: attemptOf(lane), from, to: given.to });
+  }
+  return leased;
+}
+
+/** A lane whose wait has ended. */
+export function resume(lane: Lane): void {
+  makeReady(lane);
+  lane.source.group.wake();
+}

@@ -1,0 +1,64 @@
+/** The records of a partition as the core sees them. The driver reads them, and answers from memory. */
+import { firstIndexWhere } from "#base";
+import type { LeasedRecord, ProglogError } from "#base";
+
+/** In place of the hash of a key. */
+export const NO_KEY = -1;
+
+/** The records in a range of offsets. Offsets that are missing were erased or removed, or are gaps. */
+export interface KeyRange {
+  readonly from: number;
+  readonly to: number;
+  /** In ascending order. */
+  readonly offsets: readonly number[];
+  /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
+  readonly keys: readonly number[];
+  /** How many offsets below this one have no record for the group: aborted or compacted ones. */
+  gapsBelow(offset: number): number;
+}
+
+export type Found =
+  /** `bytes` is its size in an answer. */
+  | { readonly kind: "record"; readonly record: LeasedRecord; readonly bytes: number }
+  /** It exists, but no answer can have it. `record` lacks its value. */
+  | { readonly kind: "unfit"; readonly record: LeasedRecord; readonly reason: string }
+  | { readonly kind: "gone" }
+  | { readonly kind: "unreadable"; readonly error: ProglogError };
+
+/** What a read is for. Each purpose has one read at a time, so that none waits for another. */
+export type Purpose = "cursor" | "scan" | "front";
+
+/** A lookup returns undefined if it must wait. The driver wakes the group when it should ask again. */
+export interface SourceRecords {
+  readonly lowest: number;
+  /** The offset after the last record that the group is to handle. */
+  readonly end: number;
+  /** A range that includes `offset`, which is from `lowest` and below `end`. */
+  keysAt(offset: number, purpose: Purpose): KeyRange | undefined;
+  recordAt(offset: number, purpose: Purpose): Found | undefined;
+}
+
+/** Offsets without a record. */
+export interface Hole {
+  readonly to: number;
+  /** None of them has lost a record that the group was to handle. */
+  readonly isGap: boolean;
+}
+
+/** The hole that begins at an offset whose record is gone, as far as it is in memory. */
+export function holeAt(records: SourceRecords, offset: number, purpose: Purpose): Hole {
+  const range = offset < records.lowest ? undefined : records.keysAt(offset, purpose);
+  const next = range && (range.offsets[indexAt(range, offset)] ?? range.to);
+  const to = Math.max(offset + 1, next ?? records.lowest);
+  const gaps = range === undefined ? 0 : range.gapsBelow(to) - range.gapsBelow(offset);
+  return { to, isGap: gaps === to - offset };
+}
+
+/** The position of the first record at or after an offset. */
+export function indexAt(
+  { from, offsets }: Pick<KeyRange, "from" | "offsets">,
+  offset: number,
+): number {
+  if (offsets[offset - from] === offset) return offset - from;
+  return firstIndexWhere(offsets.length, (at) => (offsets[at] as number) >= offset);
+}

@@ -1,0 +1,200 @@
+/** What the result of a worker, or the lack of one, does to a lane. */
+import { backoffMs, hashNumbers } from "#base";
+import type { WorkResult } from "#base";
+import { finish, place } from "./lanes.ts";
+import { endLease, extendLease } from "./leases.ts";
+import * as limits from "./limits.ts";
+import type { Group, Lane, LaneLease } from "./state.ts";
+import { readToken } from "./token.ts";
+import type { Token } from "./token.ts";
+
+/** How a worker wants failures to be treated. */
+export interface RetryPolicy {
+  readonly attempts: number;
+  readonly delayMsMin: number;
+  readonly delayMsMax: number;
+}
+
+export interface Verdict {
+  /** This result has finished the record at its offset. Its outputs belong into the same entry. */
+  readonly isFirstDone: boolean;
+  /** Why the worker does not have the lease, although it expects to. */
+  readonly refusal: "unknown" | "outside" | "ended" | "outputs" | undefined;
+}
+
+const ACCEPTED: Verdict = { isFirstDone: false, refusal: undefined };
+const FINISHED: Verdict = { isFirstDone: true, refusal: undefined };
+const ENDED: Verdict = { isFirstDone: false, refusal: "ended" };
+const BAD_OUTPUTS: Verdict = { isFirstDone: false, refusal: "outputs" };
+
+const DEFAULT_POLICY: RetryPolicy = {
+  attempts: Infinity,
+  delayMsMin: limits.backoffMsMin,
+  delayMsMax: limits.backoffMsMax,
+};
+
+/** With `outputsError`, a `done` cannot finish its record, and is a failure. */
+export function applyResult(
+  group: Group,
+  result: WorkResult,
+  policy: RetryPolicy,
+  outputsError?: string,
+): Verdict {
+  const token = readToken(group, result.lease);
+  if (token === undefined) return { isFirstDone: false, refusal: "unknown" };
+  const { offset, outcome } = result;
+  if (offset < token.from || offset >= token.to) return { isFirstDone: false, refusal: "outside" };
+  const lane = token.source.lanes.get(token.key);
+  const lease = lane?.lease;
+  if (lane === undefined || lease?.serial !== token.serial || lease.to !== token.to) {
+    return applyLate(lane, token, result, outputsError !== undefined);
+  }
+  // A late result of an earlier lease may have finished the record.
+  const isUnfinished = offset >= lane.from;
+  if (isUnfinished && outcome === "done" && outputsError === undefined) {
+    finish(lane, offset + 1, "done");
+    continueAfter(lane, lease, offset);
+    return FINISHED;
+  }
+  if (offset > lane.from) finish(lane, offset, "done");
+  if (outcome === "extend") extendLease(lane, lease);
+  else if (outcome === "done" && !isUnfinished) continueAfter(lane, lease, offset);
+  else {
+    endLease(lane);
+    lane.endedSerial = lease.serial;
+    if (isUnfinished) giveBack(lane, result, policy, outputsError);
+    group.context.changes.lane(lane);
+    place(lane);
+    if (outcome === "done") return BAD_OUTPUTS;
+  }
+  return ACCEPTED;
+}
+
+function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
+  if (offset + 1 < lease.to) {
+    extendLease(lane, lease);
+    return;
+  }
+  endLease(lane);
+  lane.source.group.context.changes.lane(lane);
+  place(lane);
+}
+
+/**
+ * A result without its lease: a repeated one, or one after the expiry. What it says to be done is
+ * finished, or a handler that always blocks for too long would never succeed. A lease that another
+ * worker has meanwhile continues, because its handler may still run.
+ */
+function applyLate(
+  lane: Lane | undefined,
+  token: Token,
+  { offset, outcome }: WorkResult,
+  hasBadOutputs: boolean,
+): Verdict {
+  const isDone = outcome === "done";
+  // After any other result, the worker would continue with the lease.
+  const isLast = isDone && offset + 1 === token.to;
+  if (lane === undefined || offset < lane.from) return isLast ? ACCEPTED : ENDED;
+  // After a failure within a run, a later `done` must not finish the failed record.
+  if (token.serial <= lane.endedSerial || offset >= lane.leasedTo) return ENDED;
+  const isFirstDone = isDone && !hasBadOutputs;
+  const to = isFirstDone ? offset + 1 : offset;
+  if (to > lane.from) {
+    finish(lane, to, "done");
+    place(lane);
+  }
+  if (isFirstDone) return isLast ? FINISHED : { isFirstDone, refusal: "ended" };
+  if (outcome !== "extend") {
+    lane.endedSerial = token.serial;
+    lane.source.group.context.changes.lane(lane);
+  }
+  return isDone ? BAD_OUTPUTS : ENDED;
+}
+
+function giveBack(
+  lane: Lane,
+  { outcome, delayMs, error = "" }: WorkResult,
+  policy: RetryPolicy,
+  outputsError: string | undefined,
+): void {
+  const { group } = lane.source;
+  const { changes, wallMs } = group.context;
+  // The handler has returned, so this record does not end the process.
+  const hasRun = outcome !== "release" || delayMs !== undefined;
+  if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
+  if (outcome === "release") {
+    lane.notBeforeMs = delayMs === undefined ? 0 : wallMs + delayMs;
+    changes.reportOf(group).released += 1;
+    return;
+  }
+  lane.failures += 1;
+  lane.error = shortened(outputsError ?? error);
+  changes.reportOf(group).failed += 1;
+  if (outcome === "reject" || lane.failures >= policy.attempts) lane.isDoomed = true;
+  else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
+}
+
+/** An expiry uses no attempt: another record may have ended the worker's process. */
+export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
+  const { group } = lane.source;
+  const { changes, wallMs } = group.context;
+  endLease(lane);
+  if (lane.from < to) {
+    changes.reportOf(group).expired += 1;
+    lane.expiries += 1;
+    if (lane.expiries >= limits.expiriesBeforeProbe) lane.suspectTo = Math.max(lane.suspectTo, to);
+    if (isProbe) lane.expiredProbes += 1;
+    if (isProbe && lane.expiredProbes >= limits.expiredProbesMax) {
+      lane.error = `the lease expired ${lane.expiries} times: the handler blocks or ends its process`;
+      if (!grant.isEndless) lane.isDoomed = true;
+      else lane.notBeforeMs = wallMs + retryDelayMs(lane, lane.expiredProbes, DEFAULT_POLICY);
+    }
+  }
+  changes.lane(lane);
+  place(lane);
+}
+
+/** For a first record that no answer can have. It is never skipped, because it exists. */
+export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): void {
+  const { group } = lane.source;
+  const { changes, wallMs } = group.context;
+  lane.failures += 1;
+  lane.error = shortened(reason);
+  lane.sinceMs ||= wallMs;
+  if (policy.attempts === Infinity) {
+    lane.notBeforeMs = wallMs + limits.backoffMsMax;
+    changes.reportOf(group).held = reason;
+  } else {
+    lane.isDoomed = true;
+  }
+  changes.lane(lane);
+  place(lane);
+}
+
+/** Makes the first record a dead letter, also while a worker has it. */
+export function doom(lane: Lane, reason: string): void {
+  const { context } = lane.source.group;
+  endLease(lane);
+  lane.endedSerial = context.serial - 1;
+  lane.isDoomed = true;
+  lane.error = shortened(lane.error === "" ? reason : `${reason}; before that: ${lane.error}`);
+  context.changes.lane(lane);
+  place(lane);
+}
+
+/** The jitter is a hash, because the core has no randomness. */
+function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number {
+  const doubled = backoffMs(failures, policy.delayMsMin, policy.delayMsMax);
+  const chance = hashNumbers([lane.source.group.epoch, lane.key, lane.from, failures]) / 2 ** 53;
+  const jitter = 1 + limits.backoffJitterRatio * (2 * chance - 1);
+  return Math.min(Math.round(doubled * jitter), limits.laneDelayMsMax);
+}
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** A copy of whole characters, so that the lane does not keep a long text in memory. */
+function shortened(text: string): string {
+  const bytes = new Uint8Array(limits.laneErrorBytesMax);
+  return decoder.decode(bytes.subarray(0, encoder.encodeInto(text, bytes).written));
+}

@@ -1,0 +1,275 @@
+/** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
+import { Deadlines, Quota } from "#base";
+import type { ConsumerOrder, Deque } from "#base";
+import { groupBytesMax, laneBytesMax, SOURCE_BYTES_MAX } from "./codec.ts";
+import * as limits from "./limits.ts";
+import { List } from "./list.ts";
+import { DEAD_LETTERS } from "./values.ts";
+import type { GrantValue, GroupValue, LaneValue, LeaseValue, SourceValue } from "./values.ts";
+
+export interface Grant extends GrantValue {
+  /** The lanes that still have its leases. */
+  readonly lanes: Set<Lane>;
+}
+
+export interface LaneLease extends LeaseValue {
+  readonly grant: Grant;
+}
+
+/** A worker that has leases. */
+export interface Holder {
+  leases: number;
+  /** While it has this probe, but not beyond `aloneUntilMs`, it gets no other leases. */
+  probe: Lane | undefined;
+  aloneUntilMs: number;
+}
+
+/** What can happen to a record. */
+export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "skipped";
+
+/** What has happened in a group in one entry. */
+export interface Report extends Record<Outcome, number> {
+  /** Why a record that cannot be delivered holds its lane. */
+  held: string | undefined;
+}
+
+/**
+ * An open lane is in one place: leased or waiting for its next attempt, with a timer, or else in one
+ * of the lists of its group.
+ */
+export class Lane implements LaneValue {
+  readonly source: Source;
+  readonly key: number;
+  from: number;
+  hasFront = true;
+  count = 1;
+  leasedTo: number;
+  suspectTo = 0;
+  endedSerial = 0;
+  sinceMs = 0;
+  failures = 0;
+  expiries = 0;
+  expiredProbes = 0;
+  notBeforeMs = 0;
+  error = "";
+  isDoomed = false;
+  lease: LaneLease | undefined = undefined;
+
+  /** The offsets of the next records after the front. Not used in the order `partition`. */
+  later: Deque<number> | undefined = undefined;
+  /** While the lane is behind: it knows all its records below this offset. */
+  scanFrom = 0;
+  list: List<Lane> | undefined = undefined;
+  previous: Lane | undefined = undefined;
+  next: Lane | undefined = undefined;
+  /** The size with which the next entry counts this lane; 0 if it is unchanged. */
+  changedBytes = 0;
+
+  constructor(source: Source, key: number, from: number) {
+    this.source = source;
+    this.key = key;
+    this.from = from;
+    this.leasedTo = from;
+  }
+
+  /** The number of its records whose offsets it knows. */
+  get known(): number {
+    return this.hasFront ? 1 + (this.later?.length ?? 0) : 0;
+  }
+
+  get isSuspect(): boolean {
+    return this.from < this.suspectTo;
+  }
+}
+
+export class Source implements SourceValue {
+  readonly group: Group;
+  readonly partition: number;
+  cursor: number;
+  skipped = 0;
+  redriveTopicId = 0;
+  redriveTo = 0;
+
+  readonly lanes: Map<number, Lane> = new Map();
+  /** The lanes that do not know the offsets of all their records. */
+  readonly behind: Set<Lane> = new Set();
+  /** The sum of the lanes' `count`. */
+  pending = 0;
+
+  constructor(group: Group, partition: number, cursor: number) {
+    this.group = group;
+    this.partition = partition;
+    this.cursor = cursor;
+  }
+}
+
+export class Group implements GroupValue {
+  readonly context: Context;
+  readonly id: number;
+  readonly name: string;
+  readonly topic: string;
+  readonly topicId: number;
+  readonly owner: string;
+  order: ConsumerOrder;
+  epoch: number;
+
+  readonly partitions: Source[] = [];
+  readonly dead: Source = new Source(this, DEAD_LETTERS, 0);
+  laneCount = 0;
+  leaseCount = 0;
+  isDeleted = false;
+
+  /** Lanes that can be leased, in the usual way and as probes. */
+  readonly ready: List<Lane> = new List();
+  readonly probes: List<Lane> = new List();
+  /** Lanes whose first record is being read. */
+  readonly unread: List<Lane> = new List();
+  /** Lanes whose first record the scanner must find. */
+  readonly starved: List<Lane> = new List();
+  readonly doomed: List<Lane> = new List();
+  /** By key: lanes that wait, because a redrive has made a second lane for their key. */
+  readonly parked: Map<number, List<Lane>> = new Map();
+
+  /** By `requestKey`. */
+  readonly grants: Map<string, Grant> = new Map();
+  readonly holders: Map<string, Holder> = new Map();
+  /** The worker that gets no further leases, so that it can take a probe. */
+  drain: { readonly worker: string; readonly untilMs: number } | undefined = undefined;
+  /** The source whose cursor advances next, and for how many more lanes. */
+  turn = 0;
+  turnLanes = 0;
+  scansNewest = false;
+  /** The time of its timer. */
+  wakeAtMs: number = Infinity;
+
+  constructor(context: Context, value: GroupValue) {
+    this.context = context;
+    this.id = value.id;
+    this.name = value.name;
+    this.topic = value.topic;
+    this.topicId = value.topicId;
+    this.owner = value.owner;
+    this.order = value.order;
+    this.epoch = value.epoch;
+  }
+
+  get sources(): Source[] {
+    return [...this.partitions, this.dead];
+  }
+
+  sourceAt(partition: number): Source | undefined {
+    return partition === DEAD_LETTERS ? this.dead : this.partitions[partition];
+  }
+
+  /** Asks the driver to look for work for this group's polls. */
+  wake(): void {
+    this.context.awake.add(this);
+  }
+
+  wakeAt(atMs: number): void {
+    if (atMs >= this.wakeAtMs) return;
+    this.wakeAtMs = atMs;
+    this.context.timers.set(this, atMs);
+  }
+}
+
+export interface SourceChange {
+  isCleared: boolean;
+  /** In the order of their first change, so a closed lane precedes the next one with its key. */
+  lanes: Lane[];
+}
+
+/** What the next entry must store. Announce a change after making it, because its size counts. */
+export class Changes {
+  readonly deleted: number[] = [];
+  readonly groups: Set<Group> = new Set();
+  readonly sources: Map<Source, SourceChange> = new Map();
+  readonly reports: Map<Group, Report> = new Map();
+  /** An upper bound of the encoded size. */
+  bytes = 0;
+  /** The outputs and dead letters in the same entry. */
+  attachedBytes = 0;
+
+  get hasRoom(): boolean {
+    return this.bytes + this.attachedBytes < limits.stateEntryBytes;
+  }
+
+  group(group: Group): void {
+    this.groups.add(group);
+    this.bytes += groupBytesMax(group);
+  }
+
+  source(source: Source): SourceChange {
+    let change = this.sources.get(source);
+    if (change === undefined) {
+      change = { isCleared: false, lanes: [] };
+      this.sources.set(source, change);
+      this.bytes += SOURCE_BYTES_MAX;
+    }
+    return change;
+  }
+
+  lane(lane: Lane): void {
+    if (lane.changedBytes === 0) this.source(lane.source).lanes.push(lane);
+    const more = laneBytesMax(lane) - lane.changedBytes;
+    if (more <= 0) return;
+    lane.changedBytes += more;
+    this.bytes += more;
+  }
+
+  reportOf(group: Group): Report {
+    let report = this.reports.get(group);
+    if (report === undefined) {
+      report = {
+        done: 0,
+        failed: 0,
+        released: 0,
+        expired: 0,
+        dead: 0,
+        skipped: 0,
+        held: undefined,
+      };
+      this.reports.set(group, report);
+    }
+    return report;
+  }
+}
+
+/** The limits that the simulator lowers, so that a few records reach them. */
+export interface LaneLimits {
+  readonly laneOffsetsMax: number;
+  readonly groupLanesMax: number;
+  readonly rewriteStepBytes: number;
+}
+
+export const LANE_LIMITS: LaneLimits = {
+  laneOffsetsMax: limits.laneOffsetsMax,
+  groupLanesMax: limits.groupLanesMax,
+  rewriteStepBytes: limits.rewriteStepBytes,
+};
+
+/** What all groups share. */
+export class Context {
+  readonly limits: LaneLimits;
+  /** The monotonic time, for timers, and the time since 1970, for what is stored. */
+  nowMs = 0;
+  wallMs = 0;
+  /** The number of the next entry, from 1. */
+  serial = 1;
+  changes: Changes = new Changes();
+  readonly timers: Deadlines<Lane | Group> = new Deadlines();
+  /** Groups that may have work for their polls, or dead letters to write. The longest waiting first. */
+  readonly awake: Set<Group> = new Set();
+  readonly lanes: Quota = new Quota(limits.lanesMax);
+  /** The offsets in `later` of all lanes. */
+  offsetsKept = 0;
+
+  constructor(laneLimits: LaneLimits = LANE_LIMITS) {
+    this.limits = laneLimits;
+  }
+}
+
+/** Identifies a call and its repetitions. */
+export function requestKey(call: Pick<GrantValue, "worker" | "requestId">): string {
+  return `${call.worker.length} ${call.worker}${call.requestId}`;
+}

@@ -1,0 +1,146 @@
+/** One group of the core, with records in arrays and its state in a list. */
+import assert from "node:assert/strict";
+import type { ConsumerOrder, WorkOutcome } from "#base";
+import { replay } from "../codec.ts";
+import { Dispatcher } from "../dispatcher.ts";
+import type { StateEntry } from "../dispatcher.ts";
+import { Offer } from "../offer.ts";
+import type { Offered, Poll } from "../offer.ts";
+import type { Found, KeyRange, SourceRecords } from "../records.ts";
+import { applyResult } from "../results.ts";
+import type { Verdict } from "../results.ts";
+import type { Group, Source } from "../state.ts";
+import type { StoredGroups } from "../values.ts";
+
+export const POLL: Poll = {
+  worker: "w",
+  requestId: "",
+  maxLeases: 10,
+  runRecords: 1,
+  leaseMs: 1_000,
+  attempts: 3,
+  isEndless: false,
+  delayMsMin: 100,
+  delayMsMax: 400,
+};
+
+export class ArrayRecords implements SourceRecords {
+  /** By offset; undefined for an erased record. */
+  keys: (number | undefined)[] = [];
+  /** Those of the offsets without a key that never had a record. */
+  readonly gaps: Set<number> = new Set<number>();
+  lowest = 0;
+  rangeRecords = 100;
+  isInMemory: () => boolean = () => true;
+
+  get end(): number {
+    return this.keys.length;
+  }
+
+  addGap(length: number): void {
+    for (let count = 0; count < length; count++) this.gaps.add(this.keys.push(undefined) - 1);
+  }
+
+  exists(offset: number): boolean {
+    return offset >= this.lowest && this.keys[offset] !== undefined;
+  }
+
+  keysAt(offset: number): KeyRange | undefined {
+    assert.ok(offset >= this.lowest && offset < this.end);
+    if (!this.isInMemory()) return undefined;
+    const from = offset - (offset % this.rangeRecords);
+    const to = Math.min(this.end, from + this.rangeRecords);
+    const all = Array.from({ length: to - from }, (_, at) => from + at);
+    const offsets = all.filter((each) => this.exists(each));
+    const keys = offsets.map((each) => this.keys[each] as number);
+    const gapsBelow = (end: number): number =>
+      all.filter((each) => each < end && this.gaps.has(each)).length;
+    return { from, to, offsets, keys, gapsBelow };
+  }
+
+  recordAt(offset: number): Found | undefined {
+    if (!this.isInMemory()) return undefined;
+    if (!this.exists(offset)) return { kind: "gone" };
+    const record = { offset, term: 1, timestampMs: 1, key: null, value: null, headers: [] };
+    return { kind: "record", record, bytes: 100 };
+  }
+}
+
+export class Fixture {
+  core: Dispatcher = new Dispatcher();
+  readonly partitions: ArrayRecords[];
+  readonly letters: ArrayRecords = new ArrayRecords();
+  /** The records of the state; those below `lowest` are deleted. */
+  readonly log: Uint8Array[] = [];
+  lowest = 0;
+  nowMs = 1_000;
+
+  constructor(order: ConsumerOrder, partitionCount = 1) {
+    this.partitions = Array.from({ length: partitionCount }, () => new ArrayRecords());
+    this.begin();
+    const value = { name: "g", topic: "t", topicId: 5, owner: "", order, epoch: 77 };
+    this.core.create(value, new Array<number>(partitionCount).fill(0));
+    this.commit();
+  }
+
+  get group(): Group {
+    return this.core.get("g", "t") ?? assert.fail("the group exists");
+  }
+
+  get records(): ArrayRecords {
+    return this.partitions[0] as ArrayRecords;
+  }
+
+  readonly recordsOf = ({ partition }: Source): ArrayRecords =>
+    this.partitions[partition] ?? this.letters;
+
+  begin(): void {
+    this.core.begin({ nowMs: this.nowMs, wallMs: this.nowMs, offset: this.log.length });
+  }
+
+  commit(): StateEntry {
+    const { bytes } = this.core.context.changes;
+    const entry = this.core.takeEntry();
+    const records = [entry.record, ...entry.errors.map(({ record }) => record)];
+    const length = records.reduce((sum, record) => sum + record.length, 0);
+    assert.ok(length <= 1 + bytes, "the estimate of an entry is an upper bound");
+    this.log.push(...records);
+    this.begin();
+    return entry;
+  }
+
+  stored(): StoredGroups {
+    const stored: StoredGroups = new Map();
+    for (const [offset, record] of this.log.entries()) {
+      if (offset >= this.lowest) replay(stored, record, offset);
+    }
+    return stored;
+  }
+
+  /** Loses the changes since the latest commit. */
+  failOver(): void {
+    this.core = new Dispatcher();
+    this.begin();
+    Array.from(this.core.restore(this.stored()));
+  }
+
+  pass(ms: number): void {
+    this.nowMs += ms;
+    this.begin();
+    this.core.expire(this.nowMs);
+  }
+
+  offer(poll: Partial<Poll> = {}): Offered[] {
+    return new Offer(this.group, this.recordsOf).take({ ...POLL, ...poll });
+  }
+
+  lease(poll: Partial<Poll> = {}): Offered[] {
+    const offered = this.offer(poll);
+    this.commit();
+    return offered;
+  }
+
+  report({ token, to }: Offered, outcome: WorkOutcome = "done", offset: number = to - 1): Verdict {
+    return applyResult(this.group, { lease: token, offset, outcome }, POLL);
+  }
+}

@@ -1,0 +1,37 @@
+/**
+ * The token of a lease. It describes the lease, so that a result can count after the lease has expired.
+ * Its last part is a hash with the group's epoch, which workers do not know. That rejects tokens that
+ * were changed or belong to another group. It is no defence against a client that may lease the records.
+ */
+import { hashNumbers } from "#base";
+import { readNumbers, writeNumbers } from "./token-text.ts";
+import type { Group, Lane, Source } from "./state.ts";
+import type { LeaseValue } from "./values.ts";
+
+const TOKEN_NUMBERS = 6;
+
+export interface Token extends Pick<LeaseValue, "serial" | "from" | "to"> {
+  readonly source: Source;
+  readonly key: number;
+}
+
+export function tokenOf({ source, key }: Lane, { serial, from, to }: LeaseValue): string {
+  const signature = signatureOf({ source, key, serial, from, to });
+  return writeNumbers([source.partition + 1, key, serial, from, to - from, signature]);
+}
+
+/** Undefined unless the group has given this token in its present epoch. */
+export function readToken(group: Group, text: string): Token | undefined {
+  const numbers = readNumbers(text);
+  if (numbers?.length !== TOKEN_NUMBERS) return undefined;
+  const [place = 0, key = 0, serial = 0, from = 0, length = 0, signature = 0] = numbers;
+  const source = group.sourceAt(place - 1);
+  if (source === undefined) return undefined;
+  const token = { source, key, serial, from, to: from + length };
+  return signatureOf(token) === signature ? token : undefined;
+}
+
+function signatureOf({ source, key, serial, from, to }: Token): number {
+  const { group, partition, redriveTopicId } = source;
+  return hashNumbers([group.epoch, partition, redriveTopicId, key, serial, from, to, group.epoch]);
+}

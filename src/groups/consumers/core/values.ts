@@ -1,0 +1,90 @@
+/** What is stored of a group. The rest of its state follows from these values and from the records. */
+import type { ConsumerOrder } from "#base";
+
+/** In place of a partition: the dead letters of the group, which it reads after a redrive. */
+export const DEAD_LETTERS = -1;
+
+export interface GroupValue {
+  readonly id: number;
+  readonly name: string;
+  readonly topic: string;
+  readonly topicId: number;
+  /** The subject in whose share the group is. */
+  readonly owner: string;
+  readonly order: ConsumerOrder;
+  /** Random, and another one after a reset. It signs the tokens of leases. */
+  readonly epoch: number;
+}
+
+/** A partition that a group reads. */
+export interface SourceValue {
+  readonly partition: number;
+  /** Each record below is finished, or belongs to a lane. */
+  readonly cursor: number;
+  /** Records that were removed or erased before they were finished. */
+  readonly skipped: number;
+  /** For dead letters: the id of their topic, and the end of the latest redrive. Otherwise 0. */
+  readonly redriveTopicId: number;
+  readonly redriveTo: number;
+}
+
+/** What the leases of one call have in common. */
+export interface GrantValue {
+  readonly worker: string;
+  readonly requestId: string;
+  readonly leaseMs: number;
+  /** The worker allows any number of attempts, so expiries make no dead letter. */
+  readonly isEndless: boolean;
+}
+
+export interface LeaseValue {
+  /** The number of the entry with the lease. A lane gets at most one lease in an entry. */
+  readonly serial: number;
+  readonly from: number;
+  readonly to: number;
+  readonly isProbe: boolean;
+  readonly grant: GrantValue;
+}
+
+export interface LaneValue {
+  /** The hash of the records' key; 0 in the order `partition`; `-1 - offset` for a record without order. */
+  readonly key: number;
+  /** The lane's records below this offset are finished. */
+  readonly from: number;
+  /** Whether `from` is the offset of one of its records. If not, the scanner must find the first. */
+  readonly hasFront: boolean;
+  /** Its unfinished records below the cursor. */
+  readonly count: number;
+  /** Its records from here on were never leased. */
+  readonly leasedTo: number;
+  /** Its records below this offset are leased as probes. */
+  readonly suspectTo: number;
+  /** Leases up to this serial did not just expire, so their late results do not count. */
+  readonly endedSerial: number;
+  /** When the first record was first leased, in ms since 1970; 0 if it was not. */
+  readonly sinceMs: number;
+  /** This and the following fields describe the first record. */
+  readonly failures: number;
+  readonly expiries: number;
+  readonly expiredProbes: number;
+  /** In ms since 1970. */
+  readonly notBeforeMs: number;
+  readonly error: string;
+  /** The record is to become a dead letter. */
+  readonly isDoomed: boolean;
+  readonly lease: LeaseValue | undefined;
+}
+
+export interface StoredSource {
+  value: SourceValue;
+  readonly lanes: Map<number, LaneValue>;
+}
+
+export interface StoredGroup {
+  value: GroupValue;
+  /** By partition. */
+  readonly sources: Map<number, StoredSource>;
+}
+
+/** The groups by their ids, as the records of the state describe them. */
+export type StoredGroups = Map<number, StoredGroup>;

@@ -1,0 +1,45 @@
+import { ProglogError } from "#base";
+import type { WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
+import type { Group, Leased, Offered, Poll, Verdict } from "#groups/consumers/core";
+import type { WorkCaller } from "#server/service";
+
+/** The call of a worker, from its arrival to its answer. */
+export interface Call {
+  readonly request: WorkRequest;
+  readonly caller: WorkCaller;
+  readonly poll: Poll;
+  readonly topicId: number;
+  /** Where the group begins, if this call may create it. */
+  readonly cursors: readonly number[] | undefined;
+  readonly arrivedAtMs: number;
+  /** The results that were applied. Those of a large call can be in several entries. */
+  applied: number;
+  readonly refused: WorkRefusal[];
+  readonly resolve: (response: WorkResponse | Promise<WorkResponse>) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/** An answer that is decided, and waits for the commit of its round. */
+export interface Answer {
+  readonly call: Call;
+  readonly group: Group | undefined;
+  readonly offered: readonly Offered[];
+  /** The leases of an earlier call with the same id. */
+  readonly repeated?: readonly Leased[] | undefined;
+}
+
+const REASONS = {
+  unknown:
+    "the group has not given this lease: it is changed, or from another group, or from before a reset",
+  outside: "the lease does not include this offset",
+  ended: "the lease has ended, and another worker may have the record",
+} as const;
+
+export function leaseLost(
+  { lease, offset }: WorkResult,
+  why: Exclude<Verdict["refusal"], "outputs" | undefined>,
+): WorkRefusal {
+  const details = { offset: String(offset) };
+  const error = new ProglogError("LEASE_LOST", `offset ${offset}: ${REASONS[why]}`, { details });
+  return { lease, error };
+}

@@ -1,0 +1,196 @@
+/** Records of a partition in memory, with an index of their offsets and keys. */
+import {
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchEndOffset,
+  concatBytes,
+  hashBytes,
+  isEmptiedBatch,
+  readBatchHeader,
+  RecordCursor,
+} from "#base";
+import type { BatchHeader, LeasedRecord } from "#base";
+import { cursorIn } from "#storage/compression";
+import { indexAt, NO_KEY } from "#groups/consumers/core";
+import type { Found, KeyRange } from "#groups/consumers/core";
+import type { PartitionReader } from "#server/service";
+import * as limits from "./limits.ts";
+
+export const GONE: Found = { kind: "gone" };
+
+/** Lets a cursor read any one record. The chunk has its offset and time. */
+const ONE_RECORD: BatchHeader = {
+  ...readBatchHeader(new Uint8Array(BATCH_OVERHEAD_BYTES)),
+  recordCount: 1,
+  lastOffsetDelta: 2 ** 31 - 1,
+};
+const recordCursor = new RecordCursor();
+
+type Erased = Pick<PartitionReader, "isErased">;
+
+/** A batch, and its decompressed records if it is compressed. */
+export interface OpenedBatch {
+  readonly batch: Uint8Array;
+  readonly records: Uint8Array | undefined;
+}
+
+/** It has a copy of its records, because a view would keep the whole buffer of a read in memory. */
+export class Chunk implements KeyRange {
+  readonly from: number;
+  to: number;
+  readonly offsets: number[] = [];
+  readonly keys: number[] = [];
+  readonly #times: number[] = [];
+  readonly #terms: number[] = [];
+  /** The positions of the records in `#bytes`. */
+  readonly #starts: number[] = [];
+  #bytes: Uint8Array = new Uint8Array(0);
+  #pieces: Uint8Array[] = [];
+  #length = 0;
+  /** By offset, the records that are too large. They are not in `#bytes`. */
+  #unfit: Map<number, Found> | undefined;
+  #unfitBytes = 0;
+  /** The end of each gap, and the number of offsets in all gaps up to there. */
+  readonly #gapEnds: number[] = [];
+  readonly #gapSums: number[] = [];
+
+  constructor(from: number) {
+    this.from = this.to = from;
+  }
+
+  get memoryBytes(): number {
+    const rows = this.offsets.length + this.#gapEnds.length;
+    const bytes = this.#length + this.#unfitBytes + rows * limits.chunkRecordBytes;
+    return Math.max(bytes, limits.chunkBytesMin);
+  }
+
+  get isFull(): boolean {
+    const bytes = this.#length + this.#unfitBytes;
+    return bytes >= limits.chunkBytesMax || this.offsets.length >= limits.chunkRecordsMax;
+  }
+
+  gapsBelow(offset: number): number {
+    const ends = this.#gapEnds;
+    const at = indexAt({ from: this.from, offsets: ends }, offset);
+    const before = this.#gapSums[at - 1] ?? 0;
+    const end = ends[at];
+    return end === undefined
+      ? before
+      : Math.max(before, (this.#gapSums[at] as number) - (end - offset));
+  }
+
+  /** The offsets from its end up to `to` are a gap. */
+  addGap(to: number): void {
+    if (to <= this.to) return;
+    this.#gapSums.push((this.#gapSums.at(-1) ?? 0) + to - this.to);
+    this.#gapEnds.push(to);
+  }
+
+  recordAt(offset: number): Found {
+    const at = indexAt(this, offset);
+    if (this.offsets[at] !== offset) return GONE;
+    const unfit = this.#unfit?.get(offset);
+    if (unfit !== undefined) return unfit;
+    const cursor = recordCursor;
+    cursor.openInPieces(ONE_RECORD);
+    cursor.continueIn(this.#bytes.subarray(this.#starts[at]));
+    cursor.next();
+    const record = {
+      offset,
+      term: this.#terms[at] as number,
+      timestampMs: this.#times[at] as number,
+      key: cursor.key(),
+      value: cursor.value(),
+      headers: cursor.headers(),
+    };
+    return { kind: "record", record, bytes: answerBytes(cursor) };
+  }
+
+  /** Takes records of a batch until this chunk is full. Returns whether it has reached their end. */
+  fill(cursor: RecordCursor, term: number, log: Erased): boolean {
+    const { bytes } = cursor;
+    let copyFrom = bytes.length - cursor.unreadBytes;
+    let start = copyFrom;
+    let hasMore = true;
+    for (let passed = 0; !this.isFull && passed < limits.chunkRecordsMax; passed++) {
+      hasMore = cursor.next();
+      if (!hasMore) break;
+      const end = bytes.length - cursor.unreadBytes;
+      const { offset, keyStart } = cursor;
+      this.addGap(offset);
+      const hasContent = keyStart >= 0 || cursor.valueStart >= 0 || cursor.headerCount > 0;
+      if (hasContent || !log.isErased(offset)) {
+        this.offsets.push(offset);
+        this.keys.push(keyStart < 0 ? NO_KEY : hashBytes(bytes, keyStart, cursor.keyEnd));
+        this.#times.push(cursor.timestampMs);
+        this.#terms.push(term);
+        this.#starts.push(this.#length);
+      }
+      if (answerBytes(cursor) <= limits.workRecordsBytesMax) {
+        this.#length += end - start;
+      } else {
+        this.#pieces.push(bytes.subarray(copyFrom, start));
+        copyFrom = end;
+        this.#addUnfit(cursor, term);
+      }
+      start = end;
+      this.to = offset + 1;
+    }
+    this.#pieces.push(bytes.subarray(copyFrom, start));
+    return !hasMore;
+  }
+
+  seal(): this {
+    this.#bytes = concatBytes(this.#pieces);
+    this.#pieces = [];
+    return this;
+  }
+
+  #addUnfit(cursor: RecordCursor, term: number): void {
+    const { offset, timestampMs, keyStart, keyEnd } = cursor;
+    const key =
+      keyEnd - keyStart > limits.unfitKeyBytesMax ? null : (cursor.key()?.slice() ?? null);
+    const record: LeasedRecord = { offset, term, timestampMs, key, value: null, headers: [] };
+    const reason = `the record needs ${answerBytes(cursor)} bytes, and a worker can get at most ${limits.workRecordsBytesMax}`;
+    (this.#unfit ??= new Map()).set(offset, { kind: "unfit", record, reason });
+    this.#unfitBytes += limits.chunkBytesMin + (key?.length ?? 0);
+  }
+}
+
+function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
+  const overhead = limits.leasedRecordOverheadBytes;
+  return contentBytes + overhead + headerCount * limits.leasedHeaderOverheadBytes;
+}
+
+/**
+ * The chunks of consecutive batches that were read for `offset`. One of them includes it. Each step is
+ * short. Throws `CORRUPT_BATCH`.
+ */
+export function* chunksOf(
+  log: Erased,
+  batches: readonly OpenedBatch[],
+  offset: number,
+): Generator<Chunk, void> {
+  const [first] = batches;
+  if (first === undefined) return;
+  const isLarge = (first.records?.length ?? 0) > limits.largeBatchKeptBytes;
+  const from = isLarge ? offset : Math.min(offset, batchBaseOffset(first.batch));
+  let chunk = new Chunk(from);
+  let keptBytes = 0;
+  for (const { batch, records } of batches) {
+    if (!isEmptiedBatch(batch)) {
+      const cursor = cursorIn(batch, records);
+      const { leaderEpoch } = readBatchHeader(batch);
+      cursor.skipTo(from);
+      while (!chunk.fill(cursor, leaderEpoch, log)) {
+        yield chunk.seal();
+        keptBytes += chunk.memoryBytes;
+        if (keptBytes >= limits.largeBatchKeptBytes && chunk.to > offset) return;
+        chunk = new Chunk(chunk.to);
+      }
+      chunk.addGap(batchEndOffset(batch));
+    }
+    chunk.to = batchEndOffset(batch);
+  }
+  if (chunk.to > chunk.from) yield chunk.seal();
+}

@@ -1,0 +1,235 @@
+import {
+  backoffMs,
+  CONSUMERS_TOPIC,
+  ProglogError,
+  systemRandom,
+  topicEpochOf,
+  unknownTopic,
+} from "#base";
+import type { TopicState, WorkRequest, WorkResponse } from "#base";
+import { inflateBatch } from "#storage/compression";
+import { LANE_LIMITS } from "#groups/consumers/core";
+import { failureOf, LeaderState, processMeter, topicDeleted } from "#server/service";
+import type {
+  ConsumerControl,
+  ConsumerTable,
+  LeaderSession,
+  Recovery,
+  WorkCaller,
+  WorkControl,
+} from "#server/service";
+import { Leadership, notLeader } from "./leadership.ts";
+import * as limits from "./limits.ts";
+import type { ConsumersOptions, Dependencies } from "./options.ts";
+import { checkWorkRequest, pollOf } from "./request.ts";
+import { createsGroup } from "./round.ts";
+import { cursorsOf } from "./start.ts";
+import { isDamage, StateLog } from "./state-log.ts";
+import { Table } from "./table.ts";
+
+interface Loaded {
+  readonly leadership: Leadership;
+  readonly table: Table;
+}
+
+/** The consumers of a cluster, while this server leads it. */
+export class Consumers implements ConsumerControl, WorkControl {
+  readonly #deps: Dependencies;
+  readonly #state: LeaderState<Loaded>;
+  /** Failures since the latest commit. They delay the next append, so that a full disk causes no loop. */
+  #failures = 0;
+  #notBeforeMs = 0;
+  #lastFailure = "";
+  /** Why the latest reading in this term has failed for good, and the id of the topic that it has read. */
+  #damage: { readonly error: ProglogError; readonly topicId: number | undefined } | undefined;
+
+  constructor(options: ConsumersOptions) {
+    this.#deps = {
+      ...options,
+      random: options.random ?? systemRandom,
+      schedule: options.schedule ?? ((task) => void setImmediate(task)),
+      inflate: options.inflate ?? inflateBatch,
+      meter: options.meter ?? processMeter(),
+      laneLimits: options.laneLimits ?? LANE_LIMITS,
+    };
+    // An alert needs a value to compare.
+    options.observer.gauge("consumer_state_damaged", 0);
+    this.#state = new LeaderState({
+      ...options,
+      notLeader,
+      load: (session) => this.#load(session),
+      onFailure: (caught, session) => this.#recoveryFrom(failureOf(caught), session),
+      onEnd: (error, session) => {
+        if (!session.isLeading()) this.#setDamage(undefined);
+        session.state?.leadership.close(error);
+      },
+    });
+    this.#state.follow();
+  }
+
+  get table(): ConsumerTable | undefined {
+    return this.#current?.table;
+  }
+
+  get damage(): ProglogError | undefined {
+    const { topics } = this.#deps;
+    const isCurrent =
+      topics.isLeading && topics.named(CONSUMERS_TOPIC)?.id === this.#damage?.topicId;
+    return isCurrent ? this.#damage?.error : undefined;
+  }
+
+  async loaded(signal?: AbortSignal): Promise<ConsumerTable> {
+    return (this.#current ?? (await this.#state.loaded(signal))).table;
+  }
+
+  async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
+    checkWorkRequest(request);
+    const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
+    const topic = this.#topicOf(request);
+    const submit = (cursors: readonly number[] | undefined): Promise<WorkResponse> =>
+      new Promise((resolve, reject) => {
+        leadership.submit({
+          request,
+          caller,
+          poll: pollOf(request),
+          topicId: topic.id,
+          cursors,
+          arrivedAtMs: this.#deps.clock.monotonic(),
+          applied: 0,
+          refused: [],
+          resolve,
+          reject,
+        });
+      });
+    const exists = leadership.groups.find(request.group, request.topic) !== undefined;
+    if (exists || !createsGroup(request)) return submit(undefined);
+    const release = table.reserve(request);
+    try {
+      const { topics, isKafkaGroup } = this.#deps;
+      // First, so that "end" is the end at the arrival of the call.
+      const cursors = await cursorsOf(
+        topics,
+        topic,
+        request.settings.from ?? "start",
+        caller.signal,
+      );
+      if (!table.isStored(request.group) && (await isKafkaGroup(request.group))) {
+        throw takenByKafka(request.group);
+      }
+      const group = { name: request.group, topic: request.topic, owner: caller.subject };
+      await leadership.groups.deadTopics.checkNew(group, caller.signal);
+      return await submit(cursors);
+    } finally {
+      release();
+    }
+  }
+
+  /**
+   * Writes the state to the end of the log, so that it needs no old segment. Resolves with whether that
+   * succeeded; with true also if there is no state.
+   */
+  async rewrite(): Promise<boolean> {
+    try {
+      return await (this.#current ?? (await this.#state.loaded())).leadership.rewrite();
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return false;
+    }
+  }
+
+  /**
+   * Frees the keys of erased records. Resolves when no entry that was decided before the call, and so no
+   * copy of such a record, is uncommitted.
+   */
+  async settle(): Promise<void> {
+    const { leadership } = this.#current ?? (await this.#state.loaded());
+    await leadership.command(() => leadership.groups.findGone());
+  }
+
+  /** Rejects the calls that wait. Their workers continue with the next leader. */
+  close(): void {
+    this.#state.close();
+  }
+
+  get #current(): Loaded | undefined {
+    return this.#deps.topics.isLeading ? this.#state.current : undefined;
+  }
+
+  #topicOf({ topic: name, topicEpoch }: WorkRequest): TopicState {
+    const { topics } = this.#deps;
+    const topic = topics.named(name);
+    if (topic === undefined) {
+      throw topicEpoch === undefined ? unknownTopic(name, topics.listed.names) : topicDeleted(name);
+    }
+    const epoch = topicEpochOf(topic.id);
+    if (epoch !== undefined && epoch !== (topicEpoch ?? epoch)) throw topicDeleted(name);
+    return topic;
+  }
+
+  async #load(session: LeaderSession<Loaded>): Promise<void> {
+    const deps = this.#deps;
+    const log = new StateLog(deps);
+    const core = await log.load(session.signal);
+    session.signal.throwIfAborted();
+    this.#setDamage(undefined);
+    const leadership = new Leadership({
+      deps,
+      core,
+      log,
+      session,
+      notBeforeMs: this.#notBeforeMs,
+      onCommit: () => {
+        this.#failures = 0;
+        this.#lastFailure = "";
+      },
+    });
+    session.provide({ leadership, table: new Table(leadership) });
+  }
+
+  #recoveryFrom(error: ProglogError, session: LeaderSession<Loaded>): Recovery {
+    const { clock, observer } = this.#deps;
+    const { code, message: reason } = error;
+    const isLoading = session.state === undefined;
+    if (session.isLeading()) {
+      if (isLoading && isDamage(error)) this.#setDamage(error);
+      else if (reason !== this.#lastFailure) {
+        observer.log("warn", "consumer.state-reloaded", { code, reason });
+      }
+    }
+    this.#lastFailure = reason;
+    this.#failures += 1;
+    const waitMs = backoffMs(this.#failures, limits.reloadPauseMsMin, limits.reloadPauseMsMax);
+    this.#notBeforeMs = clock.monotonic() + waitMs;
+    // Operators can see the groups also while nothing can be appended.
+    return { error: forWorkers(error), delayMs: isLoading ? waitMs : 0 };
+  }
+
+  #setDamage(error: ProglogError | undefined): void {
+    const { topics, observer } = this.#deps;
+    if (error?.message !== this.#damage?.error.message) {
+      observer.gauge("consumer_state_damaged", error === undefined ? 0 : 1);
+      if (error !== undefined) {
+        const fields = { topic: CONSUMERS_TOPIC, code: error.code, reason: error.message };
+        observer.log("error", "consumer.state-damaged", fields);
+      }
+    }
+    this.#damage = error && { error, topicId: topics.named(CONSUMERS_TOPIC)?.id };
+  }
+}
+
+/** Some errors of an entry would blame the call, or the group's topic, and so stop its worker. */
+function forWorkers(error: ProglogError): ProglogError {
+  const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
+  if (!isRace) return error;
+  // The workers of all groups get it, so it must not name the topic of one of them.
+  const text = "the server reads the state of consumers again: repeat the call";
+  return new ProglogError("UNAVAILABLE", text, { cause: error });
+}
+
+function takenByKafka(group: string): ProglogError {
+  return new ProglogError(
+    "GROUP_IN_USE",
+    `"${group}" is a group of Kafka's clients, and consumers cannot share it: choose another name, or delete it with proglog group delete`,
+    { details: { group } },
+  );
+}

@@ -1,0 +1,77 @@
+/**
+ * Writes dead letters. A lane is marked first, and advances in the entry with the copy of its record. So
+ * no failure, of the server or of the letters' topic, loses the record or copies it twice.
+ */
+import { deadTopicOf } from "#base";
+import type { ProglogError } from "#base";
+import { isUnreadable } from "#storage/compression";
+import { finish, place } from "#groups/consumers/core";
+import type { Group } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { ActiveGroups } from "./active-groups.ts";
+import type { Attachments } from "./attachments.ts";
+import { deadLetterOf } from "./dead-letter.ts";
+import * as limits from "./limits.ts";
+
+/** Returns the number of steps. If lanes remain, the group is woken again. */
+export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
+  if (group.doomed.first === undefined) return 0;
+  const topic = deadTopicOf(group);
+  if (!groups.deadTopics.isReady(group)) {
+    prepareInBackground(groups, group);
+    return 0;
+  }
+  const { records } = groups.use(group);
+  const { changes, nowMs } = group.context;
+  let steps = 0;
+  const { doomed } = group;
+  for (let lane = doomed.first; lane !== undefined; lane = doomed.first) {
+    const found = records.of(lane.source).recordAt(lane.from, "front");
+    if (found === undefined) break;
+    if (found.kind === "unreadable" && !isLasting(found.error)) {
+      group.wakeAt(nowMs + limits.unreadableRetryMs);
+      break;
+    }
+    const letters =
+      found.kind === "gone" ? [] : [{ topic, partition: 0, record: deadLetterOf(lane, found) }];
+    steps += limits.stepsPerCall;
+    if (steps > limits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
+      group.wake();
+      break;
+    }
+    entry.add(letters);
+    finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
+    place(lane);
+  }
+  return steps;
+}
+
+/** Apart from the entry of the state, which must not fail if there is no room for a topic. */
+function prepareInBackground(groups: ActiveGroups, group: Group): void {
+  const { clock, observer } = groups.deps;
+  const active = groups.use(group);
+  if (group.context.nowMs < active.createAtMs) {
+    group.wakeAt(active.createAtMs);
+    return;
+  }
+  active.createAtMs = Infinity;
+  const end = (pauseMs: number): void => {
+    active.createAtMs = clock.monotonic() + pauseMs;
+    group.wake();
+    groups.onChange();
+  };
+  groups.deadTopics.prepare(group).then(
+    () => end(0),
+    (caught: unknown) => {
+      const { message: reason } = failureOf(caught);
+      const fields = { group: group.name, deadTopic: deadTopicOf(group), reason };
+      observer.log("error", "consumer.dead-topic-failed", fields);
+      end(limits.unreadableRetryMs);
+    },
+  );
+}
+
+/** Such a record gets a letter without content, from which a redrive finds it again. */
+function isLasting(error: ProglogError): boolean {
+  return error.code === "DATA_LOSS" || isUnreadable(error);
+}

@@ -1,0 +1,127 @@
+/** A dead letter is a copy of a record in the topic of its group, with its origin in headers. */
+import { deadTopicOf, recordBytes } from "#base";
+import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
+import { DEAD_LETTERS } from "#groups/consumers/core";
+import type { Found, Lane } from "#groups/consumers/core";
+import type { RecordPlace } from "./errors.ts";
+import * as limits from "./limits.ts";
+
+const HEADER = {
+  topic: "proglog-topic",
+  topicEpoch: "proglog-topic-epoch",
+  partition: "proglog-partition",
+  offset: "proglog-offset",
+  group: "proglog-group",
+  attempts: "proglog-attempts",
+  error: "proglog-error",
+  /** Why the letter lacks the value and the headers of the record. */
+  omitted: "proglog-omitted",
+} as const;
+const OWN_HEADERS: ReadonlySet<string> = new Set(Object.values(HEADER));
+const ORIGIN_HEADERS: ReadonlySet<string> = new Set([
+  HEADER.topic,
+  HEADER.topicEpoch,
+  HEADER.partition,
+  HEADER.offset,
+]);
+const TOO_LARGE = "the record and its origin are too large for one record";
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
+/** The letter for the front of a lane. A record that fails after a redrive keeps its first origin. */
+export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>): RecordInput {
+  const { group, partition } = lane.source;
+  const record = found.kind === "unreadable" ? undefined : found.record;
+  const { key = null, value = null, headers = [] } = record ?? {};
+  const timestampMs = Math.max(0, record?.timestampMs ?? 0);
+  const isLetter = partition === DEAD_LETTERS;
+  const earlier = isLetter ? headers.filter(({ key }) => ORIGIN_HEADERS.has(key)) : [];
+  const origin = [
+    header(HEADER.topic, isLetter ? deadTopicOf(group) : group.topic),
+    header(HEADER.topicEpoch, isLetter ? lane.source.redriveTopicId : group.topicId),
+    header(HEADER.partition, isLetter ? 0 : partition),
+    header(HEADER.offset, lane.from),
+  ];
+  const own = [
+    ...(isOrigin(earlier) ? earlier : origin),
+    header(HEADER.group, group.name),
+    header(HEADER.attempts, lane.failures + lane.expiries),
+    header(HEADER.error, lane.error),
+  ];
+  if (found.kind === "record") {
+    const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
+    const whole = { key, value, headers: all, timestampMs };
+    if (all.length <= limits.recordHeadersMax && recordBytes(whole) <= limits.recordBytesMax) {
+      return whole;
+    }
+  }
+  own.push(header(HEADER.omitted, whyOmitted(found).slice(0, limits.errorTextCharsMax)));
+  const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;
+  return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
+}
+
+export interface LetterOrigin extends RecordPlace {
+  readonly topic: string;
+  /** The letter lacks the content of the record. */
+  readonly isOmitted: boolean;
+}
+
+/** Where the record of a letter without content is; undefined for a whole letter. */
+export function originOfOmitted({ headers, value }: LeasedRecord): RecordPlace | undefined {
+  const origin = value === null ? originOfLetter(headers) : undefined;
+  return origin?.isOmitted === true ? origin : undefined;
+}
+
+/** A record that is no letter has the topic "" and the numbers -1. */
+export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
+  const textIn = (name: string): string =>
+    decoder.decode(headers.find(({ key }) => key === name)?.value ?? undefined);
+  const numberIn = (name: string): number => {
+    const text = textIn(name);
+    return /^\d{1,15}$/.test(text) ? Number(text) : -1;
+  };
+  return {
+    topic: textIn(HEADER.topic),
+    isOmitted: headers.some(({ key }) => key === HEADER.omitted),
+    topicId: numberIn(HEADER.topicEpoch),
+    partition: numberIn(HEADER.partition),
+    offset: numberIn(HEADER.offset),
+  };
+}
+
+/** Whether a record has the headers of a letter of the group. */
+export function isLetterOf(
+  group: { readonly name: string; readonly topic: string },
+  { headers }: Pick<LeasedRecord, "headers">,
+): boolean {
+  const has = (name: string, text: string): boolean =>
+    headers.some(({ key, value }) => key === name && decoder.decode(value ?? undefined) === text);
+  return has(HEADER.group, group.name) && has(HEADER.topic, group.topic);
+}
+
+/** A letter without content, with the content of its record again. */
+export function completed(letter: LeasedRecord, record: LeasedRecord): LeasedRecord {
+  const { offset, term, timestampMs } = letter;
+  const headers = [
+    ...record.headers.filter(({ key }) => !OWN_HEADERS.has(key)),
+    ...letter.headers.filter(({ key }) => key !== HEADER.omitted),
+  ];
+  return { offset, term, timestampMs, key: record.key, value: record.value, headers };
+}
+
+/** Clients can append to the topic too, so a letter may have any headers. */
+function isOrigin(headers: readonly RecordHeader[]): boolean {
+  const isShort = ({ value }: RecordHeader): boolean =>
+    value !== null && value.length <= limits.topicNameCharsMax;
+  return headers.length === ORIGIN_HEADERS.size && headers.every(isShort);
+}
+
+function whyOmitted(found: Exclude<Found, { kind: "gone" }>): string {
+  if (found.kind === "record") return TOO_LARGE;
+  return found.kind === "unfit" ? found.reason : found.error.message;
+}
+
+function header(key: string, value: string | number): RecordHeader {
+  return { key, value: encoder.encode(String(value)) };
+}

@@ -1,0 +1,230 @@
+/** The topics for dead letters: which of them a group may use, and what happens to them after its deletion. */
+import {
+  deadTopicOf,
+  decodeBatch,
+  DEFAULT_TOPIC,
+  expiryOf,
+  isCompressed,
+  mayExpire,
+  notesOfCreation,
+  ownerOfDerived,
+  ProglogError,
+  relationOf,
+  retentionOf,
+  settingsForCopies,
+  settingsOfExpiry,
+  sourcesOf,
+  withoutExpiry,
+} from "#base";
+import type { TopicSettings, TopicState } from "#base";
+import type { Dispatcher, Group } from "#groups/consumers/core";
+import { failureOf, findPartition } from "#server/service";
+import { isLetterOf } from "./dead-letter.ts";
+import * as limits from "./limits.ts";
+import type { Dependencies } from "./options.ts";
+
+type Named = Pick<Group, "name" | "topic">;
+type Owned = Pick<Group, "name" | "topic" | "owner">;
+
+/** A topic that the server has created. */
+interface Created {
+  readonly group: Named;
+  /** The subject in whose share it counts, while its group does not exist. */
+  countsFor: string | undefined;
+  isChanging: boolean;
+}
+
+export class DeadTopics {
+  readonly #core: Dispatcher;
+  readonly #deps: Dependencies;
+  readonly #created = new Map<string, Created>();
+
+  constructor(core: Dispatcher, deps: Dependencies) {
+    this.#core = core;
+    this.#deps = deps;
+    for (const { name, settings } of deps.topics.listed.all) {
+      if (ownerOfDerived(settings) === undefined) continue;
+      const [topic = ""] = sourcesOf(name, deps.topics);
+      this.#track({ name: name.split(".").at(-2) ?? "", topic });
+    }
+    this.sweep();
+  }
+
+  /** Whether `sweep` has nothing to look at. */
+  get isEmpty(): boolean {
+    return this.#created.size === 0;
+  }
+
+  /**
+   * Why the topic with the name for the group's letters is not the group's. A topic of 0.3.0 is: either the
+   * group is of that release too, or `checkNew` has admitted it.
+   */
+  refusal(group: Owned): ProglogError | undefined {
+    const topic = this.#topicOf(group);
+    const relation = topic && relationOf(topic, group.topic);
+    if (relation === undefined || relation === "derived" || relation === "unknown")
+      return undefined;
+    return relation !== "taken" && this.#mayProduce(group) ? undefined : notOwn(group);
+  }
+
+  /** Rejects if a new group could not write its dead letters. */
+  async checkNew(group: Owned, signal: AbortSignal | undefined): Promise<void> {
+    const topic = this.#topicOf(group);
+    const refusal = this.refusal(group);
+    if (refusal !== undefined) throw refusal;
+    if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
+    if (this.#mayProduce(group)) return;
+    // Only its records show whether 0.3.0 has created it for an earlier group with this name.
+    const log = findPartition(this.#deps.topics, { topic: topic.name, partition: 0 });
+    const batches = await log.read(log.lowestOffset, limits.chunkBytesMax, signal);
+    const records = batches.flatMap((batch) => (isCompressed(batch) ? [] : decodeBatch(batch)));
+    if (!records.some((record) => isLetterOf(group, record))) throw notOwn(group);
+  }
+
+  /** Whether a letter can be appended now. Otherwise, `prepare` is needed. */
+  isReady(group: Owned): boolean {
+    const topic = this.#topicOf(group);
+    if (topic === undefined || relationOf(topic, group.topic) === "foreign") return false;
+    return this.refusal(group) === undefined;
+  }
+
+  /** Creates the topic, or lets it name its source, so that no letter is ever without its protection. */
+  async prepare(group: Group): Promise<void> {
+    const { topics, changeTopic, clock } = this.#deps;
+    const name = deadTopicOf(group);
+    for (let attempt = 0; !this.isReady(group); attempt++) {
+      const refusal = this.refusal(group);
+      if (refusal !== undefined) throw refusal;
+      if (attempt === limits.deadTopicAttemptsMax) {
+        throw new ProglogError("UNAVAILABLE", `the topic "${name}" was deleted again: try again`);
+      }
+      const topicId = this.#topicOf(group)?.id;
+      const relation = topicId === undefined ? "derived" : "shared";
+      const settings = settingsForCopies(relation, group.topic, topics);
+      const notes = notesOfCreation(group.owner, clock.now());
+      await changeTopic(
+        topicId === undefined
+          ? { kind: "create", name, settings: { ...settings, ...notes }, creator: group.owner }
+          : { kind: "set", name, settings, topicId },
+      ).catch((caught: unknown) => {
+        // A client has created or deleted it meanwhile.
+        if (!["TOPIC_EXISTS", "UNKNOWN_LOG"].includes(failureOf(caught).code)) throw caught;
+      });
+      await topics.readBarrier();
+      this.#track(group);
+      if (group.isDeleted) return this.leave(group);
+    }
+  }
+
+  /** How long the topic is kept after the deletion of the group; undefined if that changes nothing. */
+  keptMsOf(group: Named): number | undefined {
+    const { topics } = this.#deps;
+    if (!mayExpire(this.#topicOf(group)?.settings ?? {})) return undefined;
+    const isDefault = group.topic === DEFAULT_TOPIC;
+    const { retentionMs, retentionBytes } = isDefault
+      ? topics.retention
+      : retentionOf(topics.named(group.topic)?.settings ?? {});
+    const unlimited = isDefault ? 0 : -1;
+    if (retentionMs === unlimited && retentionBytes === unlimited) return undefined;
+    return Math.max(retentionMs, limits.deadTopicKeptMsMin);
+  }
+
+  /** After the deletion of the group is committed. If the group returns meanwhile, `sweep` undoes this. */
+  async leave(group: Named): Promise<void> {
+    const topic = this.#topicOf(group);
+    const keptMs = this.keptMsOf(group);
+    if (topic === undefined || keptMs === undefined) return;
+    const { topics, changeTopic, clock } = this.#deps;
+    const { name, id } = topic;
+    const { term } = topics.servers();
+    await this.#set(topic, settingsOfExpiry({ atMs: Math.floor(clock.now()), keptMs, term }));
+    // Retention deletes only topics that had records.
+    if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
+      await changeTopic({ kind: "delete", name, ifEmptyId: id });
+    }
+  }
+
+  /** Runs the creation of a group, which takes the place of its topic in the share. */
+  creating<T>(group: Named, create: () => T): T {
+    const created = this.#created.get(deadTopicOf(group));
+    if (created !== undefined) this.#count(created, undefined);
+    try {
+      return create();
+    } finally {
+      this.follow(group);
+    }
+  }
+
+  /** Topics do not report their changes. */
+  sweep(): void {
+    for (const { group } of this.#created.values()) this.follow(group);
+  }
+
+  /** Counts a topic without its group as a group, and keeps the letters of a group that exists. */
+  follow(group: Named): void {
+    const name = deadTopicOf(group);
+    const created = this.#created.get(name);
+    if (created === undefined) return;
+    const topic = this.#topicOf(group);
+    const owner = topic && ownerOfDerived(topic.settings);
+    const isUsed = this.#core.get(group.name, group.topic) !== undefined;
+    this.#count(created, isUsed ? undefined : owner);
+    if (topic === undefined || owner === undefined) {
+      this.#created.delete(name);
+      return;
+    }
+    if (created.isChanging) return;
+    const changes = isUsed ? withoutExpiry(topic.settings) : this.#confirmedExpiry(topic);
+    if (changes === undefined) return;
+    created.isChanging = true;
+    // After a failure, the next sweep tries again.
+    void this.#set(topic, changes)
+      .catch(failureOf)
+      .then(() => (created.isChanging = false));
+  }
+
+  /** Lets this leader carry out the expiry of an earlier one. Only when it is due, so that elections cost no entries. */
+  #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
+    const { topics, clock } = this.#deps;
+    const expiry = expiryOf(settings);
+    if (expiry === undefined || clock.now() < expiry.atMs + expiry.keptMs) return undefined;
+    const { term } = topics.servers();
+    return expiry.term === term ? undefined : settingsOfExpiry({ ...expiry, term });
+  }
+
+  #track({ name, topic }: Named): void {
+    const group = { name, topic };
+    if (this.#created.has(deadTopicOf(group))) return;
+    this.#created.set(deadTopicOf(group), { group, countsFor: undefined, isChanging: false });
+  }
+
+  #count(created: Created, subject: string | undefined): void {
+    const { groupQuota } = this.#core;
+    if (created.countsFor === subject) return;
+    if (created.countsFor !== undefined) groupQuota.add(created.countsFor, -1);
+    if (subject !== undefined) groupQuota.add(subject, 1);
+    created.countsFor = subject;
+  }
+
+  async #set({ name, id }: TopicState, settings: TopicSettings): Promise<void> {
+    await this.#deps.changeTopic({ kind: "set", name, topicId: id, settings });
+    await this.#deps.topics.readBarrier();
+  }
+
+  #topicOf(group: Named): TopicState | undefined {
+    return this.#deps.topics.named(deadTopicOf(group));
+  }
+
+  #mayProduce(group: Owned): boolean {
+    return this.#deps.mayProduce(group.owner, deadTopicOf(group));
+  }
+}
+
+function notOwn(group: Owned): ProglogError {
+  const { name, owner } = group;
+  return new ProglogError(
+    "PERMISSION_DENIED",
+    `the group "${name}" cannot write dead letters: the topic "${deadTopicOf(group)}" was not made for them, and needs the permission to produce for ${owner || "the owner of the group"}. Choose another name for the group, or grant that permission`,
+    { details: { group: name } },
+  );
+}

@@ -1,0 +1,36 @@
+/**
+ * The error of a handler can quote its record, so it must go when that is erased. It therefore has a
+ * record of its own in the state, whose key is the place of the failed record.
+ */
+import { DEAD_LETTERS } from "#groups/consumers/core";
+import type { Source, StoredError } from "#groups/consumers/core";
+import type { RecordInput } from "#base";
+
+export interface RecordPlace {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+const PLACE = /^(\d+)\/(\d+)\/(\d+)$/;
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
+export function placeIn({ group, partition, redriveTopicId }: Source, offset: number): RecordPlace {
+  return partition === DEAD_LETTERS
+    ? { topicId: redriveTopicId, partition: 0, offset }
+    : { topicId: group.topicId, partition, offset };
+}
+
+export function recordOfError({ source, offset, record }: StoredError): RecordInput {
+  const { topicId, partition } = placeIn(source, offset);
+  return { key: encoder.encode(`${topicId}/${partition}/${offset}`), value: record };
+}
+
+/** Undefined for the key of any other record of the state. */
+export function placeOfError(key: Uint8Array | null): RecordPlace | undefined {
+  const [, topicId, partition, offset] = (key && PLACE.exec(decoder.decode(key))) ?? [];
+  if (offset === undefined) return undefined;
+  return { topicId: Number(topicId), partition: Number(partition), offset: Number(offset) };
+}

@@ -1,0 +1,153 @@
+import { deadTopicOf, ProglogError } from "#base";
+import type { Clock, LeasedRecord } from "#base";
+import { DEAD_LETTERS, holeAt } from "#groups/consumers/core";
+import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
+import { topicDeleted } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import { completed, originOfOmitted } from "./dead-letter.ts";
+import * as limits from "./limits.ts";
+import type { Dependencies } from "./options.ts";
+import { PartitionRecords } from "./partition-records.ts";
+import type { RecordsOwner } from "./partition-records.ts";
+import type { RecordCache } from "./record-cache.ts";
+
+/** The records of all sources of a group. Use it only while their topics exist. */
+export class GroupRecords implements RecordsOwner {
+  readonly cache: RecordCache;
+  readonly clock: Clock;
+  readonly #group: Group;
+  readonly #deps: Dependencies;
+  readonly #onChange: () => void;
+  readonly #partitions = new Map<number, PartitionRecords>();
+  readonly #unsubscribes: (() => void)[] = [];
+  #letters: PartitionRecords | undefined;
+
+  /** `onChange` is called when the group has been woken, or has set its timer. */
+  constructor(group: Group, cache: RecordCache, deps: Dependencies, onChange: () => void) {
+    this.cache = cache;
+    this.clock = deps.clock;
+    this.#group = group;
+    this.#deps = deps;
+    this.#onChange = onChange;
+  }
+
+  get subject(): string {
+    return this.#group.owner;
+  }
+
+  /** Smaller for many partitions, so that the cache has room for the cursors of all. */
+  get readBytes(): number {
+    const bytes = Math.floor(limits.cursorReadsBytes / this.#group.partitions.length);
+    return Math.min(bytes, limits.chunkBytesMax);
+  }
+
+  readonly of = (source: Source): SourceRecords => {
+    if (source.partition !== DEAD_LETTERS) return this.#partition(source.partition);
+    const letters = this.#lettersOf(source);
+    return {
+      lowest: letters.lowest,
+      end: source.redriveTo,
+      keysAt: (offset, purpose) => letters.keysAt(offset, purpose),
+      recordAt: (offset, purpose) => this.#letterAt(letters, offset, purpose),
+    };
+  };
+
+  problemOf(partition: number): string | undefined {
+    return this.#partitions.get(partition)?.problem;
+  }
+
+  /** Calls back after each commit to the topic, until `unwatch`. Call it again when the topic has grown. */
+  watch(listener: () => void): void {
+    const unsubscribes = this.#unsubscribes;
+    while (unsubscribes.length < this.#group.partitions.length) {
+      unsubscribes.push(this.#partition(unsubscribes.length).log.onCommit(listener));
+    }
+  }
+
+  unwatch(): void {
+    for (const unsubscribe of this.#unsubscribes.splice(0)) unsubscribe();
+  }
+
+  /** Waits for one record. Rejects if its topic is deleted meanwhile. */
+  async fetch(source: Source, offset: number): Promise<Found> {
+    for (let attempt = 0; attempt < limits.fetchAttemptsMax; attempt++) {
+      const found = this.of(source).recordAt(offset, "front");
+      if (found !== undefined) return found;
+      const all = [this.#letters, ...this.#partitions.values()];
+      await Promise.all(all.map(async (records) => records?.settled()));
+    }
+    throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
+  }
+
+  /** The records of a lease that was given earlier, without those that no longer exist. */
+  async fetchLeased({ source, from, to }: Leased): Promise<LeasedRecord[]> {
+    const records: LeasedRecord[] = [];
+    for (let offset = from; offset < to;) {
+      const found = await this.fetch(source, offset);
+      if (found.kind === "record") records.push(found.record);
+      // A result for a later record would finish this one.
+      else if (found.kind !== "gone") break;
+      offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
+    }
+    return records;
+  }
+
+  onRead(afterMs: number): void {
+    const group = this.#group;
+    if (group.isDeleted) return;
+    if (afterMs > 0) group.wakeAt(this.clock.monotonic() + afterMs);
+    else {
+      group.wake();
+      this.#onChange();
+    }
+  }
+
+  onUnreadable({ topic, partition }: PartitionReader, offset: number, error: ProglogError): void {
+    const fields = { group: this.#group.name, topic, partition, offset, reason: error.message };
+    this.#deps.observer.log("error", "consumer.read-failed", fields);
+  }
+
+  #partition(partition: number): PartitionRecords {
+    let records = this.#partitions.get(partition);
+    if (records === undefined) {
+      records = this.#open(this.#group.topic, this.#group.topicId, partition);
+      this.#partitions.set(partition, records);
+    }
+    return records;
+  }
+
+  #lettersOf({ redriveTopicId, group }: Source): PartitionRecords {
+    if (this.#letters?.log.topicId !== redriveTopicId) {
+      this.#letters = this.#open(deadTopicOf(group), redriveTopicId, 0);
+    }
+    return this.#letters;
+  }
+
+  #open(topic: string, topicId: number, partition: number): PartitionRecords {
+    const log = this.#deps.topics.partition({ topic, partition });
+    if (log?.topicId !== topicId) throw topicDeleted(topic);
+    return new PartitionRecords(log, this);
+  }
+
+  /** A letter without content is never delivered as it is, because it looks like a tombstone. */
+  #letterAt(letters: PartitionRecords, offset: number, purpose: Purpose): Found | undefined {
+    const letter = letters.recordAt(offset, purpose);
+    if (letter?.kind !== "record") return letter;
+    const origin = originOfOmitted(letter.record);
+    if (origin === undefined) return letter;
+    const { topicId, partitions } = this.#group;
+    const isOwn = origin.topicId === topicId && partitions[origin.partition] !== undefined;
+    const records = isOwn ? this.#partition(origin.partition) : undefined;
+    const exists = records !== undefined && origin.offset < records.end;
+    const found = exists ? records.recordAt(origin.offset, purpose) : ({ kind: "gone" } as const);
+    if (found?.kind === "unfit")
+      return { kind: "unfit", record: letter.record, reason: found.reason };
+    if (found?.kind !== "record") return found;
+    const bytes = letter.bytes + found.bytes;
+    if (bytes <= limits.workRecordsBytesMax) {
+      return { kind: "record", record: completed(letter.record, found.record), bytes };
+    }
+    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${limits.workRecordsBytesMax}`;
+    return { kind: "unfit", record: letter.record, reason };
+  }
+}

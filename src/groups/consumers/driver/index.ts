@@ -1,0 +1,24 @@
+/**
+ * # groups/consumers/driver: leases for workers, on the leader
+ *
+ * `dispatch` decides which worker gets which record. This folder drives it: it reads the records, adds
+ * the clock, and stores the state in the internal topic `__proglog_consumers`. It also answers the
+ * commands of operators.
+ *
+ * Invariants:
+ *
+ * - A result or a lease is committed before its answer. Outputs and dead letters are in the entry that
+ *   finishes their record.
+ * - Each append states its offset, so a former leader cannot overwrite the state of the next one. After
+ *   any failed append, the state is read again.
+ * - An extension has no entry. It is answered after a read barrier, and a new leader begins the time of
+ *   each lease again.
+ * - Time, randomness, turns of the event loop and decompression come from the options.
+ *
+ * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.
+ */
+export { Consumers } from "./consumers.ts";
+export { originOfLetter } from "./dead-letter.ts";
+export { placeOfError, type RecordPlace } from "./errors.ts";
+export type { ConsumersOptions } from "./options.ts";
+export { checkWorkRequest } from "./request.ts";

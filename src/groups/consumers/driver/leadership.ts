@@ -1,0 +1,265 @@
+import { limitError, ProglogError, reported, topicEpochOf, Turns } from "#base";
+import type { Lease, LeasedRecord, WorkResponse } from "#base";
+import type { Dispatcher, Group, Leased } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { LeaderSession } from "#server/service";
+import { ActiveGroups } from "./active-groups.ts";
+import type { Answer, Call } from "./call.ts";
+import { recordOfError } from "./errors.ts";
+import { isErasedIn } from "./gone-fronts.ts";
+import * as limits from "./limits.ts";
+import type { Dependencies } from "./options.ts";
+import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
+import { Reporter } from "./reporter.ts";
+import { Rewriter } from "./rewriter.ts";
+import { Backlog, Round } from "./round.ts";
+import type { StateLog } from "./state-log.ts";
+
+export interface LeadershipOptions {
+  readonly deps: Dependencies;
+  readonly core: Dispatcher;
+  readonly log: StateLog;
+  /** The monotonic time before which nothing is appended, because an append has just failed. */
+  readonly notBeforeMs: number;
+  /** It fails if the state in memory may differ from the stored one. The owner must then call `close`. */
+  readonly session: LeaderSession<unknown>;
+  readonly onCommit: () => void;
+}
+
+/** The change of an operator. It throws before it changes anything, or not at all. */
+interface Command {
+  readonly run: () => unknown;
+  readonly resolve: (result: unknown) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/**
+ * The groups from the time when this server has read them until it stops leading, or an append fails.
+ * It works in rounds, with one entry in flight. Calls that arrive meanwhile share the next one.
+ */
+export class Leadership {
+  readonly groups: ActiveGroups;
+  readonly #options: LeadershipOptions;
+  readonly #rewriter: Rewriter;
+  readonly #reporter: Reporter;
+  readonly #backlog = new Backlog();
+  readonly #commands = new Turns<Command>();
+  /** Calls and commands that wait for a commit or a barrier. */
+  readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
+  /**
+   * An entry of a former leader can still arrive, because appends are forwarded. It is rejected only
+   * after this server has taken its offset.
+   */
+  #isFenced = false;
+  #isBusy = false;
+  #sweepAtMs = 0;
+  #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
+  #ended: ProglogError | undefined;
+
+  constructor(options: LeadershipOptions) {
+    const { core, log, deps } = options;
+    this.#options = options;
+    this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
+    this.#rewriter = new Rewriter(core, log, deps);
+    this.#reporter = new Reporter(deps.observer);
+    if (log.exists) this.#requestRound();
+  }
+
+  submit(call: Call): void {
+    if (this.#ended !== undefined) throw this.#ended;
+    const { subject } = call.caller;
+    if (!this.#backlog.calls.hasRoomFor(subject, limits.queuedCallsMax)) {
+      const full = limitError("consumer_calls", "too many calls of workers wait: try again");
+      throw reported(this.#options.deps.observer, full, subject);
+    }
+    this.#backlog.push(call);
+    this.#requestRound();
+  }
+
+  /** Runs a change within a round, and resolves when that is committed. It counts for the owner of its group. */
+  command<T>(run: () => T, owner = ""): Promise<T> {
+    return new Promise((resolve, reject) => {
+      if (this.#ended !== undefined) throw this.#ended;
+      this.#commands.push(owner, { run, resolve: resolve as Command["resolve"], reject });
+      this.#requestRound();
+    });
+  }
+
+  rewrite(): Promise<boolean> {
+    if (this.#ended !== undefined) return Promise.resolve(false);
+    if (!this.#options.log.exists) return Promise.resolve(true);
+    this.#requestRound();
+    return this.#rewriter.start();
+  }
+
+  /** Rejects everything that is not answered. Its changes may be committed or not. */
+  close(error: ProglogError): void {
+    if (this.#ended !== undefined) return;
+    this.#ended = error;
+    this.#timer?.cancel();
+    for (const waiting of [this.#backlog.calls, this.#commands, ...this.#unconfirmed]) {
+      for (const { reject } of waiting) reject(error);
+    }
+    this.groups.polls.close(error);
+    this.groups.close();
+    this.#rewriter.close();
+    if (this.#options.log.exists) this.#reporter.close();
+  }
+
+  /** In a later turn, so that the calls of this one share an entry, and come before any expiry. */
+  #requestRound(): void {
+    if (this.#isBusy || this.#ended !== undefined) return;
+    this.#isBusy = true;
+    this.#options.deps.schedule(() => {
+      this.#round().then(
+        () => this.#planRound(),
+        (caught: unknown) => this.#options.session.fail(failureOf(caught)),
+      );
+    });
+  }
+
+  #planRound(): void {
+    this.#isBusy = false;
+    if (this.#ended !== undefined) return;
+    const { core, deps, notBeforeMs } = this.#options;
+    const { polls, deadTopics } = this.groups;
+    const isEmpty = this.groups.isEmpty && deadTopics.isEmpty;
+    const waiting = this.#backlog.calls.length + this.#commands.length + core.context.awake.size;
+    const hasWork = waiting > 0 || this.#rewriter.isRunning;
+    const dueAtMs = Math.min(core.nextAtMs, polls.nextAtMs, isEmpty ? Infinity : this.#sweepAtMs);
+    const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
+    const waitMs = atMs - deps.clock.monotonic();
+    if (waitMs <= 0) this.#requestRound();
+    // A timer that is too early only causes an empty round.
+    else if (atMs < (this.#timer?.atMs ?? Infinity)) {
+      this.#timer?.cancel();
+      const cancel = deps.clock.after(Math.ceil(waitMs), () => {
+        this.#timer = undefined;
+        this.#requestRound();
+      });
+      this.#timer = { atMs, cancel };
+    }
+  }
+
+  async #round(): Promise<void> {
+    const { core, log, deps, notBeforeMs } = this.#options;
+    const nowMs = deps.clock.monotonic();
+    if (this.#ended !== undefined || nowMs < notBeforeMs) return;
+    core.begin({ nowMs, wallMs: deps.clock.now(), offset: log.next });
+    const { changes, wallMs } = core.context;
+    this.#rewriter.step();
+    if (nowMs >= this.#sweepAtMs) this.#sweep(nowMs);
+    const round = new Round(this.groups);
+    const settles: (() => void)[] = [];
+    const waiting: Pick<Call, "reject">[] = [];
+    this.#unconfirmed.add(waiting);
+    const command = this.#commands.shift();
+    if (command !== undefined) {
+      waiting.push(command);
+      settles.push(settleOf(command));
+    }
+    try {
+      round.run(this.#backlog);
+    } finally {
+      for (const { call } of round.answers) waiting.push(call);
+    }
+    const lags = new Map<Group, WorkerProgress>();
+    for (const answer of round.answers) settles.push(this.#settleOf(answer, lags));
+    const settle = (): void => {
+      this.#unconfirmed.delete(waiting);
+      for (const each of settles) each();
+    };
+    const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
+    // The entry is committed after the change of the topic, so the next round sees that.
+    const { awaitsChange } = round.attachments;
+    if (changes.bytes > 0 || mustFence || awaitsChange || this.#rewriter.isRunning) {
+      const { record, errors, reports } = core.takeEntry();
+      // A handler can fail after the erasure of its record.
+      const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
+      await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));
+      this.#reporter.committed(reports);
+      if (this.#hasEnded()) return;
+      this.#isFenced = true;
+      this.#options.onCommit();
+      this.#rewriter.afterCommit();
+      settle();
+    } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
+    else settle();
+  }
+
+  /** A method, because the compiler would assume that an `await` changes no field. */
+  #hasEnded(): boolean {
+    return this.#ended !== undefined;
+  }
+
+  #sweep(nowMs: number): void {
+    this.#sweepAtMs = nowMs + limits.consumerSweepMs;
+    this.groups.sweep(nowMs);
+    if (this.#options.log.exists) this.#reporter.usage(this.#options.core, this.groups.polls.quota);
+  }
+
+  /**
+   * Without an entry, only a barrier shows that no other server has taken over. A former leader must not
+   * extend a lease that the next one lets expire. Further rounds need not wait for this.
+   */
+  #confirm(settle: () => void): void {
+    const { deps, session } = this.#options;
+    deps.topics.readBarrier().then(
+      () => (session.isLeading() ? settle() : session.fail(notLeader())),
+      (caught: unknown) => session.fail(failureOf(caught)),
+    );
+  }
+
+  #settleOf(
+    { call, group, offered, repeated }: Answer,
+    lags: Map<Group, WorkerProgress>,
+  ): () => void {
+    let progress: WorkerProgress = { lagRecords: 0 };
+    if (group !== undefined) {
+      progress = lags.get(group) ?? workerProgressOf(this.#options.deps.topics, group);
+      lags.set(group, progress);
+    }
+    const topicEpoch = topicEpochOf(call.topicId);
+    const responseOf = (leases: readonly Lease[]): WorkResponse => {
+      return { leases, refused: call.refused, topicEpoch, ...progress };
+    };
+    if (group === undefined || repeated === undefined) {
+      return () => call.resolve(responseOf(offered.map((each) => leaseOf(each, each.records))));
+    }
+    const { records } = this.groups.use(group);
+    const respond = async (): Promise<WorkResponse> => {
+      const leases: Lease[] = [];
+      for (const leased of repeated)
+        leases.push(leaseOf(leased, await records.fetchLeased(leased)));
+      return responseOf(leases.filter((lease) => lease.records.length > 0));
+    };
+    // `close` may have rejected the call, which would then ignore a promise and leave its error unhandled.
+    return () => {
+      respond().then(call.resolve, (caught: unknown) => call.reject(failureOf(caught)));
+    };
+  }
+}
+
+function settleOf({ run, resolve, reject }: Command): () => void {
+  try {
+    const result = run();
+    return () => resolve(result);
+  } catch (caught) {
+    if (!(caught instanceof ProglogError)) throw caught;
+    return () => reject(caught);
+  }
+}
+
+/** An empty answer to a poll promises nothing. */
+function statesLeases({ call, repeated }: Answer): boolean {
+  return call.request.results.length > 0 || repeated !== undefined;
+}
+
+function leaseOf({ token, source, attempt }: Leased, records: readonly LeasedRecord[]): Lease {
+  const partition = Math.max(0, source.partition);
+  return { lease: token, topic: topicOf(source), partition, attempt, records };
+}
+
+export function notLeader(): ProglogError {
+  return new ProglogError("NOT_LEADER", "this server does not lead, so it has no consumers");
+}

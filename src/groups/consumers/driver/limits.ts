@@ -1,0 +1,70 @@
+export * from "../core/limits.ts";
+export * from "../../../server/service/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** Calls that wait for a lease, and calls that wait for the next entry. */
+export const pollsMax = 20_000;
+export const queuedCallsMax = 50_000;
+/** A poll without a wait stays so long while its records are read, so that it does not miss them. */
+export const pollGraceMs = 500;
+/** A poll on a follower keeps its group in use for this time. A follower asks again each second. */
+export const heldPollKnownMs = 2_000;
+/** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
+export const roundStepsMax = 20_000;
+/** The steps, or the bytes of an entry, after which the calls or groups of the next subject have their turn. */
+export const turnSteps = 512;
+export const turnEntryBytes: number = 16 * KiB;
+/** The steps that a call, or a visit of a group, counts for. */
+export const stepsPerCall = 16;
+/** The interval at which a server with active groups looks for deleted and grown topics. */
+export const consumerSweepMs = 1_000;
+/** A worker without leases is listed for this time after a call, if there is room for its name. */
+export const workerListedMs = 60_000;
+export const workersListedMax = 20_000;
+
+/** Changes in a row that make a topic ready for dead letters, while clients delete or create it. Then there is a pause. */
+export const deadTopicAttemptsMax = 3;
+/** The topic of dead letters outlasts the deletion of its group for at least this time. */
+export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
+
+/** The outputs of one result in an entry, with their frames. The rest is for the state. */
+export const resultOutputsBytesMax: number = 1728 * KiB;
+/** An entry with outputs or dead letters. The change that they belong to fits in addition. */
+export const attachedEntryBytesMax: number = 1984 * KiB;
+/** More than the header of a batch, and its frame in an entry. */
+export const attachedBatchBytes = 96;
+
+/** The growth of the state's topic, beyond the size of the state, after which it is rewritten. */
+export const stateRewriteEveryBytes: number = 4 * MiB;
+/** About the stored size of a group, of one of its partitions, or of a lane. */
+export const storedValueBytes = 64;
+/** The pause after a failed append or load. It doubles up to the second value. */
+export const reloadPauseMsMin = 50;
+export const reloadPauseMsMax = 2_000;
+
+/** Records in memory for all groups, at most; and as a share of the memory for callers. */
+export const recordCacheBytesMax: number = 64 * MiB;
+export const recordCacheMeterShare: number = 1 / 4;
+/** Unused records leave the memory after one to two times this. */
+export const recordCacheIdleMs = 5_000;
+/** One piece of the cache. Each counts for the smaller size at least, which limits their number. */
+export const chunkBytesMax: number = 256 * KiB;
+export const chunkBytesMin: number = 8 * KiB;
+export const chunkRecordsMax = 4_096;
+/** The memory for the index of one record in a piece. */
+export const chunkRecordBytes = 48;
+/** A read for the cursors of all partitions of a topic together, and one for the front of a lane. */
+export const cursorReadsBytes: number = 8 * MiB;
+export const frontReadBytes: number = 32 * KiB;
+/** What is kept of one large batch. The rest is decompressed again when it is needed. */
+export const largeBatchKeptBytes: number = 8 * MiB;
+/** Concurrent reads for all groups. */
+export const consumerReadsMax = 4;
+/** Records from the log's memory that are parsed within one round. Further ones take a later turn. */
+export const roundParseBytes: number = 512 * KiB;
+/** Reads for one record of a repeated call, which others can push out of the cache. */
+export const fetchAttemptsMax = 100;
+/** The key that is kept of a record that is too large. */
+export const unfitKeyBytesMax: number = 64 * KiB;

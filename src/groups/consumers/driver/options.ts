@@ -1,0 +1,58 @@
+import type { Clock, Observer, Random, TopicSettings } from "#base";
+import type { LaneLimits } from "#groups/consumers/core";
+import type { Meter, Topics } from "#server/service";
+
+/** Like `inflateBatch` of `compression`. */
+export type InflateBatch = (
+  batch: Uint8Array,
+  bytesMax: number,
+  subject: string,
+) => Promise<{ readonly records: Uint8Array }>;
+
+/** A change of a topic in the name of the server. With an id, it concerns only the topic with that id. */
+export type OwnTopicChange =
+  | {
+      readonly kind: "create" | "set";
+      readonly name: string;
+      readonly settings: TopicSettings;
+      readonly topicId?: number;
+      /** The subject in whose share a new topic is. */
+      readonly creator?: string;
+    }
+  | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number };
+
+export interface ConsumersOptions {
+  /** The term is that of `topics.servers()`. */
+  readonly topics: Topics;
+  /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
+  readonly deleteBefore: (offset: number) => Promise<unknown>;
+  /** For the topics of dead letters. Resolves when the change is committed. */
+  readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
+  /** Whether the access list lets a subject produce to a topic. */
+  readonly mayProduce: (subject: string, topic: string) => boolean;
+  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  readonly onLeaderChange: (listener: () => void) => () => void;
+  /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
+  readonly isKafkaGroup: (name: string) => Promise<boolean>;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Default: `systemRandom`. */
+  readonly random?: Random | undefined;
+  /** Runs a task in a later turn of the event loop. Default: `setImmediate`. */
+  readonly schedule?: ((task: () => void) => void) | undefined;
+  /** Default: `inflateBatch`. */
+  readonly inflate?: InflateBatch | undefined;
+  /** Counts the cached records. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+  /** Default: `LANE_LIMITS`. */
+  readonly laneLimits?: LaneLimits | undefined;
+}
+
+/** The options with their defaults. */
+export type Dependencies = {
+  readonly [Name in keyof ConsumersOptions]-?: NonNullable<ConsumersOptions[Name]>;
+};
+
+export function nextTurn({ schedule }: Pick<Dependencies, "schedule">): Promise<void> {
+  return new Promise((resolve) => schedule(resolve));
+}

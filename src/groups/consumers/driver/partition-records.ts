@@ -1,0 +1,116 @@
+import type { Clock, ProglogError } from "#base";
+import type { Found, Purpose, SourceRecords } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import { GONE } from "./chunk.ts";
+import type { Chunk } from "./chunk.ts";
+import * as limits from "./limits.ts";
+import type { RecordCache } from "./record-cache.ts";
+
+/** What the partitions of one group share. */
+export interface RecordsOwner {
+  readonly cache: RecordCache;
+  readonly clock: Clock;
+  /** The subject in whose turns the records are read. */
+  readonly subject: string;
+  /** The size of a read that others will follow. */
+  readonly readBytes: number;
+  /** A lookup that had to wait should be repeated, now or after a time. */
+  onRead(afterMs: number): void;
+  /** Called once for a failure that repeats itself. */
+  onUnreadable(log: PartitionReader, offset: number, error: ProglogError): void;
+}
+
+interface Failure {
+  readonly error: ProglogError;
+  readonly from: number;
+  readonly to: number;
+  readonly retryAtMs: number;
+}
+
+/** One partition as one group reads it: answers from the cache, and starts a read if it cannot. */
+export class PartitionRecords implements SourceRecords {
+  readonly log: PartitionReader;
+  readonly #owner: RecordsOwner;
+  readonly #reads = new Map<Purpose, Promise<void>>();
+  readonly #failures = new Map<Purpose, Failure>();
+
+  constructor(log: PartitionReader, owner: RecordsOwner) {
+    this.log = log;
+    this.#owner = owner;
+  }
+
+  get lowest(): number {
+    return this.log.lowestOffset;
+  }
+
+  get end(): number {
+    return this.log.stableOffset;
+  }
+
+  /** Why records could not be read when they were last needed. */
+  get problem(): string | undefined {
+    const sinceMs = this.#owner.clock.monotonic() - limits.workWaitMsMax;
+    return [...this.#failures.values()].find(({ retryAtMs }) => retryAtMs > sinceMs)?.error.message;
+  }
+
+  keysAt(offset: number, purpose: Purpose): Chunk | undefined {
+    const { cache, readBytes } = this.#owner;
+    const bytes = purpose === "front" ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
+    const failure = this.#failureAt(offset, purpose);
+    if (failure !== undefined) {
+      this.#owner.onRead(failure.retryAtMs - this.#owner.clock.monotonic());
+      return undefined;
+    }
+    let chunk: Chunk | undefined;
+    try {
+      chunk = cache.find(this.log, offset, bytes);
+    } catch (caught) {
+      // The read has the same error, and reports it.
+      failureOf(caught);
+    }
+    if (chunk === undefined && !this.#reads.has(purpose)) {
+      this.#reads.set(purpose, this.#read(offset, bytes, purpose));
+    }
+    return chunk;
+  }
+
+  recordAt(offset: number, purpose: Purpose): Found | undefined {
+    if (offset < this.lowest) return GONE;
+    const error = this.#failureAt(offset, purpose)?.error;
+    if (error !== undefined) return { kind: "unreadable", error };
+    return this.keysAt(offset, purpose)?.recordAt(offset);
+  }
+
+  /** Resolves when the present read for the front of a lane has ended. */
+  async settled(): Promise<void> {
+    await this.#reads.get("front");
+  }
+
+  #failureAt(offset: number, purpose: Purpose): Failure | undefined {
+    const failure = this.#failures.get(purpose);
+    if (failure === undefined || offset < failure.from || offset >= failure.to) return undefined;
+    return this.#owner.clock.monotonic() < failure.retryAtMs ? failure : undefined;
+  }
+
+  async #read(offset: number, bytes: number, purpose: Purpose): Promise<void> {
+    const { cache, clock, subject } = this.#owner;
+    try {
+      await cache.load(this.log, offset, bytes, subject);
+      this.#failures.delete(purpose);
+    } catch (caught) {
+      const error = failureOf(caught);
+      // The next lookup sees that the records were removed.
+      if (error.code !== "OFFSET_OUT_OF_RANGE" && error.code !== "UNKNOWN_LOG") {
+        const isKnown = this.#failures.get(purpose)?.error.message === error.message;
+        if (!isKnown) this.#owner.onUnreadable(this.log, offset, error);
+        const from = Math.min(offset, Number(error.details["from_offset"] ?? offset));
+        const to = Math.max(offset + 1, Number(error.details["to_offset"] ?? 0));
+        const retryAtMs = clock.monotonic() + limits.unreadableRetryMs;
+        this.#failures.set(purpose, { error, from, to, retryAtMs });
+      }
+    }
+    this.#reads.delete(purpose);
+    this.#owner.onRead(0);
+  }
+}

@@ -1,0 +1,118 @@
+import type { Observer } from "#base";
+import { Deadlines, limitError, ProglogError, Quota, reported } from "#base";
+import { requestKey } from "#groups/consumers/core";
+import type { Group } from "#groups/consumers/core";
+import type { Call } from "./call.ts";
+import * as limits from "./limits.ts";
+
+interface Waiting {
+  readonly group: Group;
+  /** Set when the call stays beyond its first round. It then counts for its subject. */
+  onAbort: (() => void) | undefined;
+}
+
+interface GroupPolls {
+  /** The oldest first. */
+  readonly calls: Set<Call>;
+  readonly byRequest: Map<string, Call>;
+  /** Those that only stay while the records of the group are read. */
+  readonly withoutWait: Set<Call>;
+}
+
+const NONE: ReadonlySet<Call> = new Set();
+
+/** The calls that want leases. */
+export class Polls {
+  readonly quota: Quota = new Quota(limits.pollsMax);
+  readonly #waiting = new Map<Call, Waiting>();
+  readonly #byGroup = new Map<Group, GroupPolls>();
+  readonly #deadlines = new Deadlines<Call>();
+
+  get nextAtMs(): number {
+    return this.#deadlines.firstAtMs;
+  }
+
+  of(group: Group): ReadonlySet<Call> {
+    return this.#byGroup.get(group)?.calls ?? NONE;
+  }
+
+  withoutWait(group: Group): ReadonlySet<Call> {
+    return this.#byGroup.get(group)?.withoutWait ?? NONE;
+  }
+
+  groupOf(call: Call): Group | undefined {
+    return this.#waiting.get(call)?.group;
+  }
+
+  /** The waiting call that this one repeats. */
+  repeatedBy(group: Group, { poll }: Call): Call | undefined {
+    if (poll.requestId === "") return undefined;
+    return this.#byGroup.get(group)?.byRequest.get(requestKey(poll));
+  }
+
+  add(group: Group, call: Call): void {
+    const polls = this.#byGroup.get(group) ?? {
+      calls: new Set<Call>(),
+      byRequest: new Map<string, Call>(),
+      withoutWait: new Set<Call>(),
+    };
+    this.#byGroup.set(group, polls);
+    polls.calls.add(call);
+    if (call.request.waitMs === 0) polls.withoutWait.add(call);
+    if (call.poll.requestId !== "") polls.byRequest.set(requestKey(call.poll), call);
+    this.#waiting.set(call, { group, onAbort: undefined });
+  }
+
+  /** Lets a call wait until a time, or rejects it. */
+  keep(call: Call, untilMs: number, observer: Observer): void {
+    const waiting = this.#waiting.get(call);
+    if (waiting === undefined) return;
+    this.#deadlines.set(call, untilMs);
+    if (waiting.onAbort !== undefined) return;
+    const { subject, signal } = call.caller;
+    if (!this.quota.admits(subject, 1)) {
+      this.fail(call, reported(observer, tooManyPolls(), subject));
+      return;
+    }
+    this.quota.add(subject, 1);
+    waiting.onAbort = () => this.fail(call, ProglogError.from(signal?.reason, "CANCELLED"));
+    if (signal?.aborted === true) waiting.onAbort();
+    else signal?.addEventListener("abort", waiting.onAbort);
+  }
+
+  /** A call whose wait has ended. It is not removed. */
+  takeDue(nowMs: number): Call | undefined {
+    return this.#deadlines.takeDue(nowMs);
+  }
+
+  fail(call: Call, error: ProglogError): void {
+    this.remove(call);
+    call.reject(error);
+  }
+
+  remove(call: Call): void {
+    const waiting = this.#waiting.get(call);
+    if (waiting === undefined) return;
+    this.#waiting.delete(call);
+    const polls = this.#byGroup.get(waiting.group);
+    polls?.calls.delete(call);
+    polls?.withoutWait.delete(call);
+    polls?.byRequest.delete(requestKey(call.poll));
+    if (polls?.calls.size === 0) this.#byGroup.delete(waiting.group);
+    this.#deadlines.delete(call);
+    if (waiting.onAbort === undefined) return;
+    this.quota.add(call.caller.subject, -1);
+    call.caller.signal?.removeEventListener("abort", waiting.onAbort);
+  }
+
+  close(error: ProglogError): void {
+    for (const call of this.#waiting.keys()) this.fail(call, error);
+  }
+}
+
+function tooManyPolls(): ProglogError {
+  return limitError(
+    "consumer_polls",
+    `too many workers of this client wait for records; the server has room for ${limits.pollsMax} of all clients: use fewer workers with a higher concurrency`,
+  );
+}

@@ -1,0 +1,184 @@
+/** How far a group is, for its workers and for operators. The group's topic must exist. */
+import { deadTopicOf, heldRange, partitionEnds } from "#base";
+import type { GroupLane, WorkResponse } from "#base";
+import { DEAD_LETTERS, isWaiting, lowestOf } from "#groups/consumers/core";
+import type { Group, Lane, Source } from "#groups/consumers/core";
+import { findPartition } from "#server/service";
+import type {
+  ConsumerDescription,
+  ConsumerSummary,
+  PartitionReader,
+  Topics,
+} from "#server/service";
+import type { ActiveGroups } from "./active-groups.ts";
+import { isErasedIn } from "./gone-fronts.ts";
+import * as limits from "./limits.ts";
+
+export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack">;
+
+export function workerProgressOf(topics: Topics, group: Group): WorkerProgress {
+  const lagRecords = workerLagOf(topics, group);
+  if (lagRecords > 0) return { lagRecords };
+  const held = partitionsOf(topics, group).flatMap((log, partition) =>
+    heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
+  );
+  return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax) };
+}
+
+/**
+ * The lag for a worker, which ends at 0 unless it follows the topic. Before an open transaction, the
+ * count can be too low, so the cursors must have got there.
+ */
+function workerLagOf(topics: Topics, group: Group): number {
+  const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
+    stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
+  return lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));
+}
+
+/** The unfinished records, with those of a redrive. */
+function lagOf(topics: Topics, group: Group): number {
+  let lag = 0;
+  for (const [partition, log] of partitionsOf(topics, group).entries()) {
+    lag += lagIn(topics, group.partitions[partition], log);
+  }
+  const { dead } = group;
+  const letters = dead.redriveTo === 0 ? undefined : lettersOf(topics, group);
+  if (letters?.topicId !== dead.redriveTopicId) return lag;
+  return lag + lagIn(topics, dead, letters, dead.redriveTo);
+}
+
+export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
+  return topics.partition({ topic: deadTopicOf(group), partition: 0 });
+}
+
+export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
+  const { deadTopics } = groups;
+  const { topics, clock } = groups.deps;
+  const wallMs = clock.now();
+  let leasedRecords = 0;
+  let waitingLanes = 0;
+  let oldestAgeMs = 0;
+  let skippedRecords = 0;
+  for (const source of group.sources) {
+    skippedRecords += source.skipped;
+    for (const lane of source.lanes.values()) {
+      if (lane.lease !== undefined) leasedRecords += leasedIn(lane, lane.lease.to);
+      else if (isWaiting(lane)) waitingLanes += 1;
+      oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
+    }
+  }
+  // The cursor of a group without workers has not passed these yet.
+  for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
+    skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
+  }
+  const deadKeptMs = deadTopics.keptMsOf(group);
+  return {
+    group: group.name,
+    topic: group.topic,
+    order: group.order,
+    owner: group.owner,
+    sizeBytes: (1 + group.partitions.length + group.laneCount) * limits.storedValueBytes,
+    workers: workersOf(groups, group),
+    lagRecords: lagOf(topics, group),
+    leasedRecords,
+    waitingLanes,
+    oldestAgeMs,
+    deadTopic: deadTopicOf(group),
+    deadRecords: deadTopics.refusal(group) === undefined ? deadRecordsOf(topics, group) : 0,
+    ...(deadKeptMs !== undefined && { deadKeptMs }),
+    skippedRecords,
+  };
+}
+
+export function descriptionOf(
+  groups: ActiveGroups,
+  group: Group,
+  lanesMax: number,
+): ConsumerDescription {
+  const { topics, clock } = groups.deps;
+  const records = groups.peek(group)?.records;
+  const partitions = partitionsOf(topics, group).map((log, partition) => {
+    const source = group.partitions[partition];
+    return {
+      topic: group.topic,
+      partition,
+      committed: Math.max(log.lowestOffset, source === undefined ? 0 : lowestOf(source)),
+      end: log.highWatermark,
+      lagRecords: lagIn(topics, source, log),
+      member: null,
+      problem: records?.problemOf(partition) ?? null,
+    };
+  });
+  const shown = group.sources
+    .flatMap(({ lanes }) => [...lanes.values()])
+    .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
+    .sort((one, other) => (one.sinceMs || Infinity) - (other.sinceMs || Infinity) || 0);
+  const wallMs = clock.now();
+  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, wallMs));
+  const omittedLanes = shown.length - lanes.length;
+  return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes });
+}
+
+/** The name of the topic that a source reads. */
+export function topicOf({ group, partition }: Source): string {
+  return partition === DEAD_LETTERS ? deadTopicOf(group) : group.topic;
+}
+
+function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReader[] {
+  const length = topics.withId(topicId)?.partitionCount ?? 0;
+  return Array.from({ length }, (_, partition) => findPartition(topics, { topic, partition }));
+}
+
+/** `source` is undefined for a partition that is newer than the group's latest poll. */
+function lagIn(
+  topics: Topics,
+  source: Source | undefined,
+  log: PartitionReader,
+  end?: number,
+): number {
+  const { lowestOffset } = log;
+  const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
+  const pending = Math.min(source?.pending ?? 0, cursor - lowestOffset);
+  return topics.countRecords(log, cursor, end) + pending;
+}
+
+function deadRecordsOf(topics: Topics, group: Group): number {
+  const letters = lettersOf(topics, group);
+  if (letters === undefined) return 0;
+  const covered = letters.topicId === group.dead.redriveTopicId ? group.dead.redriveTo : 0;
+  const from = Math.max(covered, letters.lowestOffset);
+  // A redrive skips erased letters.
+  return Math.max(0, topics.countRecords(letters, from) - (letters.erasedFrom?.(from) ?? 0));
+}
+
+function workersOf(groups: ActiveGroups, group: Group): string[] {
+  const polling = Array.from(groups.polls.of(group), ({ poll }) => poll.worker);
+  const recent = groups.peek(group)?.workers.keys() ?? [];
+  const workers = new Set([...group.holders.keys(), ...polling, ...recent]);
+  workers.delete("");
+  return [...workers];
+}
+
+/** A run can have gaps. */
+function leasedIn({ from, count }: Lane, to: number): number {
+  return Math.max(0, Math.min(count, to - from));
+}
+
+function ageOf({ sinceMs }: Lane, wallMs: number): number {
+  return sinceMs === 0 ? 0 : Math.max(0, Math.floor(wallMs - sinceMs));
+}
+
+function laneOf(topics: Topics, lane: Lane, wallMs: number): GroupLane {
+  const { source, lease } = lane;
+  return {
+    partition: Math.max(0, source.partition),
+    offset: lane.from,
+    redriven: source.partition === DEAD_LETTERS,
+    worker: lease?.grant.worker ?? null,
+    failures: lane.failures,
+    expiries: lane.expiries,
+    waitMs: lease === undefined ? Math.max(0, Math.ceil(lane.notBeforeMs - wallMs)) : 0,
+    ageMs: ageOf(lane, wallMs),
+    error: isErasedIn(topics, source, lane.from) ? "" : lane.error,
+  };
+}

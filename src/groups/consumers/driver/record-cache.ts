@@ -1,0 +1,239 @@
+import {
+  batchEndOffset,
+  firstIndexWhere,
+  isCompressed,
+  ProglogError,
+  Semaphore,
+  sleep,
+} from "#base";
+import { isUnreadable } from "#storage/compression";
+import { isOutdated } from "#server/service";
+import type { Account, PartitionReader } from "#server/service";
+import { chunksOf } from "./chunk.ts";
+import type { Chunk, OpenedBatch } from "./chunk.ts";
+import * as limits from "./limits.ts";
+import { nextTurn } from "./options.ts";
+import type { Dependencies } from "./options.ts";
+
+/** The chunks of one partition, by offset and without overlaps. */
+interface Shelf {
+  readonly log: PartitionReader;
+  /** `erasures` of the log before its chunks were read. */
+  readonly erasures: number;
+  readonly chunks: Chunk[];
+}
+
+/**
+ * The records that groups are working on. Groups of the same topic share them. The chunks that were
+ * used longest ago leave first; all leave after an erasure or a round of compaction, or when the
+ * meter needs the memory.
+ */
+export class RecordCache {
+  readonly #deps: Dependencies;
+  readonly #bytesMax: number;
+  readonly #shelves = new Map<PartitionReader, Shelf>();
+  /** In the order of their use, with the number of the sweep in which that was. */
+  readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
+  readonly #reads = new Semaphore(limits.consumerReadsMax);
+  readonly #largeTurns = new Semaphore(1);
+  #latest: Chunk | undefined;
+  #bytes = 0;
+  #account: Account | undefined;
+  #parseBytes = 0;
+  #sweep = 0;
+  #cancelSweep: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+    const shareBytes = limits.recordCacheMeterShare * deps.meter.bytesMax;
+    this.#bytesMax = Math.min(limits.recordCacheBytesMax, shareBytes);
+  }
+
+  beginRound(): void {
+    this.#parseBytes = limits.roundParseBytes;
+  }
+
+  /** The chunk with an offset, if this cache or the log has it in memory. */
+  find(log: PartitionReader, offset: number, readBytes: number): Chunk | undefined {
+    const known = this.#known(log, offset);
+    if (known !== undefined || this.#parseBytes <= 0) return known;
+    const batches = log.readCached(offset, readBytes) ?? [];
+    const bytes = batches.reduce((sum, { length }) => sum + length, 0);
+    if (bytes === 0 || bytes > limits.roundParseBytes || batches.some(isCompressed))
+      return undefined;
+    this.#parseBytes -= bytes;
+    const opened = batches.map((batch) => ({ batch, records: undefined }));
+    return this.#keep(log, [...chunksOf(log, opened, offset)], offset);
+  }
+
+  /** Reads the chunk with an offset, in the subject's turn. Rejects like `read` of the log, and like `inflateBatch`. */
+  load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
+    return this.#reads.run(async () => {
+      if (this.#isClosed || this.#known(log, offset) !== undefined) return;
+      const { erasures } = log;
+      // A damaged batch must not keep the ones before it from being read.
+      const batches = await log.read(offset, readBytes).catch(() => log.read(offset, 1));
+      const [first] = batches;
+      if (first === undefined || batchEndOffset(first) <= offset) {
+        throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);
+      }
+      const opened = await this.#openSmall(batches, readBytes, subject);
+      const chunks = await (opened.length > 0
+        ? this.#parse(log, opened, offset)
+        : this.#largeTurns.run(() => this.#parseLarge(log, first, offset, subject), subject));
+      if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
+    }, subject);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#clear();
+  }
+
+  /** The batches before the first one that is large or unreadable. Rejects if that is the first of all. */
+  async #openSmall(
+    batches: readonly Uint8Array[],
+    readBytes: number,
+    subject: string,
+  ): Promise<OpenedBatch[]> {
+    const opened: OpenedBatch[] = [];
+    let bytes = 0;
+    for (const batch of batches) {
+      try {
+        const inflated = isCompressed(batch)
+          ? await this.#deps.inflate(batch, limits.smallInflatedBytesMax, subject)
+          : undefined;
+        opened.push({ batch, records: inflated?.records });
+        bytes += (inflated?.records ?? batch).length;
+      } catch (caught) {
+        if (opened.length > 0 || (isUnreadable(caught) && caught.code === "BATCH_TOO_LARGE")) break;
+        throw caught;
+      }
+      if (bytes >= readBytes) break;
+    }
+    return opened;
+  }
+
+  async #parseLarge(
+    log: PartitionReader,
+    batch: Uint8Array,
+    offset: number,
+    subject: string,
+  ): Promise<Chunk[]> {
+    const { meter, clock, inflate } = this.#deps;
+    const bytes = meter.largeBatchBytes;
+    const untilMs = clock.monotonic() + limits.largeBatchPatienceMs;
+    while (meter.free < bytes && clock.monotonic() < untilMs && !this.#isClosed) {
+      await sleep(clock, limits.largeBatchCheckMs);
+    }
+    if (this.#isClosed) return [];
+    return meter.during(bytes, async () => {
+      const { records } = await inflate(batch, limits.readableBatchBytesMax, subject);
+      return this.#parse(log, [{ batch, records }], offset);
+    });
+  }
+
+  async #parse(
+    log: PartitionReader,
+    batches: readonly OpenedBatch[],
+    offset: number,
+  ): Promise<Chunk[]> {
+    const chunks: Chunk[] = [];
+    // The log reads from its memory without a turn of the event loop.
+    await nextTurn(this.#deps);
+    for (const chunk of chunksOf(log, batches, offset)) {
+      chunks.push(chunk);
+      if (chunk.isFull) await nextTurn(this.#deps);
+    }
+    return chunks;
+  }
+
+  #known(log: PartitionReader, offset: number): Chunk | undefined {
+    const shelf = this.#shelfOf(log);
+    const chunk = shelf?.chunks[firstBeyond(shelf.chunks, offset)];
+    if (chunk === undefined || chunk.from > offset) return undefined;
+    const use = chunk === this.#latest ? undefined : this.#uses.get(chunk);
+    if (use !== undefined) {
+      this.#uses.delete(chunk);
+      this.#uses.set(chunk, use);
+      use.sweep = this.#sweep;
+      this.#latest = chunk;
+    }
+    return chunk;
+  }
+
+  #shelfOf(log: PartitionReader): Shelf | undefined {
+    const shelf = this.#shelves.get(log);
+    if (shelf === undefined || shelf.erasures === log.erasures) return shelf;
+    for (const chunk of shelf.chunks.toReversed()) this.#drop(chunk);
+    return undefined;
+  }
+
+  /** Returns the chunk with the offset. It stays, also if the cache is too small for it. */
+  #keep(log: PartitionReader, chunks: readonly Chunk[], offset: number): Chunk | undefined {
+    if (this.#isClosed) return undefined;
+    for (const chunk of chunks) this.#insert(log, chunk);
+    const wanted = this.#known(log, offset);
+    for (const chunk of this.#uses.keys()) {
+      if (this.#bytes <= this.#bytesMax || chunk === wanted) break;
+      this.#drop(chunk);
+    }
+    this.#cancelSweep ??= this.#deps.clock.after(limits.recordCacheIdleMs, () => this.#dropIdle());
+    this.#charge();
+    return wanted;
+  }
+
+  #insert(log: PartitionReader, chunk: Chunk): void {
+    const shelf = this.#shelfOf(log) ?? { log, erasures: log.erasures, chunks: [] };
+    const at = firstBeyond(shelf.chunks, chunk.from);
+    while ((shelf.chunks[at]?.from ?? Infinity) < chunk.to) this.#drop(shelf.chunks[at] as Chunk);
+    shelf.chunks.splice(at, 0, chunk);
+    this.#shelves.set(log, shelf);
+    this.#uses.set(chunk, { shelf, sweep: this.#sweep });
+    this.#latest = chunk;
+    this.#bytes += chunk.memoryBytes;
+  }
+
+  #drop(chunk: Chunk): void {
+    const shelf = this.#uses.get(chunk)?.shelf;
+    if (shelf === undefined) return;
+    shelf.chunks.splice(firstBeyond(shelf.chunks, chunk.from), 1);
+    if (shelf.chunks.length === 0) this.#shelves.delete(shelf.log);
+    this.#uses.delete(chunk);
+    this.#bytes -= chunk.memoryBytes;
+  }
+
+  #dropIdle(): void {
+    for (const [chunk, { sweep, shelf }] of this.#uses) {
+      if (sweep < this.#sweep || shelf.erasures !== shelf.log.erasures) this.#drop(chunk);
+    }
+    this.#sweep += 1;
+    this.#latest = undefined;
+    if (this.#uses.size === 0) {
+      this.#clear();
+      return;
+    }
+    this.#cancelSweep = this.#deps.clock.after(limits.recordCacheIdleMs, () => this.#dropIdle());
+    this.#charge();
+  }
+
+  #charge(): void {
+    const account = (this.#account ??= this.#deps.meter.open(() => this.#clear()));
+    account.hold(this.#bytes - account.held);
+  }
+
+  #clear(): void {
+    this.#shelves.clear();
+    this.#uses.clear();
+    this.#bytes = 0;
+    this.#account?.close();
+    this.#cancelSweep?.();
+    this.#latest = this.#account = this.#cancelSweep = undefined;
+  }
+}
+
+/** The position of the first chunk that ends after an offset. */
+function firstBeyond(chunks: readonly Chunk[], offset: number): number {
+  return firstIndexWhere(chunks.length, (at) => (chunks[at] as Chunk).to > offset);
+}

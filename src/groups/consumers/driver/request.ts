@@ -1,0 +1,147 @@
+/** The checks of a worker's call that need no state. */
+import { checkTopicName, isInternalName, recordBytes, rejected } from "#base";
+import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "#base";
+import type { Poll } from "#groups/consumers/core";
+import * as limits from "./limits.ts";
+
+/** Without dots, because they separate the parts in the name of the dead letters' topic. */
+const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
+const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
+const ORDERS: readonly string[] = ["key", "partition", "none"];
+const ANY = Number.MAX_SAFE_INTEGER;
+
+/**
+ * Throws `INVALID_ARGUMENT` for a call that is invalid or beyond a limit. A wrong lease or output does
+ * not fail the call, but only its result.
+ */
+export function checkWorkRequest(request: WorkRequest): void {
+  const { topic, group, results, topicEpoch } = request;
+  checkTopicName(topic);
+  if (isInternalName(topic)) throw rejected(`consumers cannot read "${topic}", which is internal`);
+  if (!GROUP_NAME.test(group) || group.length > limits.consumerNameCharsMax) {
+    throw rejected(
+      `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${limits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+    );
+  }
+  checkLength("worker", request.worker);
+  checkLength("request_id", request.requestId);
+  if (topicEpoch !== undefined) checkRange("topic_epoch", topicEpoch, 0, ANY);
+  checkRange("max_leases", request.maxLeases, 0, limits.workLeasesMax);
+  checkRange("run_records", request.runRecords, 0, limits.runRecordsMax);
+  checkRange("wait_ms", request.waitMs, 0, limits.workWaitMsMax);
+  checkSettings(request.settings);
+  if (results.length > limits.workResultsMax) {
+    throw rejected(
+      `a call has ${results.length} results; at most ${limits.workResultsMax} are allowed: send them in several calls`,
+    );
+  }
+  for (const result of results) checkResult(result);
+  checkOutputsTotal(results);
+}
+
+/** The call with the defaults of its settings. */
+export function pollOf({ worker, requestId, maxLeases, runRecords, settings }: WorkRequest): Poll {
+  const { attempts = limits.attemptsDefault, leaseMs = limits.leaseMsDefault } = settings;
+  // One bound moves the default of the other.
+  const delayMsMin =
+    settings.delayMsMin ?? Math.min(limits.backoffMsMin, settings.delayMsMax ?? Infinity);
+  const delayMsMax = settings.delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin);
+  const isEndless = attempts === Infinity;
+  return {
+    worker,
+    requestId,
+    maxLeases,
+    runRecords,
+    leaseMs,
+    attempts,
+    isEndless,
+    delayMsMin,
+    delayMsMax,
+  };
+}
+
+/** Whether outputs are more than one call may have. */
+export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
+  return outputs.length > limits.workOutputsMax || bytesOf(outputs) > limits.workOutputsBytesMax;
+}
+
+export function checkOrder(order: string | undefined): void {
+  if (order === undefined || ORDERS.includes(order)) return;
+  throw rejected(`order must be "key", "partition" or "none", not ${quoted(order)}`);
+}
+
+export function checkRange(name: string, value: number, min: number, max: number): void {
+  if (Number.isSafeInteger(value) && value >= min && value <= max) return;
+  const range = max === ANY ? `from ${min}` : `from ${min} to ${max}`;
+  throw rejected(`${name} must be a whole number ${range}, not ${value}`);
+}
+
+function checkSettings(settings: WorkSettings): void {
+  const { attempts = Infinity, delayMsMin, delayMsMax, leaseMs } = settings;
+  checkOrder(settings.order);
+  checkStart(settings.from);
+  if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
+  if (leaseMs !== undefined) checkRange("lease_ms", leaseMs, limits.leaseMsMin, limits.leaseMsMax);
+  if (delayMsMin !== undefined) checkRange("delay_ms_min", delayMsMin, 0, limits.laneDelayMsMax);
+  if (delayMsMax !== undefined) {
+    checkRange("delay_ms_max", delayMsMax, delayMsMin ?? 0, limits.laneDelayMsMax);
+  }
+}
+
+function checkStart(from: WorkSettings["from"]): void {
+  if (from === undefined || from === "start" || from === "end") return;
+  if (typeof from !== "object") {
+    throw rejected(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
+  }
+  if ("getTime" in from) {
+    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time since 1970");
+    return;
+  }
+  checkRange("the number of offsets in from", from.length, 1, limits.topicPartitionsMax);
+  for (const offset of from) checkRange("an offset in from", offset, 0, ANY);
+}
+
+function checkResult({ lease, offset, outcome, delayMs, outputs }: WorkResult): void {
+  if (lease === "") throw rejected("a result needs the token of its lease");
+  checkLength("the lease of a result", lease);
+  checkRange("the offset of a result", offset, 0, ANY);
+  if (!OUTCOMES.includes(outcome)) {
+    throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
+  }
+  if (delayMs !== undefined) checkRange("delay_ms", delayMs, 0, limits.laneDelayMsMax);
+  if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
+    throw rejected(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
+  }
+}
+
+/** A result that is too large by itself fails its record, because no other call could have it. */
+function checkOutputsTotal(results: readonly WorkResult[]): void {
+  let count = 0;
+  let bytes = 0;
+  for (const { outputs } of results) {
+    if (outputs === undefined || exceedsCall(outputs)) continue;
+    count += outputs.length;
+    bytes += bytesOf(outputs);
+  }
+  if (count <= limits.workOutputsMax && bytes <= limits.workOutputsBytesMax) return;
+  throw rejected(
+    `a call has ${count} outputs with ${bytes} bytes; at most ${limits.workOutputsMax} with ${limits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
+  );
+}
+
+function bytesOf(outputs: readonly WorkOutput[]): number {
+  let bytes = 0;
+  for (const { record } of outputs) bytes += recordBytes(record);
+  return bytes;
+}
+
+function checkLength(name: string, text: string): void {
+  if (text.length <= limits.consumerNameCharsMax) return;
+  throw rejected(
+    `${name} has ${text.length} characters; at most ${limits.consumerNameCharsMax} are allowed`,
+  );
+}
+
+function quoted(text: string): string {
+  return JSON.stringify(text.slice(0, limits.consumerNameCharsMax));
+}

@@ -1,0 +1,303 @@
+import { ProglogError, randomId, rejected, reported, Shares, Turns } from "#base";
+import type { WorkResult } from "#base";
+import { applyResult, leasesOfRequest, Offer } from "#groups/consumers/core";
+import type { Changes, Group } from "#groups/consumers/core";
+import { topicDeleted } from "#server/service";
+import type { ActiveGroups } from "./active-groups.ts";
+import { Attachments, placeOutputs } from "./attachments.ts";
+import { leaseLost } from "./call.ts";
+import type { Answer, Call } from "./call.ts";
+import { writeDeadLetters } from "./dead-letter-writer.ts";
+import * as limits from "./limits.ts";
+
+/**
+ * What waits for a round. Subjects take turns in both queues, and continue in the next round where they
+ * stopped.
+ */
+export class Backlog {
+  readonly calls: Turns<Call> = new Turns();
+  /** The number of these calls for each group, by `keyOf`. */
+  readonly #counts = new Shares();
+  /** The groups that were awake at the start of a round, and the same as a set. */
+  readonly groups: Turns<Group> = new Turns();
+  readonly queued: Set<Group> = new Set();
+  /** Calls have filled the last entry, so that no group had a turn. */
+  areGroupsFirst = false;
+
+  push(call: Call): void {
+    this.calls.push(call.caller.subject, call);
+    this.#counts.add(keyOf(call.request.topic, call.request.group), 1);
+  }
+
+  shift(cost: number): void {
+    const { request } = this.calls.shift(cost) as Call;
+    this.#counts.add(keyOf(request.topic, request.group), -1);
+  }
+
+  hasCallsFor({ topic, name }: Group): boolean {
+    return this.#counts.of(keyOf(topic, name)) > 0;
+  }
+}
+
+function keyOf(topic: string, group: string): string {
+  return `${topic} ${group}`;
+}
+
+/**
+ * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters
+ * and leases. What does not fit into the entry or the turn waits for the next round.
+ */
+export class Round {
+  readonly attachments: Attachments;
+  readonly answers: Answer[] = [];
+  hasCalls = false;
+  readonly #groups: ActiveGroups;
+  readonly #changes: Changes;
+  readonly #nowMs: number;
+  /** The polls that have arrived for this round. */
+  readonly #arrived: Call[] = [];
+  /** The groups that have no work for further polls, and are not about to find any. */
+  readonly #idle = new Set<Group>();
+  #steps = limits.roundStepsMax;
+
+  constructor(groups: ActiveGroups) {
+    const { changes, nowMs } = groups.core.context;
+    this.#groups = groups;
+    this.#changes = changes;
+    this.#nowMs = nowMs;
+    this.attachments = new Attachments(changes, groups.deps.topics);
+  }
+
+  run(backlog: Backlog): void {
+    this.#groups.cache.beginRound();
+    if (backlog.areGroupsFirst) {
+      this.#serveGroups(backlog);
+      this.#admitCalls(backlog);
+      backlog.areGroupsFirst = false;
+    } else {
+      this.#admitCalls(backlog);
+      backlog.areGroupsFirst = !this.#changes.hasRoom;
+      this.#serveGroups(backlog);
+    }
+    this.#endWaits();
+  }
+
+  #admitCalls(backlog: Backlog): void {
+    const { calls } = backlog;
+    this.#steps = limits.roundStepsMax;
+    // A call that must wait holds up only the later ones of its subject.
+    const held = new Set<string>();
+    while (held.size < calls.subjectCount && this.#hasRoom()) {
+      const call = calls.peek() as Call;
+      const { subject } = call.caller;
+      if (held.has(subject)) {
+        calls.pass();
+        continue;
+      }
+      const used = this.#used;
+      if (this.#admit(call)) backlog.shift(this.#used - used);
+      else {
+        held.add(subject);
+        calls.charge(this.#used - used);
+      }
+    }
+  }
+
+  #serveGroups(backlog: Backlog): void {
+    const { calls, groups, queued } = backlog;
+    const { core } = this.#groups;
+    // A call that waits may extend a lease of its group.
+    let untilMs = this.#nowMs;
+    for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
+    core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
+    this.#steps = limits.roundStepsMax;
+    const { awake } = core.context;
+    // A group that is woken again comes last, and has its next turn in the next round.
+    for (const group of awake) {
+      if (!queued.has(group)) groups.push(group.owner, group);
+      queued.add(group);
+    }
+    for (let group = groups.peek(); group !== undefined && this.#hasRoom(); group = groups.peek()) {
+      const used = this.#used;
+      queued.delete(group);
+      if (awake.delete(group)) this.#serve(group);
+      groups.shift(this.#used - used);
+    }
+  }
+
+  /** The work and the bytes of this round so far, in turns. */
+  get #used(): number {
+    const { bytes, attachedBytes } = this.#changes;
+    const steps = limits.roundStepsMax - this.#steps;
+    return steps / limits.turnSteps + (bytes + attachedBytes) / limits.turnEntryBytes;
+  }
+
+  #hasRoom(): boolean {
+    return this.#steps > 0 && this.#changes.hasRoom;
+  }
+
+  /** Returns false if the call, or the rest of its results, must wait for the next round. */
+  #admit(call: Call): boolean {
+    this.hasCalls = true;
+    this.#steps -= limits.stepsPerCall;
+    const group = this.#groupFor(call);
+    if (group instanceof ProglogError) {
+      call.reject(reported(this.#groups.deps.observer, group, call.caller.subject));
+      return true;
+    }
+    const { results } = call.request;
+    for (; call.applied < results.length; call.applied++) {
+      const result = results[call.applied] as WorkResult;
+      if (group === undefined) call.refused.push(leaseLost(result, "unknown"));
+      else if (!this.#hasRoom() || !this.#apply(group, call, result)) return false;
+    }
+    if (group === undefined) this.answers.push({ call, group, offered: [] });
+    else this.#enter(group, call);
+    return true;
+  }
+
+  /** Undefined for a call that only has results for a group that does not exist. */
+  #groupFor({ request, topicId, cursors, caller }: Call): Group | ProglogError | undefined {
+    const { core, deps } = this.#groups;
+    const { group: name, topic, settings } = request;
+    let group = core.get(name, topic);
+    if (group !== undefined && !this.#groups.refresh(group)) group = undefined;
+    if (deps.topics.withId(topicId) === undefined) return topicDeleted(topic);
+    const order = group?.order ?? settings.order ?? "key";
+    if (order !== (settings.order ?? order)) {
+      return rejected(
+        `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
+      );
+    }
+    if (request.runRecords > 1 && order !== "partition") {
+      return rejected(`run_records above 1 needs the order "partition", not "${order}"`);
+    }
+    if (group !== undefined || !createsGroup(request)) return group;
+    if (cursors === undefined) {
+      return new ProglogError("UNAVAILABLE", `the group "${name}" was just deleted: try again`);
+    }
+    const value = {
+      name,
+      topic,
+      topicId,
+      owner: caller.subject,
+      order,
+      epoch: randomId(deps.random),
+    };
+    return attempt(() =>
+      this.#groups.deadTopics.creating(value, () => core.create(value, cursors)),
+    );
+  }
+
+  /** Returns false if the outputs need the next entry. */
+  #apply(group: Group, call: Call, result: WorkResult): boolean {
+    const { outputs, lease } = result;
+    this.#steps -= limits.stepsPerLease * (1 + (outputs?.length ?? 0));
+    const placed =
+      outputs === undefined || outputs.length === 0
+        ? undefined
+        : placeOutputs(this.#groups.deps.topics, outputs, group.context.serial);
+    const error = placed instanceof ProglogError ? placed : undefined;
+    const attachments = placed instanceof ProglogError ? undefined : placed;
+    if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
+    const { isFirstDone, refusal } = applyResult(group, result, call.poll, error?.message);
+    if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
+    if (refusal === undefined) return true;
+    // An error with its stack costs as much as many results.
+    this.#steps -= limits.stepsPerCall;
+    if (refusal !== "outputs") call.refused.push(leaseLost(result, refusal));
+    else if (error !== undefined) call.refused.push({ lease, error });
+    return true;
+  }
+
+  #enter(group: Group, call: Call): void {
+    const { polls } = this.#groups;
+    const { poll } = call;
+    this.#groups.noteCall(group, call);
+    const earlier = polls.repeatedBy(group, call);
+    if (earlier !== undefined) this.#answerEmpty(earlier);
+    const repeated = leasesOfRequest(group, poll);
+    this.#steps -= limits.stepsPerLease * (repeated?.length ?? 0);
+    if (repeated !== undefined || poll.maxLeases === 0) {
+      this.answers.push({ call, group, offered: [], repeated });
+      return;
+    }
+    polls.add(group, call);
+    this.#arrived.push(call);
+    group.wake();
+  }
+
+  #serve(group: Group): void {
+    const groups = this.#groups;
+    this.#steps -= limits.stepsPerCall;
+    if (!groups.refresh(group)) return;
+    this.#steps -= groups.freeGone(group);
+    this.#steps -= writeDeadLetters(groups, group, this.attachments);
+    const calls = groups.polls.of(group);
+    if (calls.size === 0 || !this.#coversTopic(group)) return;
+    groups.watch(group);
+    const offer = new Offer(group, groups.use(group).records.of);
+    for (const call of calls) {
+      if (call.caller.signal?.aborted === true) continue;
+      const offered = offer.take(call.poll);
+      if (offered.length > 0) {
+        groups.polls.remove(call);
+        this.answers.push({ call, group, offered });
+      }
+      if (offer.isExhausted) break;
+    }
+    if (!offer.isBusy) this.#idle.add(group);
+    this.#steps -= limits.groupStepsPerTurn - offer.steps + group.partitions.length;
+  }
+
+  /** Adds new partitions. Without room for them, polls fail, because they would miss records. */
+  #coversTopic(group: Group): boolean {
+    const { core, deps, polls } = this.#groups;
+    const count = deps.topics.withId(group.topicId)?.partitionCount ?? 0;
+    const error = attempt(() => core.grow(group, count));
+    if (error === undefined) return true;
+    reported(deps.observer, error, group.owner);
+    for (const call of polls.of(group)) {
+      if (call.request.results.length === 0) polls.fail(call, error);
+    }
+    return false;
+  }
+
+  #endWaits(): void {
+    const { polls, deps } = this.#groups;
+    for (const group of this.#idle) {
+      for (const call of polls.withoutWait(group)) this.#answerEmpty(call);
+    }
+    for (const call of this.#arrived) {
+      if (polls.groupOf(call) === undefined) continue;
+      const { results, waitMs } = call.request;
+      if (results.length > 0) this.#answerEmpty(call);
+      else polls.keep(call, call.arrivedAtMs + (waitMs || limits.pollGraceMs), deps.observer);
+    }
+    for (let steps = 0; steps < limits.roundStepsMax; steps += limits.stepsPerCall) {
+      const call = polls.takeDue(this.#nowMs);
+      if (call === undefined) return;
+      this.#answerEmpty(call);
+    }
+  }
+
+  #answerEmpty(call: Call): void {
+    const { polls } = this.#groups;
+    this.answers.push({ call, group: polls.groupOf(call), offered: [] });
+    polls.remove(call);
+  }
+}
+
+/** The last results of a worker do not bring back a group that was deleted. */
+export function createsGroup({ maxLeases, results }: Call["request"]): boolean {
+  return maxLeases > 0 || results.length === 0;
+}
+
+function attempt<T>(change: () => T): T | ProglogError {
+  try {
+    return change();
+  } catch (caught) {
+    if (caught instanceof ProglogError) return caught;
+    throw caught;
+  }
+}

@@ -1,0 +1,36 @@
+/** Where a new group begins. */
+import { offsetOutOfRange, rejected } from "#base";
+import type { ConsumerStart, TopicState } from "#base";
+import { inPartition, offsetsSince, partitionsFrom } from "#server/service";
+import type { Topics } from "#server/service";
+
+/** An offset for each partition. */
+export async function cursorsOf(
+  topics: Topics,
+  { name: topic, id: topicId, partitionCount: length }: TopicState,
+  from: ConsumerStart,
+  signal: AbortSignal | undefined,
+): Promise<number[]> {
+  const logs = partitionsFrom(topics, { topic, topicId }, 0);
+  if (from === "start") return logs.map(({ lowestOffset }) => lowestOffset);
+  if (from === "end") return logs.map(({ stableOffset }) => stableOffset);
+  if ("getTime" in from) {
+    const cursors: number[] = [];
+    for (const log of logs) {
+      const { atTimestamp, next } = await offsetsSince(log, from.getTime(), signal);
+      cursors.push(atTimestamp ?? next);
+    }
+    return cursors;
+  }
+  if (from.length !== length) {
+    throw rejected(
+      `from has ${from.length} offsets, but the topic "${topic}" has ${length} partitions: state one offset for each`,
+    );
+  }
+  // Records that are missing before the lowest offset are counted as skipped.
+  return logs.map((log, partition) => {
+    const offset = from[partition] as number;
+    if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);
+    return offset;
+  });
+}

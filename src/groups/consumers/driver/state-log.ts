@@ -1,0 +1,103 @@
+import {
+  batchBaseOffset,
+  CONSUMERS_TOPIC,
+  decodeBatch,
+  encodeBatch,
+  isInternalName,
+  ProglogError,
+} from "#base";
+import type { RecordInput, TargetedBatch } from "#base";
+import { Dispatcher, replay } from "#groups/consumers/core";
+import type { StoredGroups } from "#groups/consumers/core";
+import { scanTopic } from "#server/service";
+import { nextTurn } from "./options.ts";
+import type { Dependencies } from "./options.ts";
+
+const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
+
+/**
+ * The state of all groups, as records of a topic. Only the leader writes to it, and states the offset of
+ * each record. If another server has written since, the append is rejected.
+ */
+export class StateLog {
+  readonly #deps: Dependencies;
+  /** The topic is created with the first record, so that a cluster without consumers does not have it. */
+  exists = false;
+  /** The offset of the next record. */
+  next = 0;
+  /** The size of the records since the end of the latest rewrite, or of all that were read. */
+  grownBytes = 0;
+
+  constructor(deps: Dependencies) {
+    this.#deps = deps;
+  }
+
+  /** Reads everything that earlier leaders have committed. */
+  async load(signal: AbortSignal): Promise<Dispatcher> {
+    const { topics, clock } = this.#deps;
+    await topics.readBarrier(signal);
+    const stored = await this.#read(signal).catch((caught: unknown) => {
+      throw isDamage(caught) ? damaged(caught) : caught;
+    });
+    const dispatcher = new Dispatcher(this.#deps.laneLimits);
+    const steps = dispatcher.restore(stored);
+    for (;;) {
+      signal.throwIfAborted();
+      dispatcher.begin({ nowMs: clock.monotonic(), wallMs: clock.now(), offset: this.next });
+      if (steps.next().done === true) return dispatcher;
+      await nextTurn(this.#deps);
+    }
+  }
+
+  /** Commits a record and its errors together with other batches. After a failure, load the state again. */
+  async append(
+    record: Uint8Array,
+    errors: readonly RecordInput[],
+    attached: readonly TargetedBatch[],
+  ): Promise<void> {
+    const { topics, clock } = this.#deps;
+    // If the topic was deleted, a new one must not continue with a part of the state.
+    const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
+    const batch = encodeBatch([{ value: record }, ...errors], { nowMs: Math.floor(clock.now()) });
+    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], {});
+    this.exists = true;
+    this.next += 1 + errors.length;
+    this.grownBytes += batch.length;
+  }
+
+  async #read(signal: AbortSignal): Promise<StoredGroups> {
+    const stored: StoredGroups = new Map();
+    const log = this.#deps.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
+    // A user's topic with this name has no state. The ports refuse workers while it exists.
+    if (log === undefined || !isInternalName(CONSUMERS_TOPIC, this.#deps.topics)) return stored;
+    this.exists = true;
+    const turn = (): Promise<void> => nextTurn(this.#deps);
+    this.next = await scanTopic(log, signal, turn, (batch, from) => {
+      for (const { offset, value } of decodeBatch(batch)) {
+        // After a restore to an earlier time, the state can have errors that are erased.
+        const isErasedError = value === null && offset > batchBaseOffset(batch);
+        if (offset >= from && !isErasedError) replay(stored, value ?? new Uint8Array(0), offset);
+      }
+      this.grownBytes += batch.length;
+    });
+    return stored;
+  }
+}
+
+/** Whether reading the state again does not help, until it is repaired or deleted. */
+export function isDamage(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && DAMAGE.includes(error.code);
+}
+
+/** Workers get it in answers about their own topics, so it says whose records these are. */
+function damaged(cause: ProglogError): ProglogError {
+  const remedy =
+    cause.code === "UNSUPPORTED_FORMAT"
+      ? "If a newer version has written it, upgrade this server"
+      : "Other servers of the cluster repair it if they have a copy";
+  return new ProglogError(
+    cause.code,
+    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups`,
+    { cause, details: { topic: CONSUMERS_TOPIC } },
+  );
+}

@@ -1,0 +1,177 @@
+import {
+  deadTopicOf,
+  offsetOutOfRange,
+  ProglogError,
+  randomId,
+  rejected,
+  unknownPartition,
+} from "#base";
+import { doom } from "#groups/consumers/core";
+import type { Group, Lane, Source } from "#groups/consumers/core";
+import { failureOf, findPartition, inPartition } from "#server/service";
+import type {
+  ConsumerDescription,
+  ConsumerKey,
+  ConsumerReset,
+  ConsumerSummary,
+  ConsumerTable,
+} from "#server/service";
+import type { ActiveGroups } from "./active-groups.ts";
+import type { Leadership } from "./leadership.ts";
+import { descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
+import { checkOrder, checkRange } from "./request.ts";
+
+type Place = Parameters<ConsumerTable["skip"]>[1];
+
+/** The groups as operators see and change them. */
+export class Table implements ConsumerTable {
+  readonly #leadership: Leadership;
+  readonly #groups: ActiveGroups;
+  /** By name, the groups that calls are about to create. */
+  readonly #reserved = new Map<string, Set<ConsumerKey>>();
+
+  constructor(leadership: Leadership) {
+    this.#leadership = leadership;
+    this.#groups = leadership.groups;
+  }
+
+  get names(): Iterable<string> {
+    return [...this.#groups.core.names].filter((name) => this.isStored(name));
+  }
+
+  /** Whether a group has the name, and not only a reservation. */
+  isStored(name: string): boolean {
+    return this.#storedTopicsOf(name).length > 0;
+  }
+
+  topicsOf(group: string): readonly string[] {
+    const reserved = Array.from(this.#reserved.get(group) ?? [], ({ topic }) => topic);
+    return [...new Set([...this.#storedTopicsOf(group), ...reserved])];
+  }
+
+  namesReading(topic: string): readonly string[] {
+    const groups = [...this.#groups.core.reading(topic)];
+    return groups.filter((group) => this.#groups.hasTopic(group)).map(({ name }) => name);
+  }
+
+  /** Keeps Kafka's clients from taking the name. Returns a function that ends this. */
+  reserve({ group, topic }: ConsumerKey): () => void {
+    const key = { group, topic };
+    const keys = this.#reserved.get(group) ?? new Set<ConsumerKey>();
+    this.#reserved.set(group, keys.add(key));
+    return () => {
+      keys.delete(key);
+      if (keys.size === 0) this.#reserved.delete(group);
+    };
+  }
+
+  summary(key: ConsumerKey): ConsumerSummary | undefined {
+    const group = this.#groups.find(key.group, key.topic);
+    return group && summaryOf(this.#groups, group);
+  }
+
+  describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined {
+    const group = this.#groups.find(key.group, key.topic);
+    return group && descriptionOf(this.#groups, group, lanesMax);
+  }
+
+  reset(request: ConsumerReset): Promise<void> {
+    const { core, deps } = this.#groups;
+    return this.#change(request, (group) => {
+      checkOrder(request.order);
+      this.#checkUnused(group);
+      const { topic, topicId } = group;
+      core.grow(group, deps.topics.withId(topicId)?.partitionCount ?? 0);
+      const cursors = new Map<Source, number>();
+      for (const { partition, offset } of request.offsets) {
+        const source = group.partitions[partition];
+        if (source === undefined)
+          throw unknownPartition({ topic, partition }, group.partitions.length);
+        checkRange("an offset", offset, 0, Number.MAX_SAFE_INTEGER);
+        const log = findPartition(deps.topics, { topic, partition });
+        if (offset > log.highWatermark) throw inPartition(offsetOutOfRange(offset, log), partition);
+        cursors.set(source, Math.max(offset, log.lowestOffset));
+      }
+      core.reset(group, cursors, request.order ?? group.order, randomId(deps.random));
+    });
+  }
+
+  async delete(key: ConsumerKey): Promise<void> {
+    const deleted = await this.#change(key, (group) => {
+      this.#checkUnused(group);
+      this.#groups.delete(group);
+      return group;
+    });
+    await this.#groups.deadTopics.leave(deleted).catch((caught: unknown) => {
+      const cause = failureOf(caught);
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `the group "${key.group}" was deleted, but the topic "${deadTopicOf(deleted)}" may not have got its retention (${cause.message}): delete it when it is no longer needed`,
+        { cause, details: { retryable: "false" } },
+      );
+    });
+  }
+
+  redrive(key: ConsumerKey): Promise<number> {
+    const { core, deps } = this.#groups;
+    return this.#change(key, (group) => {
+      const refusal = this.#groups.deadTopics.refusal(group);
+      if (refusal !== undefined) throw refusal;
+      const letters = lettersOf(deps.topics, group);
+      if (letters === undefined) return 0;
+      return core.redrive(group, letters.topicId, letters.lowestOffset, letters.stableOffset);
+    });
+  }
+
+  async skip(key: ConsumerKey, place: Place): Promise<void> {
+    const group = this.#find(key);
+    const { source } = laneAt(group, place);
+    // With its topic and its record at hand, the letter is in the entry of the change.
+    await this.#groups.deadTopics.prepare(group);
+    const records = await this.#change(key, (found) => this.#groups.use(found).records);
+    await records.fetch(source, place.offset);
+    await this.#change(key, (found) => doom(laneAt(found, place), "skipped by an operator"));
+  }
+
+  #change<T>(key: ConsumerKey, change: (group: Group) => T): Promise<T> {
+    return this.#leadership.command(() => {
+      const group = this.#find(key);
+      this.#groups.refresh(group);
+      return change(group);
+    }, this.#groups.find(key.group, key.topic)?.owner);
+  }
+
+  #find({ group: name, topic }: ConsumerKey): Group {
+    const group = this.#groups.find(name, topic);
+    if (group !== undefined) return group;
+    const message = `there is no group "${name}" of consumers for the topic "${topic}"`;
+    throw new ProglogError("UNKNOWN_GROUP", message, { details: { group: name, topic } });
+  }
+
+  #checkUnused(group: Group): void {
+    const polls = this.#groups.pollCountOf(group);
+    if (group.leaseCount + polls === 0) return;
+    throw new ProglogError(
+      "GROUP_IN_USE",
+      `the group "${group.name}" has ${group.leaseCount} leases and ${polls} waiting workers: stop its consumers first, and wait until their leases have ended`,
+      { details: { group: group.name } },
+    );
+  }
+
+  #storedTopicsOf(name: string): string[] {
+    const groups = [...this.#groups.core.named(name)];
+    return groups.filter((group) => this.#groups.hasTopic(group)).map(({ topic }) => topic);
+  }
+}
+
+function laneAt(group: Group, { topic, partition, offset }: Place): Lane {
+  const source = group.sources.find(
+    (each) => Math.max(0, each.partition) === partition && topicOf(each) === topic,
+  );
+  for (const lane of source?.lanes.values() ?? []) {
+    if (lane.hasFront && lane.from === offset) return lane;
+  }
+  throw rejected(
+    `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe shows those`,
+  );
+}

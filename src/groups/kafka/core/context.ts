@@ -1,0 +1,160 @@
+import { Deadlines } from "#base";
+import type { GroupAction, GroupReply } from "./action.ts";
+import type { RequestId, Sender } from "./event.ts";
+import { GROUP_ERROR } from "./error-codes.ts";
+import { type Member, Members, type Parked } from "./members.ts";
+import type { GroupQuota } from "./quota.ts";
+import type { GroupTable } from "./table.ts";
+import type { OffsetChange } from "./stored.ts";
+
+/** `preparing` waits for JoinGroup of all members, `completing` for the leader's SyncGroup. */
+export type GroupState = "empty" | "preparing" | "completing" | "stable";
+
+/** What a group needs from its server. */
+export interface GroupHost {
+  /** The wait for further members before the first rebalance of an empty group; 0: none. */
+  readonly initialDelayMs: number;
+  /** A higher token than all earlier ones, also of other groups and before a change of the leader. */
+  nextToken(): number;
+  readonly table: GroupTable;
+  readonly quota: GroupQuota;
+}
+
+/** An id that a client got, but has not joined with yet (KIP-394). */
+export interface PendingMember {
+  readonly kind: "pending";
+  readonly id: string;
+}
+
+/** The deadline of the rebalance: for JoinGroup in `preparing`, and then for SyncGroup. */
+export const PHASE = { kind: "phase" } as const;
+
+/** A request for offsets that waits until they are committed. */
+export interface WaitingOffsets {
+  readonly kind: "commit" | "deleteOffsets";
+  readonly request: RequestId;
+  /** The answer if the entry is committed. */
+  readonly errorCodes: readonly number[];
+}
+
+/** A static member that has restarted, until its new id is committed. */
+export interface Replacement {
+  readonly member: Member;
+  /** The member id that it replaces. */
+  readonly formerId: string;
+  readonly request: RequestId;
+}
+
+/** What an appended entry is for. */
+export type Purpose =
+  | { readonly kind: "assignment"; readonly assignments: ReadonlyMap<string, Uint8Array> }
+  | { readonly kind: "replacements"; readonly replacements: readonly Replacement[] }
+  | { readonly kind: "emptied" }
+  | { readonly kind: "owner" }
+  | { readonly kind: "offsets"; readonly waiting: readonly WaitingOffsets[] }
+  | { readonly kind: "deletion"; readonly request: RequestId };
+
+/** The state of one group, shared by the rules of the core. */
+export class GroupContext {
+  readonly id: string;
+  readonly host: GroupHost;
+  /** The subject in whose share the group is; empty if it is not known. */
+  owner = "";
+  /** The subject of the present request; empty for other events, and without identities of clients. */
+  subject = "";
+  /** Whether requests find the group. */
+  isKnown = false;
+  state: GroupState = "empty";
+  generation = 0;
+  protocolType = "";
+  protocol = "";
+  /** The id of the member that assigns. */
+  leader = "";
+  readonly members: Members = new Members();
+  readonly pending: Map<string, PendingMember> = new Map();
+  readonly deadlines: Deadlines<Member | PendingMember | typeof PHASE> = new Deadlines();
+  /** The first rebalance of an empty group waits again if members were added, up to `leftMs`. */
+  initial: { leftMs: number; isAwaited: boolean } | undefined;
+  /** The token of the entry with the assignments of this generation, until it is committed. */
+  assigning: number | undefined;
+  readonly appends: Map<number, Purpose> = new Map();
+  /** The bytes by which `waiting` and each entry of `appends` enlarge the table, and their sum. */
+  readonly reserved: { waiting: number; byToken: Map<number, number>; bytes: number } = {
+    waiting: 0,
+    byToken: new Map(),
+    bytes: 0,
+  };
+  /** The topics of offsets that enlarge the table, until all are committed. */
+  comingTopicIds: readonly number[] = [];
+  /** Offsets that wait for the entry before them. */
+  readonly waiting: {
+    changes: Map<string, OffsetChange>;
+    requests: WaitingOffsets[];
+    bytes: number;
+  } = { changes: new Map(), requests: [], bytes: 0 };
+  /** Replacements that wait for the entry before them. */
+  replacements: Replacement[] = [];
+  /** The token of the last entry that says that the group is empty, until it is committed. */
+  emptying: number | undefined;
+  nowMs = 0;
+  actions: GroupAction[] = [];
+
+  constructor(id: string, host: GroupHost) {
+    this.id = id;
+    this.host = host;
+  }
+
+  reply(request: RequestId, body: GroupReply): void {
+    this.actions.push({ kind: "reply", request, body });
+  }
+
+  /** Counts bytes by which the next entry enlarges the table, until its outcome is known. */
+  reserve(bytes: number): void {
+    this.reserved.waiting += bytes;
+    this.reserved.bytes += bytes;
+  }
+
+  /** The outcome of an entry is known. */
+  endReservation(token: number): void {
+    const { reserved } = this;
+    reserved.bytes -= reserved.byToken.get(token) ?? 0;
+    if (reserved.byToken.delete(token) && reserved.bytes === 0) this.comingTopicIds = [];
+  }
+
+  append(payload: Uint8Array, purpose: Purpose): number {
+    const token = this.host.nextToken();
+    if (this.reserved.waiting > 0) this.reserved.byToken.set(token, this.reserved.waiting);
+    this.reserved.waiting = 0;
+    this.appends.set(token, purpose);
+    this.actions.push({ kind: "append", token, payload });
+    return token;
+  }
+
+  /** The member that sent a request, or the error for the request. */
+  senderOf({ memberId, instanceId }: Sender): Member | number {
+    const holder = instanceId === null ? memberId : this.members.idOf(instanceId);
+    if (holder === undefined) return GROUP_ERROR.unknownMember;
+    if (holder !== memberId) return GROUP_ERROR.fencedInstance;
+    return this.members.get(memberId) ?? GROUP_ERROR.unknownMember;
+  }
+
+  /** A sign of life. A member with a parked request has no deadline: the answer begins a new one. */
+  renew(member: Member): void {
+    if (member.parked === undefined) {
+      this.deadlines.set(member, this.nowMs + member.sessionTimeoutMs);
+    }
+  }
+
+  park(member: Member, parked: Parked): void {
+    this.members.update(member, () => (member.parked = parked));
+    // New members keep theirs, so that a client that has gone does not stay for a long rebalance.
+    if (!member.isNew) this.deadlines.delete(member);
+  }
+
+  /** Takes the parked request to answer it. */
+  release(member: Member): Parked | undefined {
+    const { parked } = member;
+    if (parked !== undefined) this.members.update(member, () => (member.parked = undefined));
+    return parked;
+  }
+}

@@ -1,0 +1,238 @@
+import { assert, FieldReader, FieldWriter, ProglogError } from "#base";
+import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
+
+/**
+ * Entries about groups, little-endian (`FieldWriter`):
+ *
+ *     entry      version u8 (1) · kind u8 · group id text · content
+ *     1 group    generation i32 · protocol type text · protocol text · leader text · members u32, then
+ *                for each: id text · instance id text or null · client id text · client host text ·
+ *                session timeout u32 · rebalance timeout u32 · protocols u32, then name text and
+ *                subscription bytes of each · assignment bytes
+ *     2 offsets  changes u32, then for each: topic id u64 · partition u32 · leader epoch i32 ·
+ *                offset u64 · metadata text, or null to remove the offset
+ *     3 deleted  nothing
+ *
+ * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
+ * metadata. A coordinator of 0.2.0 takes that for a deleted topic, so it can read entries and tables.
+ * A negative offset is stored in the same way: see `NEGATIVE_TOPIC_IDS`.
+ */
+export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
+/**
+ * Clients commit −1 and −2 for the end and the start of a partition. Such an offset is stored without its
+ * sign, and with this number added to its topic id. In an entry, it follows a removal of the partition's
+ * offset, so that a coordinator of 0.2.0 finds none.
+ */
+export const NEGATIVE_TOPIC_IDS: number = 2 ** 52;
+const VERSION = 1;
+const KIND = { group: 1, offsets: 2, deleted: 3 } as const;
+
+export type GroupEntry =
+  | {
+      readonly kind: "group";
+      readonly groupId: string;
+      /** See `decodeGroup`. */
+      readonly group: Uint8Array;
+      readonly hasMembers: boolean;
+    }
+  | {
+      readonly kind: "offsets";
+      readonly groupId: string;
+      readonly changes: readonly OffsetChange[];
+    }
+  | { readonly kind: "deleted"; readonly groupId: string };
+
+export function encodeGroupEntry(groupId: string, group: StoredGroup): Uint8Array {
+  const writer = begin(KIND.group, groupId);
+  writeGroup(writer, group);
+  return writer.finish();
+}
+
+export function removalOf({ topicId, partition }: GroupPartition): OffsetChange {
+  return { topicId, partition, offset: 0, leaderEpoch: -1, metadata: null };
+}
+
+interface TopicOffset {
+  readonly topicId: number;
+  readonly offset: number;
+}
+
+/** An offset as entries and tables have it. */
+export function withoutSign<T extends TopicOffset>(committed: T): T {
+  const { topicId, offset } = committed;
+  if (offset >= 0) return committed;
+  return { ...committed, topicId: topicId + NEGATIVE_TOPIC_IDS, offset: -offset };
+}
+
+/** The reverse of `withoutSign`. */
+export function withSign<T extends TopicOffset>(stored: T): T {
+  const { topicId, offset } = stored;
+  if (topicId < NEGATIVE_TOPIC_IDS || topicId === OWNER_TOPIC_ID) return stored;
+  return { ...stored, topicId: topicId - NEGATIVE_TOPIC_IDS, offset: -offset };
+}
+
+export function encodeOffsetsEntry(
+  groupId: string,
+  changes: Iterable<OffsetChange>,
+  count: number,
+): Uint8Array {
+  const given = [...changes];
+  assert(given.length === count, "`count` is the number of changes");
+  const stored = given.flatMap((change) =>
+    change.offset < 0 ? [removalOf(change), withoutSign(change)] : change,
+  );
+  const writer = begin(KIND.offsets, groupId);
+  writer.u32(stored.length);
+  for (const { topicId, partition, leaderEpoch, offset, metadata } of stored) {
+    writer.u64(topicId);
+    writer.u32(partition);
+    writer.u32(leaderEpoch);
+    writer.u64(offset);
+    writer.text(metadata);
+  }
+  return writer.finish();
+}
+
+export function ownerChange(owner: string): OffsetChange {
+  return { topicId: OWNER_TOPIC_ID, partition: 0, leaderEpoch: -1, offset: 0, metadata: owner };
+}
+
+export function encodeOwnerEntry(groupId: string, owner: string): Uint8Array {
+  return encodeOffsetsEntry(groupId, [ownerChange(owner)], 1);
+}
+
+/** An entry that changes nothing. */
+export function encodeEmptyEntry(): Uint8Array {
+  return encodeOffsetsEntry("", [], 0);
+}
+
+export function encodeDeletedEntry(groupId: string): Uint8Array {
+  return begin(KIND.deleted, groupId).finish();
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
+export function decodeEntry(payload: Uint8Array): GroupEntry {
+  const reader = storedReader(payload, "an entry about a consumer group");
+  if (reader.u8() !== VERSION) throw reader.malformed("has an unknown version");
+  const kind = reader.u8();
+  const groupId = reader.text();
+  switch (kind) {
+    case KIND.group: {
+      const group = reader.rest();
+      return { kind: "group", groupId, group, hasMembers: decodeGroup(group).members.length > 0 };
+    }
+    case KIND.offsets: {
+      const stored = list(reader, readChange).map(withSign);
+      reader.end();
+      // The removal before a negative offset is only for 0.2.0.
+      const changes = stored.filter((_, at) => (stored[at + 1]?.offset ?? 0) >= 0);
+      return { kind: "offsets", groupId, changes };
+    }
+    case KIND.deleted:
+      reader.end();
+      return { kind: "deleted", groupId };
+    default:
+      throw reader.malformed("has an unknown kind");
+  }
+}
+
+/** The group of an entry, without the cost of reading its content. */
+export function groupIdIn(payload: Uint8Array): string {
+  const reader = storedReader(payload, "an entry about a consumer group");
+  reader.u8();
+  reader.u8();
+  return reader.text();
+}
+
+/** The partitions whose offsets an entry changes. */
+export function changedPartitionsIn(payload: Uint8Array): GroupPartition[] {
+  const entry = decodeEntry(payload);
+  if (entry.kind !== "offsets") return [];
+  return entry.changes.filter(({ topicId }) => topicId !== OWNER_TOPIC_ID);
+}
+
+/** Decodes the content of an entry of the kind "group". */
+export function decodeGroup(bytes: Uint8Array): StoredGroup {
+  const reader = storedReader(bytes, "a stored consumer group");
+  const group = {
+    generation: reader.i32(),
+    protocolType: reader.text(),
+    protocol: reader.text(),
+    leader: reader.text(),
+    members: list(reader, readMember),
+  };
+  reader.end();
+  return group;
+}
+
+/** The protocol type of a group that `decodeGroup` could read. */
+export function protocolTypeIn(bytes: Uint8Array): string {
+  const reader = storedReader(bytes, "a stored consumer group");
+  reader.i32();
+  return reader.text();
+}
+
+/** Throws `UNSUPPORTED_FORMAT` for malformed bytes, with a message that begins with `what`. */
+export function storedReader(bytes: Uint8Array, what: string): FieldReader {
+  return new FieldReader(bytes, (why) => new ProglogError("UNSUPPORTED_FORMAT", `${what} ${why}`));
+}
+
+function begin(kind: number, groupId: string): FieldWriter {
+  const writer = new FieldWriter();
+  writer.u8(VERSION);
+  writer.u8(kind);
+  writer.text(groupId);
+  return writer;
+}
+
+function writeGroup(writer: FieldWriter, group: StoredGroup): void {
+  writer.u32(group.generation);
+  writer.text(group.protocolType);
+  writer.text(group.protocol);
+  writer.text(group.leader);
+  writer.u32(group.members.length);
+  for (const member of group.members) {
+    writer.text(member.id);
+    writer.text(member.instanceId);
+    writer.text(member.clientId);
+    writer.text(member.clientHost);
+    writer.u32(member.sessionTimeoutMs);
+    writer.u32(member.rebalanceTimeoutMs);
+    writer.u32(member.protocols.length);
+    for (const { name, metadata } of member.protocols) {
+      writer.text(name);
+      writer.bytes(metadata);
+    }
+    writer.bytes(member.assignment);
+  }
+}
+
+function readMember(reader: FieldReader): StoredMember {
+  return {
+    id: reader.text(),
+    instanceId: reader.nullableText(),
+    clientId: reader.text(),
+    clientHost: reader.text(),
+    sessionTimeoutMs: reader.u32(),
+    rebalanceTimeoutMs: reader.u32(),
+    protocols: list(reader, () => ({ name: reader.text(), metadata: reader.bytes() })),
+    assignment: reader.bytes(),
+  };
+}
+
+function readChange(reader: FieldReader): OffsetChange {
+  return {
+    topicId: reader.u64(),
+    partition: reader.u32(),
+    leaderEpoch: reader.i32(),
+    offset: reader.u64(),
+    metadata: reader.nullableText(),
+  };
+}
+
+/** A wrong count ends with an error at the end of the bytes, because each item has some. */
+function list<T>(reader: FieldReader, read: (reader: FieldReader) => T): T[] {
+  const items: T[] = [];
+  for (let left = reader.u32(); left > 0; left--) items.push(read(reader));
+  return items;
+}

@@ -1,0 +1,250 @@
+import { assert, Deadlines } from "#base";
+import type { AppendAction, ReplyAction } from "./action.ts";
+import type { GroupHost } from "./context.ts";
+import { GroupCore } from "./core.ts";
+import type { GroupDescription } from "./description.ts";
+import { GROUP_ERROR } from "./error-codes.ts";
+import type { GroupEvent, GroupRequest } from "./event.ts";
+import * as limits from "./limits.ts";
+import type { GroupUse } from "./owner.ts";
+import { GroupQuota, type GroupsUsage, type OnRefused } from "./quota.ts";
+import { refusalOf } from "./replies.ts";
+import type { GroupTable } from "./table.ts";
+
+export interface GroupsOptions {
+  readonly onRefused?: OnRefused | undefined;
+  /** See `limits.groupInitialDelayMs`, the default. 0 for a server for development. */
+  readonly initialDelayMs?: number;
+}
+
+/** Requests of members need the name of a group. Offsets can be stored without one. */
+const OF_MEMBERS: ReadonlySet<GroupRequest["kind"]> = new Set([
+  "join",
+  "sync",
+  "heartbeat",
+  "leave",
+]);
+
+/** What the driver has to do. */
+export type GroupsAction = ReplyAction | AppendAction;
+
+/** A group as ListGroups returns it. */
+export type ListedGroup = Pick<GroupDescription, "groupId" | "protocolType" | "groupState">;
+
+/**
+ * The coordinators of all groups of a server. Only the leader has any. Groups without members stay in
+ * the replicated table alone, so that they cost nothing here.
+ */
+export class Groups {
+  readonly #initialDelayMs: number;
+  readonly #onRefused: OnRefused | undefined;
+  readonly #cores = new Map<string, GroupCore>();
+  readonly #deadlines = new Deadlines<GroupCore>();
+  /** The group of each entry whose outcome is not known. */
+  readonly #appends = new Map<number, GroupCore>();
+  #standing: "follower" | "loading" | GroupHost = "follower";
+  #lastToken = 0;
+
+  constructor({ initialDelayMs = limits.groupInitialDelayMs, onRefused }: GroupsOptions = {}) {
+    this.#onRefused = onRefused;
+    this.#initialDelayMs = initialDelayMs;
+  }
+
+  /** When `tick` must be called; Infinity if there is no deadline. */
+  get nextAtMs(): number {
+    return this.#deadlines.firstAtMs;
+  }
+
+  /** The number of groups with members, or with requests in progress. */
+  get size(): number {
+    return this.#cores.size;
+  }
+
+  /** The approximate memory for members. */
+  get heldBytes(): number {
+    return this.#host?.quota.held.total ?? 0;
+  }
+
+  /** Undefined if this server does not lead. Looks at all subjects. */
+  get usage(): GroupsUsage | undefined {
+    return this.#host?.quota.usage;
+  }
+
+  /** Undefined until this server leads and has the table. */
+  get #host(): GroupHost | undefined {
+    return typeof this.#standing === "string" ? undefined : this.#standing;
+  }
+
+  /**
+   * This server was elected, but has not applied all entries of earlier leaders. Clients repeat their
+   * requests.
+   */
+  load(): void {
+    assert(this.#standing === "follower", "a leader is deposed before it is elected again");
+    this.#standing = "loading";
+  }
+
+  /**
+   * This server leads, and the table has everything that was committed before. The table is read from
+   * now on, and must have each entry before `appended` reports it.
+   */
+  elected(table: GroupTable, nowMs: number): void {
+    assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
+    const host: GroupHost = {
+      initialDelayMs: this.#initialDelayMs,
+      nextToken: () => ++this.#lastToken,
+      table,
+      quota: new GroupQuota(table, this.#onRefused),
+    };
+    this.#standing = host;
+    for (const groupId of table.groupIds) {
+      const group = table.group(groupId);
+      if (group === undefined || group.members.length === 0) continue;
+      const core = new GroupCore(groupId, host);
+      this.#cores.set(groupId, core);
+      this.#handle(core, { kind: "elected", group }, nowMs);
+    }
+  }
+
+  /** Another server leads. All requests that wait are answered. */
+  deposed(nowMs: number): GroupsAction[] {
+    this.#standing = "follower";
+    const cores = [...this.#cores.values()];
+    const actions = cores.flatMap((core) => this.#handle(core, { kind: "deposed" }, nowMs));
+    this.#cores.clear();
+    this.#deadlines.clear();
+    this.#appends.clear();
+    return actions;
+  }
+
+  /**
+   * Handles a request of a client. It gets exactly one reply, now or later. `subject` is the client,
+   * if clients have identities; the driver has checked its permission by `useOf`.
+   */
+  handle(groupId: string, request: GroupRequest, nowMs: number, subject = ""): GroupsAction[] {
+    const errorCode = this.#refusalOf(groupId, request);
+    if (errorCode !== undefined) {
+      return [{ kind: "reply", request: request.request, body: refusalOf(request, errorCode) }];
+    }
+    return this.#handle(this.#coreOf(groupId, nowMs), request, nowMs, subject);
+  }
+
+  /**
+   * The outcome of an entry: committed and applied to the table, or unknown. Entries of an earlier
+   * leadership are ignored.
+   */
+  appended(token: number, isCommitted: boolean, nowMs: number): GroupsAction[] {
+    const core = this.#appends.get(token);
+    if (core === undefined) return [];
+    this.#appends.delete(token);
+    return this.#handle(core, { kind: "appended", token, isCommitted }, nowMs);
+  }
+
+  /** Handles all deadlines that have passed. */
+  tick(nowMs: number): GroupsAction[] {
+    const actions: GroupsAction[] = [];
+    for (;;) {
+      const core = this.#deadlines.takeDue(nowMs);
+      if (core === undefined) return actions;
+      for (const action of this.#handle(core, { kind: "tick" }, nowMs)) actions.push(action);
+    }
+  }
+
+  /** Whether the group is stored, or has a member or a request in progress. */
+  has(groupId: string): boolean {
+    return this.#cores.has(groupId) || this.#listed(groupId) !== undefined;
+  }
+
+  /** A group for DescribeGroups; undefined if it does not exist, or this server does not lead. */
+  describe(groupId: string): GroupDescription | undefined {
+    const core = this.#cores.get(groupId);
+    return core === undefined ? this.#stored(groupId)?.describe() : core.describe();
+  }
+
+  /** Undefined if the group does not exist, or this server does not lead. */
+  useOf(groupId: string): GroupUse | undefined {
+    return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
+  }
+
+  /** Whether a request of this subject could be refused for lack of room in the table. */
+  isShortOfRoom(groupId: string, subject: string): boolean {
+    const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
+    return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
+  }
+
+  /** All groups, for ListGroups; none if this server does not lead. */
+  *list(): Generator<ListedGroup, void> {
+    const stored = this.#host?.table.groupIds ?? [];
+    for (const groupId of new Set([...this.#cores.keys(), ...stored])) {
+      const core = this.#cores.get(groupId);
+      const group = core === undefined ? this.#listed(groupId) : core.describe();
+      if (group === undefined) continue;
+      const { protocolType, groupState } = group;
+      yield { groupId, protocolType, groupState };
+    }
+  }
+
+  /** Groups without a coordinator have no members. */
+  #listed(groupId: string): ListedGroup | undefined {
+    const protocolType = this.#host?.table.protocolType(groupId);
+    return protocolType === undefined ? undefined : { groupId, protocolType, groupState: "Empty" };
+  }
+
+  /** The error for all requests to this server, or for the id of the group. */
+  #refusalOf(groupId: string, { kind }: GroupRequest): number | undefined {
+    if (this.#standing === "follower") return GROUP_ERROR.notCoordinator;
+    if (this.#standing === "loading") {
+      // Some clients join again after any error, and the group may go on without a rebalance.
+      return kind === "heartbeat" ? GROUP_ERROR.none : GROUP_ERROR.coordinatorLoading;
+    }
+    const isNameless = groupId === "" && OF_MEMBERS.has(kind);
+    const isTooLong = groupId.length > limits.groupNameCharsMax;
+    return isNameless || isTooLong ? GROUP_ERROR.invalidGroupId : undefined;
+  }
+
+  #coreOf(groupId: string, nowMs: number): GroupCore {
+    const known = this.#cores.get(groupId);
+    if (known !== undefined) return known;
+    const host = this.#host;
+    assert(host !== undefined, "only a leader has groups");
+    const core = this.#stored(groupId, nowMs) ?? new GroupCore(groupId, host);
+    this.#cores.set(groupId, core);
+    return core;
+  }
+
+  /** A new object for a group in the table. */
+  #stored(groupId: string, nowMs = 0): GroupCore | undefined {
+    const host = this.#host;
+    const group = host?.table.group(groupId);
+    if (host === undefined || group === undefined) return undefined;
+    const core = new GroupCore(groupId, host);
+    core.handle({ kind: "elected", group }, nowMs);
+    return core;
+  }
+
+  /** Passes an event to a group, and keeps its deadline and its entries. */
+  #handle(core: GroupCore, event: GroupEvent, nowMs: number, subject = ""): GroupsAction[] {
+    const { owner, bytes, reservedBytes } = core;
+    const actions: GroupsAction[] = [];
+    for (const action of core.handle(event, nowMs, subject)) {
+      if (action.kind === "wakeAt") {
+        this.#deadlines.set(core, action.atMs);
+        continue;
+      }
+      if (action.kind === "append") this.#appends.set(action.token, core);
+      actions.push(action);
+    }
+    const quota = this.#host?.quota;
+    quota?.held.add(owner, -bytes);
+    quota?.held.add(core.owner, core.bytes);
+    quota?.reserved.add(owner, -reservedBytes);
+    quota?.reserved.add(core.owner, core.reservedBytes);
+    if (core.isIdle) this.#forget(core);
+    return actions;
+  }
+
+  #forget(core: GroupCore): void {
+    this.#cores.delete(core.id);
+    this.#deadlines.delete(core);
+  }
+}

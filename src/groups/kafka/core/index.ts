@@ -1,0 +1,73 @@
+/**
+ * # groups/kafka/core: the coordinator of Kafka's consumer groups
+ *
+ * A consumer group shares the partitions of its topics: its members join, one of them assigns the
+ * partitions, and all commit offsets. This is Kafka's classic protocol, with static members
+ * (KIP-345, KIP-814), required member ids (KIP-394) and cooperative rebalances (KIP-429).
+ *
+ * This folder is a deterministic state machine without clock, random source, log and network. The
+ * leader of the replicated log coordinates all groups:
+ *
+ *     request → Groups → GroupCore → reply, now or later
+ *                                  → append → log → GroupTable → appended → reply
+ *
+ * - `GroupCore` is the coordinator of one group, with the events of `event.ts` and the actions of
+ *   `action.ts`. `join`, `rebalance`, `sync`, `departure` and `offsets` are its rules; they share a
+ *   `GroupContext`.
+ * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
+ * - `Groups` owns the cores of a server. Drivers use only this class.
+ * - `GroupTable` is what is stored of the groups: the result of the last rebalance, and committed
+ *   offsets. The driver stores its entries, and a new leader reads them (`src/groups/kafka/driver/group-log.ts`).
+ *
+ * ## What the driver does
+ *
+ * The leader:
+ *
+ * 1. Call `load` after the election, so that clients repeat their requests.
+ * 2. Call `elected` with the table when it has read all entries of earlier leaders.
+ * 3. Pass each request to `handle` with a unique number, a new UUID in a JoinGroup, and the ids of
+ *    topics. An unknown topic has no id; it gets its own error.
+ * 4. Do the actions in their order. `reply` ends a request: the body has the fields of Kafka's
+ *    response, but offsets have only error codes, in the order of the request. `append` proposes an
+ *    entry. Entries of one group must be in the log in the order of their actions.
+ * 5. When an entry is committed, apply it to the table first, and then call `appended`. If the log has
+ *    refused it, call `appended` with `isCommitted: false`. If the outcome is unknown because another
+ *    server leads, `deposed` is enough.
+ * 6. Keep one timer for `nextAtMs`, which can change with every call, and call `tick` then. After a
+ *    pause of the process, handle the requests that have arrived before `tick`, because they
+ *    renew sessions. A deadline can be later than a timer allows (`limits.timerMsMax`).
+ * 7. Call `deposed` as soon as another server leads. It answers all requests that wait. The next
+ *    election begins with step 1.
+ *
+ * The driver answers some requests itself. OffsetFetch reads the table, but only after a confirmation
+ * that this server still leads: a former leader does not have the latest commits. DescribeGroups and
+ * ListGroups use `describe` and `list`.
+ *
+ * ## Invariants
+ *
+ * - Each request gets exactly one reply.
+ * - Assignments, commits and the new id of a static member are committed before they are answered. So
+ *   a change of the leader causes no rebalance, and loses no answered commit.
+ * - Offsets that were accepted before an assignment are before it in the log. The new owner of a
+ *   partition finds them.
+ * - A request costs time for the members that it concerns. Only the begin and the end of a rebalance
+ *   look at all of them.
+ * - Everything has a limit: see `group…` in `limits`.
+ *
+ * A static member that restarts during a rebalance has a new id, which is committed with the next
+ * assignment. If the leader changes before that, the new process is refused with 82, and must be started
+ * again.
+ *
+ * Not handled here: permissions (`useOf` has the facts for them), ids of topics, and the expiry of offsets, which are kept until they
+ * are deleted.
+ */
+export type * from "./action.ts";
+export type { GroupDescription } from "./description.ts";
+export { changedPartitionsIn, encodeEmptyEntry, groupIdIn } from "./entry-codec.ts";
+export { GROUP_ERROR } from "./error-codes.ts";
+export type * from "./event.ts";
+export { Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
+export { refusalOf } from "./replies.ts";
+export type * from "./stored.ts";
+export { CONSUMER, topicsOf } from "./subscription.ts";
+export { type AppliedEntry, GroupTable, type PartitionOffset } from "./table.ts";

@@ -1,0 +1,220 @@
+import { equalBytes } from "#base";
+import type { GroupContext, Replacement } from "./context.ts";
+import { GROUP_ERROR } from "./error-codes.ts";
+import type { JoinEvent } from "./event.ts";
+import * as limits from "./limits.ts";
+import { type Member, memberBytes } from "./members.ts";
+import { rebalance } from "./rebalance.ts";
+import { joined, joinError, refuseParked, rejoined } from "./replies.ts";
+import type { GroupProtocol } from "./stored.ts";
+import { storeGroup } from "./storing.ts";
+
+/** The first version whose clients join a second time with the id that they got (KIP-394). */
+const ID_REQUIRED_SINCE = 4;
+/** With a rebalance timeout of 0, a group would begin rebalances without a pause. */
+const REBALANCE_MS_MIN = 1_000;
+/** Of the client's name, which can have 32,767 characters. The rest of the id makes it unique. */
+const ID_PREFIX_CHARS_MAX = 200;
+const NOTHING = new Uint8Array(0);
+
+/** JoinGroup. */
+export function join(group: GroupContext, event: JoinEvent): void {
+  const errorCode = refusalOfJoin(group, event);
+  if (errorCode !== undefined) refuse(group, event, errorCode);
+  else if (event.memberId === "") joinWithoutId(group, event);
+  else joinWithId(group, event);
+}
+
+function refuse(group: GroupContext, event: JoinEvent, errorCode: number): void {
+  group.reply(event.request, joinError(errorCode, event.version, event.memberId));
+}
+
+function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefined {
+  const { sessionTimeoutMs, memberId, protocolType, protocols } = event;
+  const { groupSessionMsMin, groupSessionMsMax, groupNameCharsMax } = limits;
+  if (sessionTimeoutMs < groupSessionMsMin || sessionTimeoutMs > groupSessionMsMax) {
+    return GROUP_ERROR.invalidSessionTimeout;
+  }
+  if (memberId !== "" && !group.isKnown) return GROUP_ERROR.unknownMember;
+  const names = [event.instanceId ?? "", protocolType, ...protocols.map(({ name }) => name)];
+  if (names.some(({ length }) => length > groupNameCharsMax)) return GROUP_ERROR.invalidRequest;
+  if (isFull(group, event)) return GROUP_ERROR.groupFull;
+  if (protocolType === "" || protocols.length === 0) return GROUP_ERROR.inconsistentProtocol;
+  const { members } = group;
+  const isConsistent = protocolType === group.protocolType && members.shareOneOf(protocols);
+  return members.size === 0 || isConsistent ? undefined : GROUP_ERROR.inconsistentProtocol;
+}
+
+/** Whether the group or the server has no room for a new member, or for the member's new bytes. */
+function isFull(group: GroupContext, event: JoinEvent): boolean {
+  const { members, pending, host } = group;
+  const { memberId, instanceId } = event;
+  const knownId = memberId === "" && instanceId !== null ? members.idOf(instanceId) : memberId;
+  const known = members.get(knownId ?? "");
+  const isNew = known === undefined && !pending.has(memberId);
+  if (isNew && members.size + pending.size >= limits.groupMembersMax) return true;
+  const bytes = memberBytes(event) - (known === undefined ? 0 : memberBytes(known));
+  if (bytes > 0 && members.bytes + bytes > limits.groupEntryBytesMax) return true;
+  return !host.quota.admits(group, "members", bytes);
+}
+
+function joinWithoutId(group: GroupContext, event: JoinEvent): void {
+  const { instanceId, clientId, uuid, version, request } = event;
+  const id = `${instanceId ?? clientId.slice(0, ID_PREFIX_CHARS_MAX)}-${uuid}`;
+  const formerId = instanceId === null ? undefined : group.members.idOf(instanceId);
+  const former = formerId === undefined ? undefined : group.members.get(formerId);
+  if (former !== undefined) {
+    replace(group, former, id, event);
+  } else if (instanceId === null && version >= ID_REQUIRED_SINCE) {
+    // The client joins again with this id. If this answer is lost, no member without client stays.
+    const pending = { kind: "pending", id } as const;
+    group.isKnown = true;
+    group.pending.set(id, pending);
+    group.deadlines.set(pending, group.nowMs + event.sessionTimeoutMs);
+    group.reply(request, joinError(GROUP_ERROR.memberIdRequired, version, id));
+  } else {
+    add(group, id, event);
+  }
+}
+
+function joinWithId(group: GroupContext, event: JoinEvent): void {
+  const { memberId, instanceId } = event;
+  const pending = instanceId === null ? group.pending.get(memberId) : undefined;
+  if (pending !== undefined) {
+    group.pending.delete(memberId);
+    group.deadlines.delete(pending);
+    add(group, memberId, event);
+    return;
+  }
+  const member = group.senderOf(event);
+  if (typeof member === "number") refuse(group, event, member);
+  else joinAgain(group, member, event);
+}
+
+function add(group: GroupContext, id: string, event: JoinEvent): void {
+  const member: Member = {
+    kind: "member",
+    id,
+    instanceId: event.instanceId,
+    clientId: event.clientId,
+    clientHost: event.clientHost,
+    ...settingsOf(event),
+    assignment: NOTHING,
+    isNew: true,
+    mustSync: false,
+    parked: { kind: "join", request: event.request, version: event.version },
+  };
+  group.isKnown = true;
+  if (group.members.size === 0) {
+    group.leader = id;
+    group.protocolType = event.protocolType;
+  }
+  group.members.add(member);
+  group.deadlines.set(member, group.nowMs + limits.groupNewMemberMs);
+  if (group.initial !== undefined) group.initial.isAwaited = true;
+  rebalance(group);
+}
+
+/** JoinGroup of a member: for the next generation, or because the answer was lost. */
+function joinAgain(group: GroupContext, member: Member, event: JoinEvent): void {
+  const { state, leader } = group;
+  const isSame = equalProtocols(member.protocols, event.protocols);
+  // The leader of a stable group has seen a change of the topics, and wants to assign again.
+  const isPresent = state === "completing" || (state === "stable" && leader !== member.id);
+  if (isPresent && isSame) {
+    group.reply(event.request, joined(group, member));
+    group.renew(member);
+    return;
+  }
+  update(group, member, event);
+  rebalance(group);
+}
+
+function update(group: GroupContext, member: Member, event: JoinEvent): void {
+  refuseParked(group, member, GROUP_ERROR.unknownMember);
+  group.members.update(member, () => Object.assign(member, settingsOf(event)));
+  group.park(member, { kind: "join", request: event.request, version: event.version });
+}
+
+/**
+ * A static member has restarted (KIP-345): the new id takes over its place and its assignment, and
+ * the former id is refused from now on.
+ */
+function replace(group: GroupContext, former: Member, id: string, event: JoinEvent): void {
+  refuseParked(group, former, GROUP_ERROR.fencedInstance);
+  group.members.remove(former);
+  group.deadlines.delete(former);
+  const { clientId, clientHost, request, version } = event;
+  const member: Member = { ...former, id, clientId, clientHost, ...settingsOf(event) };
+  member.parked = { kind: "join", request, version };
+  group.members.add(member);
+  if (group.leader === former.id) group.leader = id;
+  if (member.isNew) group.deadlines.set(member, group.nowMs + limits.groupNewMemberMs);
+  if (group.state === "stable" && group.members.vote() === group.protocol) {
+    group.replacements.push({ member, formerId: former.id, request });
+    storeReplacements(group);
+  } else {
+    rebalance(group);
+  }
+}
+
+/** Members that restart together share an entry, because each entry has the whole group. */
+function storeReplacements(group: GroupContext): void {
+  for (const { kind } of group.appends.values()) if (kind === "replacements") return;
+  const replacements = group.replacements.splice(0);
+  // A rebalance that has begun meanwhile answers them.
+  if (replacements.length === 0 || group.state !== "stable") return;
+  if (storeGroup(group, { kind: "replacements", replacements }) === undefined) rebalance(group);
+}
+
+/** The entry with replaced members is committed, or not. */
+export function endReplacements(
+  group: GroupContext,
+  replacements: readonly Replacement[],
+  isCommitted: boolean,
+): void {
+  for (const replacement of replacements) endReplacement(group, replacement, isCommitted);
+  storeReplacements(group);
+}
+
+function endReplacement(
+  group: GroupContext,
+  { member, formerId, request }: Replacement,
+  isCommitted: boolean,
+): void {
+  const { parked } = member;
+  const isWaiting = parked?.kind === "join" && parked.request === request;
+  if (!isWaiting || group.state !== "stable") return;
+  if (isCommitted) {
+    group.release(member);
+    group.reply(request, rejoined(group, member, formerId, parked.version));
+  } else {
+    refuseParked(group, member, GROUP_ERROR.notCoordinator);
+  }
+  group.renew(member);
+}
+
+function settingsOf({ sessionTimeoutMs, rebalanceTimeoutMs, protocols }: JoinEvent): {
+  readonly sessionTimeoutMs: number;
+  readonly rebalanceTimeoutMs: number;
+  readonly protocols: readonly GroupProtocol[];
+} {
+  return {
+    sessionTimeoutMs,
+    rebalanceTimeoutMs: Math.max(
+      REBALANCE_MS_MIN,
+      rebalanceTimeoutMs < 0 ? sessionTimeoutMs : rebalanceTimeoutMs,
+    ),
+    protocols,
+  };
+}
+
+function equalProtocols(a: readonly GroupProtocol[], b: readonly GroupProtocol[]): boolean {
+  return (
+    a.length === b.length &&
+    a.every(({ name, metadata }, at) => {
+      const other = b[at];
+      return name === other?.name && equalBytes(metadata, other.metadata);
+    })
+  );
+}

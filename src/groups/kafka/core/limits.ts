@@ -1,0 +1,39 @@
+export * from "../../../base/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** Members of one consumer group, with those that only have an id yet. */
+export const groupMembersMax = 2_000;
+/** One entry about a group: all members with their subscriptions and assignments, or offsets. */
+export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
+/** The table of groups, which a new leader reads before it coordinates. All subjects share it. */
+export const groupTableBytesMax: number = 12 * MiB;
+/**
+ * The share of a subject, as a part of the room that is still free. A subject alone gets 3 MiB for
+ * offsets, 4 MiB with members, and 6 MiB with their assignments.
+ */
+export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignments", number>> = {
+  offsets: 1 / 3,
+  members: 1 / 2,
+  assignments: 1,
+};
+/**
+ * Members of all groups in the memory of the leader. A rebalance is not in the table yet. A subject gets
+ * as much as is still free, so half of it alone.
+ */
+export const groupsHeldBytesMax: number = 128 * MiB;
+/** Groups without members and offsets are forgotten after this time, as in Kafka, or beyond this size. */
+export const groupUnusedMs: number = 10 * 60 * 1000;
+export const groupsUnusedBytesMax: number = 512 * KiB;
+/** The session timeout that a member may ask for; Kafka's range. */
+export const groupSessionMsMin = 6_000;
+export const groupSessionMsMax: number = 30 * 60 * 1000;
+/** A new member is removed if the rebalance that it joined takes longer than this. */
+export const groupNewMemberMs: number = 5 * 60 * 1000;
+/** The wait for further members before the first rebalance of an empty group; Kafka's default. */
+export const groupInitialDelayMs = 3_000;
+/** Names of groups, static members and protocols. Kafka's texts have at most 32,767 bytes. */
+export const groupNameCharsMax = 8_000;
+/** The text that a client stores with an offset; Kafka's default. */
+export const groupOffsetTextBytesMax = 4_096;

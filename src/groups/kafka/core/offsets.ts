@@ -1,0 +1,191 @@
+import { textFieldBytes } from "#base";
+import type { GroupContext, WaitingOffsets } from "./context.ts";
+import { encodeOffsetsEntry, ownerChange, removalOf } from "./entry-codec.ts";
+import { GROUP_ERROR } from "./error-codes.ts";
+import type {
+  CommitEvent,
+  CommittedPartition,
+  DeleteOffsetsEvent,
+  NamedPartition,
+} from "./event.ts";
+import * as limits from "./limits.ts";
+import { offsetsReply, subscriptionOf } from "./replies.ts";
+import type { OffsetChange } from "./stored.ts";
+import { CONSUMER, topicsIn } from "./subscription.ts";
+
+/** An encoded change without its text. */
+const CHANGE_BYTES = 24;
+/** The first versions of OffsetCommit and TxnOffsetCommit with an error of their own for an unknown group. */
+const NOT_FOUND_SINCE = 9;
+const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
+
+/** OffsetCommit. Partitions of unknown topics are refused, and the others are stored. */
+export function commit(group: GroupContext, event: CommitEvent): void {
+  const refusal = refusalOfCommit(group, event);
+  const errorCodes = event.offsets.map((offset) => {
+    // The topic is checked before the group.
+    if (offset.topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
+    return refusal ?? refusalOfOffset(offset);
+  });
+  const changes = accepted(event.offsets, errorCodes).map(changeOf);
+  const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
+  const { table, quota } = group.host;
+  const growth = table.growthBy(group.id, changes);
+  if (!quota.admits(group, "offsets", growth) || sizeOf(changes) > limits.groupEntryBytesMax) {
+    refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
+  } else if (event.isTransactional === true && changes.length > 0) {
+    group.reply(event.request, { kind: "commit", errorCodes, entry: entryOf(group, changes) });
+  } else {
+    store(group, changes, waiting, growth);
+  }
+}
+
+/**
+ * The entry for a transaction. It reserves no room: the limit of open transactions bounds how far their
+ * commits can exceed a share.
+ */
+function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
+  // The commit can create the group, also one that has been deleted or forgotten meanwhile.
+  const all = owner === "" ? changes : [ownerChange(owner), ...changes];
+  return encodeOffsetsEntry(id, all, all.length);
+}
+
+/**
+ * OffsetDelete. Members would commit offsets of their topics again, so these are refused.
+ */
+export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): void {
+  const { request, partitions } = event;
+  const subscribed = subscribedIn(group);
+  const errorCodes = partitions.map(({ topicId, topic }) => {
+    if (topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
+    return (subscribed?.has(topic) ?? true) ? GROUP_ERROR.subscribedToTopic : GROUP_ERROR.none;
+  });
+  const changes = accepted(partitions, errorCodes).map(removalOf);
+  store(group, changes, { kind: "deleteOffsets", request, errorCodes }, 0);
+}
+
+/** Appends the changes that wait. They share an entry, because some clients commit each record. */
+export function flushOffsets(group: GroupContext): void {
+  const { changes, requests } = group.waiting;
+  if (requests.length === 0) return;
+  const payload = encodeOffsetsEntry(group.id, changes.values(), changes.size);
+  group.waiting.changes = new Map();
+  group.waiting.requests = [];
+  group.waiting.bytes = 0;
+  group.append(payload, { kind: "offsets", waiting: requests });
+}
+
+/** The entry with these changes is committed, or not. The next changes have waited for it. */
+export function endOffsets(
+  group: GroupContext,
+  requests: readonly WaitingOffsets[],
+  isCommitted: boolean,
+): void {
+  for (const waiting of requests) {
+    if (isCommitted) group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
+    else refuse(group, waiting, GROUP_ERROR.notCoordinator);
+  }
+  if (!isAppending(group)) flushOffsets(group);
+}
+
+/** Gives the error to all partitions that had none. */
+export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: number): void {
+  const errorCodes = waiting.errorCodes.map((code) => (code === 0 ? errorCode : code));
+  group.reply(waiting.request, offsetsReply(waiting.kind, errorCodes));
+}
+
+function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
+  const isMember = event.generationId >= 0;
+  if (!isMember && group.members.size === 0) return undefined;
+  const { isTransactional = false } = event;
+  // Before version 3, a producer cannot name the member whose offsets it commits.
+  if (isTransactional && !isMember && event.memberId === "" && event.instanceId === null) {
+    return undefined;
+  }
+  if (!group.isKnown) {
+    const since = isTransactional ? TRANSACTIONAL_NOT_FOUND_SINCE : NOT_FOUND_SINCE;
+    return event.version >= since ? GROUP_ERROR.groupNotFound : GROUP_ERROR.illegalGeneration;
+  }
+  const sender = group.senderOf(event);
+  if (typeof sender === "number") return sender;
+  if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;
+  if (event.generationId !== group.generation) return GROUP_ERROR.illegalGeneration;
+  // Java's producer does not recover from `rebalanceInProgress`.
+  if (isTransactional) return undefined;
+  group.renew(sender);
+  // While members join again, they commit before they give their partitions up.
+  return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;
+}
+
+function refusalOfOffset({ metadata }: CommittedPartition): number {
+  const bytes = metadata === null ? 0 : textFieldBytes(metadata) - textFieldBytes("");
+  return bytes > limits.groupOffsetTextBytesMax ? GROUP_ERROR.offsetTextTooLarge : GROUP_ERROR.none;
+}
+
+function accepted<P extends NamedPartition>(
+  partitions: readonly P[],
+  errorCodes: readonly number[],
+): (P & { readonly topicId: number })[] {
+  return partitions.flatMap((each, at) => {
+    const { topicId } = each;
+    return topicId === undefined || errorCodes[at] !== 0 ? [] : [{ ...each, topicId }];
+  });
+}
+
+function changeOf(committed: CommittedPartition & { readonly topicId: number }): OffsetChange {
+  const { topicId, partition, offset, leaderEpoch, metadata } = committed;
+  return { topicId, partition, offset, leaderEpoch, metadata: metadata ?? "" };
+}
+
+function store(
+  group: GroupContext,
+  changes: readonly OffsetChange[],
+  waiting: WaitingOffsets,
+  growth: number,
+): void {
+  if (changes.length === 0) {
+    group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
+    return;
+  }
+  group.isKnown = true;
+  const bytes = sizeOf(changes);
+  if (group.waiting.bytes + bytes > limits.groupEntryBytesMax) flushOffsets(group);
+  if (growth > 0) {
+    group.reserve(growth);
+    const topicIds = changes.map(({ topicId }) => topicId);
+    group.comingTopicIds = [...new Set([...group.comingTopicIds, ...topicIds])];
+  }
+  for (const change of changes) {
+    group.waiting.changes.set(`${change.topicId}/${change.partition}`, change);
+  }
+  group.waiting.requests.push(waiting);
+  group.waiting.bytes += bytes;
+  if (!isAppending(group)) flushOffsets(group);
+}
+
+function sizeOf(changes: readonly OffsetChange[]): number {
+  let bytes = 0;
+  for (const { offset, metadata } of changes) {
+    bytes += CHANGE_BYTES + textFieldBytes(metadata ?? "");
+    // A negative offset follows a removal.
+    if (offset < 0) bytes += CHANGE_BYTES + textFieldBytes("");
+  }
+  return bytes;
+}
+
+function isAppending({ appends }: GroupContext): boolean {
+  for (const { kind } of appends.values()) if (kind === "offsets") return true;
+  return false;
+}
+
+/** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */
+function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
+  const subscribed = new Set<string>();
+  for (const member of group.members) {
+    const topics =
+      group.protocolType === CONSUMER ? topicsIn(subscriptionOf(group, member)) : undefined;
+    if (topics === undefined) return undefined;
+    for (const topic of topics) subscribed.add(topic);
+  }
+  return subscribed;
+}

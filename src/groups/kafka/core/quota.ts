@@ -1,0 +1,107 @@
+import { shareRatio, Shares } from "#base";
+import * as limits from "./limits.ts";
+import type { GroupTable } from "./table.ts";
+
+/** What the bytes in the table are for. */
+export type Growth = "offsets" | "members" | "assignments";
+
+/** Hears of each request that finds no room in the share of a subject. */
+export type OnRefused = (limit: "group_offsets" | "group_members", subject: string) => void;
+
+/** The owner of a group, and the subject of the present request. */
+interface Asking {
+  readonly owner: string;
+  readonly subject: string;
+}
+
+/** How much of its share the subject with the most groups uses. */
+export interface GroupsUsage {
+  readonly subject: string | undefined;
+  /** At 1, it gets no room for further offsets, or for further members. */
+  readonly offsetsRatio: number;
+  readonly membersRatio: number;
+}
+
+/** The part of a subject's share that other subjects can fill, by requests about its groups. */
+const OF_OTHERS = 1 / 2;
+
+/**
+ * Decides whether a group may grow. A group counts for its owner, and a subject's share is a fixed
+ * part of the room that is still free (`shareRatio`).
+ *
+ * The part is smallest for offsets, so that groups can still get members when no further offsets fit,
+ * and largest for assignments, so that admitted members can complete their rebalance.
+ */
+export class GroupQuota {
+  readonly #table: GroupTable;
+  readonly #onRefused: OnRefused | undefined;
+  /** The memory for groups with members or requests. */
+  readonly held: Shares = new Shares();
+  /** The growth of the table by entries that are not committed yet. */
+  readonly reserved: Shares = new Shares();
+
+  constructor(table: GroupTable, onRefused?: OnRefused) {
+    this.#onRefused = onRefused;
+    this.#table = table;
+  }
+
+  get usage(): GroupsUsage {
+    const stored = this.#table.shares.largest ?? "";
+    const holding = this.held.largest ?? "";
+    const ofTable = this.#storedRatio(stored, "members", 0);
+    const ofMemory = this.#heldRatio(holding, 0);
+    return {
+      subject: ofMemory > ofTable ? holding : stored,
+      offsetsRatio: this.#storedRatio(stored, "offsets", 0),
+      membersRatio: Math.max(ofTable, ofMemory),
+    };
+  }
+
+  /** Like `fits`, for a request that is refused otherwise. */
+  admits(asking: Asking, growth: Growth, bytes: number): boolean {
+    if (this.fits(asking, growth, bytes)) return true;
+    this.#onRefused?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
+    return false;
+  }
+
+  /** Whether the group may grow by these bytes. A change that needs no further bytes always fits. */
+  fits({ owner, subject }: Asking, growth: Growth, bytes: number): boolean {
+    if (bytes <= 0) return true;
+    const ratioMax = subject === owner || subject === "" || owner === "" ? 1 : OF_OTHERS;
+    if (growth === "members") {
+      return (
+        Math.max(this.#storedRatio(owner, growth, bytes), this.#heldRatio(owner, bytes)) <= ratioMax
+      );
+    }
+    // The commit that fills a share is accepted whole.
+    const isFull = growth === "offsets" && this.#storedRatio(owner, growth, 0) >= ratioMax;
+    return !isFull && this.#storedRatio(owner, "assignments", bytes) <= ratioMax;
+  }
+
+  /**
+   * Whether a subject should become the owner of a group with these bytes, because its requests could
+   * not add to the group otherwise. It must have much room, or two subjects could pass bytes to and fro.
+   */
+  suggestsTakeover({ owner, subject }: Asking, bytes: number): boolean {
+    return (
+      this.#storedRatio(owner, "offsets", 0) >= OF_OTHERS &&
+      this.#storedRatio(subject, "offsets", bytes) < OF_OTHERS
+    );
+  }
+
+  #storedRatio(subject: string, growth: Growth, bytes: number): number {
+    const { shares } = this.#table;
+    const used = shares.of(subject) + this.reserved.of(subject);
+    const ofOthers = shares.total + this.reserved.total - used;
+    return shareRatio(
+      used + bytes,
+      limits.groupTableBytesMax - ofOthers,
+      limits.groupSharesOfFree[growth],
+    );
+  }
+
+  #heldRatio(subject: string, bytes: number): number {
+    const used = this.held.of(subject);
+    return shareRatio(used + bytes, limits.groupsHeldBytesMax - (this.held.total - used), 1);
+  }
+}

@@ -1,0 +1,47 @@
+import { isTopicName } from "#base";
+import * as limits from "./limits.ts";
+import type { GroupProtocol } from "./stored.ts";
+
+/** The protocol type of Kafka's consumers. Only they have subscriptions that can be read. */
+export const CONSUMER = "consumer";
+
+const decoder = new TextDecoder();
+
+/**
+ * The topics in a subscription of Kafka's consumers; undefined for bytes of another form, and for
+ * more than `countMax` topics. It begins
+ * with: version i16 · topics i32, then for each a name as length i16 and UTF-8, all big-endian.
+ */
+export function topicsIn(
+  subscription: Uint8Array,
+  countMax: number = limits.partitionsMax,
+): string[] | undefined {
+  const view = new DataView(subscription.buffer, subscription.byteOffset, subscription.length);
+  if (view.byteLength < 6 || view.getInt32(2) > countMax) return undefined;
+  const topics: string[] = [];
+  let at = 6;
+  for (let left = view.getInt32(2); left > 0; left--) {
+    if (at + 2 > view.byteLength) return undefined;
+    const end = at + 2 + view.getUint16(at);
+    if (end > view.byteLength) return undefined;
+    topics.push(decoder.decode(subscription.subarray(at + 2, end)));
+    at = end;
+  }
+  return topics;
+}
+
+/**
+ * The topics that a member asks for with any of its protocols, without names that no topic can have.
+ * Decoding takes time, so subscriptions count only while all together have no more topics than can exist.
+ */
+export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
+  const topics = new Set<string>();
+  let left = limits.partitionsMax;
+  for (const { metadata } of protocols) {
+    const names = topicsIn(metadata, left);
+    // Bytes of another form can have had names before the place where that showed.
+    left -= names?.length ?? Math.min(left, metadata.length >> 1);
+    for (const name of names ?? []) if (isTopicName(name)) topics.add(name);
+  }
+  return topics;
+}

@@ -1,0 +1,497 @@
+import { FieldWriter, Shares, textFieldBytes } from "#base";
+import type { Entry, FieldReader } from "#base";
+import {
+  decodeEntry,
+  decodeGroup,
+  OWNER_TOPIC_ID,
+  protocolTypeIn,
+  storedReader,
+  withoutSign,
+  withSign,
+} from "./entry-codec.ts";
+import * as limits from "./limits.ts";
+import { NEW_GROUP } from "./stored.ts";
+import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";
+
+/** An offset with its partition. */
+export interface PartitionOffset extends GroupPartition, StoredOffset {}
+
+/** The part of an entry of the log that the table needs. */
+export type AppliedEntry = Pick<Entry, "payload" | "appendedAt">;
+
+type OffsetsByPartition = Map<number, StoredOffset>;
+
+interface Row {
+  readonly id: string;
+  /** The subject in whose share the group is; empty if it is not known. */
+  owner: string;
+  /** Its size in `encode()`, without the owner. */
+  bytes: number;
+  hasMembers: boolean;
+  /** As in its entry: most replicas never read it. Undefined for a group that has only offsets. */
+  group: Uint8Array | undefined;
+  /** By topic, so that those of a deleted topic are found at once. */
+  readonly offsets: Map<number, OffsetsByPartition>;
+  /** The keys of `offsets`, until they change. */
+  topicIds: readonly number[] | undefined;
+  /** The row in `encode()`, until it changes. Encoding a full table at once would take too long. */
+  encoded: Uint8Array | undefined;
+}
+
+const VERSION = 1;
+const HEAD_BYTES = 8;
+/** Two counts: the size of the group, and the number of its offsets. */
+const ROW_HEAD_BYTES = 8;
+/** Without the text. */
+const OFFSET_BYTES = 32;
+/** The bytes that are read or encoded in one step: up to 20 ms. */
+const STEP_BYTES = 256 * 1024;
+
+const NO_TOPICS: readonly number[] = [];
+
+/**
+ * The replicated state of all groups: the result of the last rebalance, and committed offsets. The
+ * coordinator has one. It follows from the entries, and from the topics that were deleted.
+ *
+ * A group without members and offsets is unused. It belongs to no share, and is forgotten after a time,
+ * or earlier if there are many.
+ */
+export class GroupTable {
+  #rows = new Map<string, Row>();
+  #bytes = 0;
+  #shares = new Shares();
+  /** The ids of the groups with offsets, by topic. */
+  #topics = new Map<number, Set<string>>();
+  /** Unused groups with the time of their last change, oldest first. */
+  #unused = new Map<Row, number>();
+  #unusedBytes = 0;
+  /** The time of the last entry. */
+  #nowMs = 0;
+
+  /** The size of `encode()`. */
+  get bytes(): number {
+    return this.#bytes === 0 ? 0 : HEAD_BYTES + this.#bytes;
+  }
+
+  /** The bytes of the groups that are used, by owner. */
+  get shares(): Omit<Shares, "add"> {
+    return this.#shares;
+  }
+
+  /** The topics for which some group has offsets. */
+  get topicIds(): Iterable<number> {
+    return this.#topics.keys();
+  }
+
+  /** The ids of all groups. */
+  get groupIds(): Iterable<string> {
+    return this.#rows.keys();
+  }
+
+  /** The ids of the groups that have offsets for a topic. */
+  groupIdsIn(topicId: number): Iterable<string> {
+    return this.#topics.get(topicId) ?? [];
+  }
+
+  has(groupId: string): boolean {
+    return this.#rows.has(groupId);
+  }
+
+  /** The result of the last rebalance; undefined if there is no such group. */
+  group(groupId: string): StoredGroup | undefined {
+    const row = this.#rows.get(groupId);
+    if (row === undefined) return undefined;
+    return row.group === undefined ? NEW_GROUP : decodeGroup(row.group);
+  }
+
+  /** The protocol type of a group, without the cost of reading its members. */
+  protocolType(groupId: string): string | undefined {
+    const row = this.#rows.get(groupId);
+    if (row === undefined) return undefined;
+    return row.group === undefined ? NEW_GROUP.protocolType : protocolTypeIn(row.group);
+  }
+
+  /** Empty if the group has none: without identities of clients, or if 0.2.0 has stored it. */
+  owner(groupId: string): string {
+    return this.#rows.get(groupId)?.owner ?? "";
+  }
+
+  /** The bytes of a group in the share of its owner. */
+  bytesOf(groupId: string): number {
+    const row = this.#rows.get(groupId);
+    return row === undefined || isUnused(row) ? 0 : row.bytes;
+  }
+
+  /** The topics for which a group has offsets. The same array as long as they stay the same. */
+  topicIdsOf(groupId: string): readonly number[] {
+    const row = this.#rows.get(groupId);
+    return row === undefined ? NO_TOPICS : (row.topicIds ??= [...row.offsets.keys()]);
+  }
+
+  /** Removes groups without members and offsets. */
+  deleteUnused(): void {
+    for (const row of this.#unused.keys()) this.#delete(row);
+  }
+
+  /** The committed offset of a partition; undefined if there is none. */
+  offset(groupId: string, { topicId, partition }: GroupPartition): StoredOffset | undefined {
+    return this.#rows.get(groupId)?.offsets.get(topicId)?.get(partition);
+  }
+
+  /** All committed offsets of a group; those of one topic follow each other. */
+  *offsets(groupId: string): Generator<PartitionOffset, void> {
+    for (const [topicId, partitions] of this.#rows.get(groupId)?.offsets ?? []) {
+      for (const [partition, offset] of partitions) yield { topicId, partition, ...offset };
+    }
+  }
+
+  /** Those of them in one topic. */
+  *offsetsIn(groupId: string, topicId: number): Generator<PartitionOffset, void> {
+    for (const [partition, offset] of this.#rows.get(groupId)?.offsets.get(topicId) ?? []) {
+      yield { topicId, partition, ...offset };
+    }
+  }
+
+  /** The bytes by which these changes enlarge the share of the group's owner. */
+  growthBy(groupId: string, changes: readonly OffsetChange[]): number {
+    let bytes = 0;
+    for (const change of changes) {
+      const { metadata } = change;
+      const known = this.offset(groupId, change);
+      if (metadata === null || metadata === known?.metadata) continue;
+      // A shorter text is not credited, because a repeated partition, or an entry in flight, would get it too.
+      bytes += Math.max(
+        0,
+        offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata)),
+      );
+    }
+    return bytes === 0 ? 0 : bytes + this.#uncountedBytes(groupId);
+  }
+
+  /** The same for an entry of this size with the result of a rebalance. */
+  growthTo(groupId: string, entryBytes: number): number {
+    const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
+    // The entry also has the id, so it is about as large as a row without offsets.
+    return Math.max(0, this.bytesOf(groupId) === 0 ? entryBytes : bytes - headBytes(groupId));
+  }
+
+  #uncountedBytes(groupId: string): number {
+    return (this.#rows.get(groupId)?.bytes ?? headBytes(groupId)) - this.bytesOf(groupId);
+  }
+
+  /**
+   * Applies the next entry. Throws `UNSUPPORTED_FORMAT` if it is malformed.
+   */
+  apply(entry: AppliedEntry): void {
+    const change = decodeEntry(entry.payload);
+    const known = this.#rows.get(change.groupId);
+    this.#nowMs = entry.appendedAt;
+    switch (change.kind) {
+      case "group":
+        this.#change(known ?? this.#add(change.groupId), (row) => setGroup(row, change));
+        break;
+      case "offsets":
+        if (known === undefined && change.changes.every(({ metadata }) => metadata === null)) break;
+        this.#change(known ?? this.#add(change.groupId), (row) => {
+          for (const { topicId, partition, offset, leaderEpoch, metadata } of change.changes) {
+            if (metadata === null) this.#forget(row, topicId, partition);
+            else
+              this.#store(row, topicId, partition, {
+                offset,
+                leaderEpoch,
+                metadata,
+                committedAt: entry.appendedAt,
+              });
+          }
+        });
+        break;
+      case "deleted":
+        if (known !== undefined) this.#delete(known);
+    }
+    this.forgetUnused(entry.appendedAt);
+  }
+
+  /** Removes the offsets of deleted topics. Looks at all groups. */
+  deleteTopics(topicIds: ReadonlySet<number>): void {
+    for (const row of this.#rows.values()) {
+      const deleted = this.topicIdsOf(row.id).filter((topicId) => topicIds.has(topicId));
+      if (deleted.length === 0) continue;
+      this.#change(row, () => {
+        for (const topicId of deleted) this.#forgetTopic(row, topicId);
+      });
+    }
+  }
+
+  /**
+   * Encodes the table, little-endian (`FieldWriter`). Equal tables have equal bytes, whatever their
+   * history is: groups and offsets are sorted. The empty table has no bytes.
+   *
+   *     table     version u32 (1) · groups u32, then for each: id text · group bytes, as in its
+   *               entry, or no bytes · offsets u32, then these
+   *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
+   *               metadata text
+   *
+   * Negative offsets follow the others, and the owner is the last offset: see `NEGATIVE_TOPIC_IDS` and
+   * `OWNER_TOPIC_ID`.
+   */
+  encode(): Uint8Array {
+    const writer = new FieldWriter(this.bytes);
+    if (this.#rows.size === 0) return writer.finish();
+    writer.u32(VERSION);
+    writer.u32(this.#rows.size);
+    for (const groupId of [...this.#rows.keys()].sort(ascending)) {
+      const row = this.#rows.get(groupId) as Row;
+      row.encoded ??= encodeRow(row);
+      writer.raw(row.encoded);
+    }
+    return writer.finish();
+  }
+
+  /** Does most of the work of the next `encode` in steps, between which the table may change. */
+  *prepareEncoding(): Generator<void, void> {
+    let bytes = 0;
+    for (const row of [...this.#rows.values()]) {
+      if (row.encoded === undefined) bytes += (row.encoded = encodeRow(row)).length;
+      if (bytes < STEP_BYTES) continue;
+      bytes = 0;
+      yield;
+    }
+  }
+
+  /**
+   * Replaces the table by an encoded one. Throws `UNSUPPORTED_FORMAT` if the bytes are malformed,
+   * and leaves the table unchanged.
+   */
+  restore(bytes: Uint8Array): void {
+    const steps = this.restoreInSteps(bytes);
+    while (steps.next().done !== true);
+  }
+
+  /** The same in steps, between which other work can run. */
+  *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
+    const restored = new GroupTable();
+    if (bytes.length > 0)
+      yield* restored.#read(storedReader(bytes, "the table of consumer groups"));
+    this.#rows = restored.#rows;
+    this.#bytes = restored.#bytes;
+    this.#shares = restored.#shares;
+    this.#topics = restored.#topics;
+    this.#unused = restored.#unused;
+    this.#unusedBytes = restored.#unusedBytes;
+  }
+
+  *#read(reader: FieldReader): Generator<void, void> {
+    if (reader.u32() !== VERSION) throw reader.malformed("has an unknown version");
+    const count = reader.u32();
+    if (count === 0) throw reader.malformed("has no groups");
+    let last: string | undefined;
+    for (let left = count, stepAt = 0; left > 0; left--) {
+      const rowAt = reader.at;
+      const groupId = reader.text();
+      if (last !== undefined && ascending(last, groupId) >= 0) throw outOfOrder(reader);
+      last = groupId;
+      const group = reader.bytes();
+      const row = this.#add(groupId);
+      this.#change(row, () => {
+        if (group.length > 0)
+          setGroup(row, { group, hasMembers: decodeGroup(group).members.length > 0 });
+        this.#readOffsets(reader, row);
+      });
+      // Otherwise, an outdated offset was left out.
+      if (reader.at - rowAt === encodedBytes(row)) row.encoded = reader.readSince(rowAt);
+      if (reader.at - stepAt < STEP_BYTES) continue;
+      stepAt = reader.at;
+      yield;
+    }
+    reader.end();
+  }
+
+  #readOffsets(reader: FieldReader, row: Row): void {
+    let last: GroupPartition = { topicId: -1, partition: 0 };
+    for (let left = reader.u32(); left > 0; left--) {
+      const topicId = reader.u64();
+      const partition = reader.u32();
+      const isNext =
+        topicId > last.topicId || (topicId === last.topicId && partition > last.partition);
+      if (!isNext) throw outOfOrder(reader);
+      last = { topicId, partition };
+      const leaderEpoch = reader.i32();
+      const { topicId: id, offset } = withSign({ topicId, offset: reader.u64() });
+      const committedAt = reader.u64();
+      const metadata = reader.text();
+      // 0.2.0 can keep a negative offset beside the one that replaced it.
+      if (offset < 0 && row.offsets.get(id)?.has(partition) === true) continue;
+      this.#store(row, id, partition, { offset, leaderEpoch, metadata, committedAt });
+    }
+  }
+
+  #add(id: string): Row {
+    const row: Row = {
+      id,
+      owner: "",
+      bytes: headBytes(id),
+      hasMembers: false,
+      group: undefined,
+      offsets: new Map(),
+      topicIds: undefined,
+      encoded: undefined,
+    };
+    this.#rows.set(id, row);
+    this.#count(row, 1);
+    return row;
+  }
+
+  #delete(row: Row): void {
+    this.#count(row, -1);
+    for (const topicId of row.offsets.keys()) this.#forgetTopic(row, topicId);
+    this.#rows.delete(row.id);
+  }
+
+  /** Every change of a row is made in here, so that the sums stay right. */
+  #change(row: Row, change: (row: Row) => void): void {
+    this.#count(row, -1);
+    change(row);
+    row.encoded = undefined;
+    this.#count(row, 1);
+  }
+
+  #count(row: Row, sign: 1 | -1): void {
+    const bytes = sign * encodedBytes(row);
+    this.#bytes += bytes;
+    if (!isUnused(row)) {
+      this.#shares.add(row.owner, sign * row.bytes);
+      return;
+    }
+    this.#unusedBytes += bytes;
+    if (sign === 1) this.#unused.set(row, this.#nowMs);
+    else this.#unused.delete(row);
+  }
+
+  /** Removes the unused groups that are too old at this time of the entries' clock, or too many. */
+  forgetUnused(nowMs: number): void {
+    for (const [row, sinceMs] of this.#unused) {
+      const isOld = nowMs - sinceMs >= limits.groupUnusedMs;
+      if (!isOld && this.#unusedBytes <= limits.groupsUnusedBytesMax) return;
+      this.#delete(row);
+    }
+  }
+
+  #store(row: Row, topicId: number, partition: number, stored: StoredOffset): void {
+    if (topicId === OWNER_TOPIC_ID) {
+      row.owner = stored.metadata;
+      return;
+    }
+    let partitions = row.offsets.get(topicId);
+    if (partitions === undefined) {
+      partitions = new Map();
+      row.offsets.set(topicId, partitions);
+      row.topicIds = undefined;
+      this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
+    }
+    const known = partitions.get(partition);
+    // A known offset keeps its place, so that a listing in several turns does not meet it again.
+    partitions.set(partition, stored);
+    row.bytes +=
+      offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));
+  }
+
+  #forget(row: Row, topicId: number, partition: number): void {
+    const partitions = row.offsets.get(topicId);
+    const known = partitions?.get(partition);
+    if (partitions === undefined || known === undefined) return;
+    row.bytes -= offsetBytes(known.metadata);
+    partitions.delete(partition);
+    if (partitions.size === 0) this.#forgetTopic(row, topicId);
+  }
+
+  #forgetTopic(row: Row, topicId: number): void {
+    for (const { metadata } of row.offsets.get(topicId)?.values() ?? []) {
+      row.bytes -= offsetBytes(metadata);
+    }
+    row.offsets.delete(topicId);
+    row.topicIds = undefined;
+    const groups = this.#topics.get(topicId);
+    groups?.delete(row.id);
+    if (groups?.size === 0) this.#topics.delete(topicId);
+  }
+}
+
+function isUnused({ hasMembers, offsets }: Row): boolean {
+  return !hasMembers && offsets.size === 0;
+}
+
+function encodedBytes({ bytes, owner }: Row): number {
+  return bytes + (owner === "" ? 0 : offsetBytes(owner));
+}
+
+function setGroup(
+  row: Row,
+  { group, hasMembers }: { readonly group: Uint8Array; readonly hasMembers: boolean },
+): void {
+  row.bytes += group.length - (row.group?.length ?? 0);
+  row.group = group;
+  row.hasMembers = hasMembers;
+}
+
+const NO_BYTES = new Uint8Array(0);
+
+function encodeRow({ id, owner, group, offsets }: Row): Uint8Array {
+  const writer = new FieldWriter();
+  writer.text(id);
+  writer.bytes(group ?? NO_BYTES);
+  let count = owner === "" ? 0 : 1;
+  for (const partitions of offsets.values()) count += partitions.size;
+  writer.u32(count);
+  const negative: PartitionOffset[] = [];
+  for (const [topicId, partitions] of sorted(offsets)) {
+    for (const [partition, stored] of sorted(partitions)) {
+      if (stored.offset < 0) negative.push(withoutSign({ topicId, partition, ...stored }));
+      else writeOffset(writer, topicId, partition, stored);
+    }
+  }
+  for (const each of negative) writeOffset(writer, each.topicId, each.partition, each);
+  if (owner !== "") {
+    writeOffset(writer, OWNER_TOPIC_ID, 0, {
+      offset: 0,
+      leaderEpoch: -1,
+      metadata: owner,
+      committedAt: 0,
+    });
+  }
+  return writer.finish();
+}
+
+function writeOffset(
+  writer: FieldWriter,
+  topicId: number,
+  partition: number,
+  { offset, leaderEpoch, metadata, committedAt }: StoredOffset,
+): void {
+  writer.u64(topicId);
+  writer.u32(partition);
+  writer.u32(leaderEpoch);
+  writer.u64(offset);
+  writer.u64(committedAt);
+  writer.text(metadata);
+}
+
+function headBytes(groupId: string): number {
+  return ROW_HEAD_BYTES + textFieldBytes(groupId);
+}
+
+function offsetBytes(metadata: string): number {
+  return OFFSET_BYTES + textFieldBytes(metadata);
+}
+
+function sorted<T>(byNumber: ReadonlyMap<number, T>): (readonly [number, T])[] {
+  return [...byNumber].sort(([a], [b]) => a - b);
+}
+
+/** By UTF-16 units, which does not depend on a locale. */
+function ascending(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+function outOfOrder(reader: FieldReader): Error {
+  return reader.malformed("is out of order");
+}

@@ -1,0 +1,119 @@
+import type { Clock, Observer } from "#base";
+import { CONSUMER, GROUP_ERROR } from "#groups/kafka/core";
+import type { GroupDescription, GroupPartition, StoredOffset } from "#groups/kafka/core";
+import type { ConsumerControl, GroupClaims, Topics } from "#server/service";
+import * as limits from "./limits.ts";
+
+export interface ConsumerNamesOptions {
+  readonly topics: Topics;
+  readonly consumers: ConsumerControl;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+type Committed = Pick<StoredOffset, "offset" | "leaderEpoch" | "metadata">;
+
+/** The committed offsets of one group. */
+export interface GroupOffsets {
+  at(place: GroupPartition): Committed | undefined;
+  /** Those of one topic follow each other. */
+  all(): Iterable<GroupPartition>;
+}
+
+/** The names of consumers as Kafka's clients see them: groups without members, which they cannot change. */
+export class ConsumerNames {
+  readonly #options: ConsumerNamesOptions;
+  /** The names whose refusal was logged since `#loggedSinceMs`. */
+  readonly #logged = new Set<string>();
+  #loggedSinceMs = -Infinity;
+  #loading: Promise<unknown> | undefined;
+
+  constructor(options: ConsumerNamesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Otherwise, no name seems to be used. Damaged state counts as empty: that a name may then be used by both
+   * kinds of clients does less harm than refusing all new groups.
+   */
+  get isLoaded(): boolean {
+    const { table, damage } = this.#options.consumers;
+    return table !== undefined || damage !== undefined;
+  }
+
+  /** Waits until `isLoaded`, for a limited time. */
+  async load(): Promise<void> {
+    this.#loading ??= this.#options.consumers
+      .loaded(AbortSignal.timeout(limits.consumersLoadWaitMs))
+      .catch(() => undefined)
+      .finally(() => (this.#loading = undefined));
+    await this.#loading;
+  }
+
+  /** Why a Kafka client cannot take a name that no other one has; undefined if it can. */
+  refusal(name: string, subject: string): number | undefined {
+    if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
+    if (this.#topicsOf(name).length === 0) return undefined;
+    this.#logRefusal(name, subject);
+    return GROUP_ERROR.invalidGroupId;
+  }
+
+  /** Undefined if consumers do not have the name. */
+  claimsOf(name: string): GroupClaims | undefined {
+    // A copy, because a permission is remembered by the list.
+    const topics = [...this.#topicsOf(name)];
+    return topics.length === 0 ? undefined : { topics: [topics], owner: "", isTaken: true };
+  }
+
+  describe(name: string): GroupDescription | undefined {
+    return this.#topicsOf(name).length === 0 ? undefined : withoutMembers(name);
+  }
+
+  *list(): Generator<GroupDescription, void> {
+    for (const name of this.#options.consumers.table?.names ?? []) yield withoutMembers(name);
+  }
+
+  /** The lowest unfinished offsets. */
+  offsetsOf(group: string): GroupOffsets {
+    const { topics, consumers } = this.#options;
+    const byPlace = new Map<string, GroupPartition & Committed>();
+    for (const topic of this.#topicsOf(group)) {
+      const topicId = topics.named(topic)?.id;
+      if (topicId === undefined) continue;
+      const partitions = consumers.table?.describe({ group, topic }, 0)?.partitions ?? [];
+      for (const { partition, committed: offset } of partitions) {
+        const stored = { topicId, partition, offset, leaderEpoch: -1, metadata: "" };
+        byPlace.set(`${topicId}/${partition}`, stored);
+      }
+    }
+    return {
+      at: ({ topicId, partition }) => byPlace.get(`${topicId}/${partition}`),
+      all: () => byPlace.values(),
+    };
+  }
+
+  #topicsOf(name: string): readonly string[] {
+    return this.#options.consumers.table?.topicsOf(name) ?? [];
+  }
+
+  /** Some clients try again without end. */
+  #logRefusal(group: string, subject: string): void {
+    const nowMs = this.#options.clock.monotonic();
+    if (nowMs - this.#loggedSinceMs >= limits.groupRefusalLogEveryMs) {
+      this.#logged.clear();
+      this.#loggedSinceMs = nowMs;
+    }
+    if (this.#logged.has(group) || this.#logged.size >= limits.groupRefusalsLoggedMax) return;
+    this.#logged.add(group);
+    this.#options.observer.log("warn", "kafka.group-refused", {
+      group,
+      subject: subject || undefined,
+      reason:
+        "consumers use this name, so Kafka's clients can only read the group: give them another group id, or change the group with proglog group",
+    });
+  }
+}
+
+function withoutMembers(groupId: string): GroupDescription {
+  return { groupId, groupState: "Empty", protocolType: CONSUMER, protocolData: "", members: [] };
+}

@@ -1,0 +1,441 @@
+import { GROUPS_TOPIC, ProglogError, reportLimit, TableUsage } from "#base";
+import type { Clock, Observer } from "#base";
+import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "#groups/kafka/core";
+import type {
+  GroupDescription,
+  GroupReply,
+  GroupRequest,
+  GroupsAction,
+  GroupTable,
+  JoinReply,
+  ListedGroup,
+} from "#groups/kafka/core";
+import { LeaderState } from "#server/service";
+import type {
+  CallAccess,
+  ClusterControl,
+  ConsumerControl,
+  GroupClaims,
+  LeaderSession,
+  Topics,
+  Transactions,
+} from "#server/service";
+import { notCoordinating } from "./errors.ts";
+import { ConsumerNames } from "./consumer-names.ts";
+import type { GroupOffsets } from "./consumer-names.ts";
+import { GroupLog } from "./group-log.ts";
+import * as limits from "./limits.ts";
+import { TransactionCoordinator } from "./transaction-coordinator.ts";
+
+export interface CoordinatorOptions {
+  readonly topics: Topics;
+  readonly transactions: Transactions;
+  /** Their groups share one set of names with those of Kafka's clients. */
+  readonly consumers: ConsumerControl;
+  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  readonly onLeaderChange: (listener: () => void) => () => void;
+  readonly control: ClusterControl;
+  /** The wait for further members before the first rebalance of a group. */
+  readonly initialDelayMs: number;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+/** The sender of a request about a group. */
+export interface GroupClient {
+  /** Empty if clients have no identities. */
+  readonly subject: string;
+  /** Undefined if every client has all permissions. */
+  readonly access: CallAccess | undefined;
+}
+
+/** A request without its number. */
+type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : never;
+type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
+
+/**
+ * Coordinates the consumer groups while this server leads the cluster: connects `Groups`, which
+ * decides, with the topic that stores the groups, and with the clock. The groups of consumers appear
+ * among them, without members, and cannot be changed here.
+ */
+export class Coordinator {
+  readonly transactions: TransactionCoordinator;
+  readonly #options: CoordinatorOptions;
+  readonly #groups: Groups;
+  readonly #consumers: ConsumerNames;
+  readonly #state: LeaderState<GroupLog>;
+  readonly #replies = new Map<number, (reply: GroupReply) => void>();
+  readonly #offsetsUsage: TableUsage;
+  readonly #membersUsage: TableUsage;
+  /** The same object for the same ids, because permissions are remembered by it. */
+  readonly #names = new WeakMap<readonly number[], Iterable<string>>();
+  /** The sizes of the table and of the members when their usage was last reported. */
+  #reportedBytes = 0;
+  #lastRequest = 0;
+  #onElected: (() => void) | undefined;
+  /** The last term in which this server has led. */
+  #lastTerm = 0;
+  #hasWarnedOfFullTable = false;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(options: CoordinatorOptions) {
+    this.#options = options;
+    this.#groups = new Groups({
+      initialDelayMs: options.initialDelayMs,
+      onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
+    });
+    this.#consumers = new ConsumerNames(options);
+    this.#offsetsUsage = new TableUsage(options.observer, "group_offsets");
+    this.#membersUsage = new TableUsage(options.observer, "group_members");
+    this.transactions = new TransactionCoordinator(options.transactions, {
+      term: () => {
+        const { topics } = options;
+        const isReported = topics.isLeading && topics.servers().term === this.#lastTerm;
+        return isReported ? this.#lastTerm : undefined;
+      },
+      createTopic: () => this.#withLog((log) => log.createTopic()),
+      letAppend: (append) => this.#letAppend(append),
+    });
+    this.#state = new LeaderState({
+      ...options,
+      notLeader: notCoordinating,
+      load: (session) => this.#load(session),
+      onFailure: (caught) => {
+        const { code, message } = ProglogError.from(caught);
+        options.observer.log("warn", "kafka.groups-reloaded", { code, reason: message });
+        return { error: notCoordinating(), pauseMs: limits.groupReloadPauseMs };
+      },
+      onEnd: () => this.#depose(),
+    });
+    this.#state.follow();
+  }
+
+  /** The committed offsets; undefined while this server does not coordinate. */
+  get table(): GroupTable | undefined {
+    return this.#log?.table;
+  }
+
+  /** Calls back whenever this server has become the leader. There is one listener. */
+  onElected(listener: () => void): void {
+    this.#onElected = listener;
+  }
+
+  /** Waits for `table`. Rejects with `NOT_LEADER` if this server cannot read the stored groups. */
+  async loaded(): Promise<GroupTable> {
+    return (await this.#state.loaded()).table;
+  }
+
+  /**
+   * Passes a request to the group, if the client may use the group. Resolves with its answer, which can
+   * wait for other members.
+   */
+  async handle<Kind extends GroupRequest["kind"]>(
+    groupId: string,
+    unnumbered: Unnumbered<Extract<GroupRequest, { readonly kind: Kind }>>,
+    { subject, access }: GroupClient,
+  ): Promise<ReplyTo<Kind>> {
+    const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
+    if (this.#isUndecided(groupId)) await this.#consumers.load();
+    if (access === undefined) return this.#pass(groupId, request, subject);
+    const isConsumer =
+      request.kind === "join" && request.protocolType === CONSUMER && access.allowsSomething;
+    const own = isConsumer
+      ? { topics: [topicsOf(request.protocols)], owner: "", isTaken: false }
+      : undefined;
+    await access.prepareFor({
+      topics: [...(own?.topics ?? []), ...(this.#claimsOf(groupId)?.topics ?? [])],
+    });
+    // No other request may change the group between this check and the request.
+    const isDenied = (): boolean =>
+      access.groupRefusal(groupId, this.#claimsOf(groupId), own) !== undefined;
+    const reply = isDenied() ? undefined : await this.#pass<Kind>(groupId, request, subject);
+    // This answer has the subscriptions of members that have joined meanwhile.
+    const isRevoked =
+      reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
+    return reply === undefined || isRevoked
+      ? (refusalOf(request, GROUP_ERROR.groupDenied) as ReplyTo<Kind>)
+      : reply;
+  }
+
+  #pass<Kind>(groupId: string, request: GroupRequest, subject: string): Promise<ReplyTo<Kind>> {
+    this.#state.follow();
+    const isOther = this.table !== undefined && !this.has(groupId);
+    const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
+    if (errorCode !== undefined) {
+      return Promise.resolve(refusalOf(request, errorCode) as ReplyTo<Kind>);
+    }
+    return new Promise((resolve) => {
+      this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
+      const canGrow = request.kind === "commit" || request.kind === "join";
+      if (canGrow && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
+      this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
+    });
+  }
+
+  /** Whether Kafka's clients have the name. Only valid while there is a `table`. */
+  has(groupId: string): boolean {
+    this.#forgetUnused();
+    return this.#groups.has(groupId);
+  }
+
+  /** Whether the answer about a name, or about all, must wait for the stored groups of consumers. */
+  #isUndecided(groupId?: string): boolean {
+    if (this.#consumers.isLoaded || this.table === undefined) return false;
+    return groupId === undefined || !this.has(groupId);
+  }
+
+  /** Waits until `list` has the groups of consumers too, for a limited time. */
+  async prepareList(): Promise<void> {
+    if (this.#isUndecided()) await this.#consumers.load();
+  }
+
+  /** Whether this server can answer about a group now; by default, about all. */
+  knows(groupId?: string): boolean {
+    return this.table !== undefined && !this.#isUndecided(groupId);
+  }
+
+  /** Undefined unless this server `knows` the group. They stay readable if another server leads. */
+  offsetsOf(groupId: string): GroupOffsets | undefined {
+    const { table } = this;
+    if (table === undefined || this.#isUndecided(groupId)) return undefined;
+    if (!this.has(groupId)) return this.#consumers.offsetsOf(groupId);
+    return { at: (place) => table.offset(groupId, place), all: () => table.offsets(groupId) };
+  }
+
+  /** Why a client may not read about a group; undefined if it may. Logs a denial. */
+  async refusalToRead(
+    groupId: string,
+    access: CallAccess | undefined,
+  ): Promise<ProglogError | undefined> {
+    if (this.#isUndecided(groupId)) await this.#consumers.load();
+    await access?.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
+    return access?.groupRefusal(groupId, this.#claimsOf(groupId));
+  }
+
+  /** Whether a request with this permission may use the group. Logs nothing. */
+  async allows(groupId: string, access: CallAccess | undefined): Promise<boolean> {
+    if (access === undefined) return true;
+    await access.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
+    const claims = this.#claimsOf(groupId);
+    // The client would become the owner of a group that is not taken.
+    const isFree = claims?.isTaken === false;
+    return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
+  }
+
+  /** Whether a list for this client has the group. */
+  isListedFor(groupId: string, access: CallAccess | undefined): boolean {
+    return (
+      access === undefined || access.allowsAllGroups || access.allowsToSee(this.#claimsOf(groupId))
+    );
+  }
+
+  /** What decides about the permission for a group; undefined if there is no such group here. */
+  #claimsOf(groupId: string): GroupClaims | undefined {
+    this.#forgetUnused();
+    const use = this.#groups.useOf(groupId);
+    const pending = this.table === undefined ? [] : this.transactions.pendingTopicIds(groupId);
+    if (use === undefined && pending.length === 0) return this.#consumers.claimsOf(groupId);
+    const { owner = "", isTaken = false, subscribed = [], topicIds = [] } = use ?? {};
+    const committing = [...topicIds, ...pending].map((ids) => this.#namesOf(ids));
+    return { owner, isTaken, topics: [subscribed, ...committing] };
+  }
+
+  #namesOf(topicIds: readonly number[]): Iterable<string> {
+    const { topics } = this.#options;
+    const names = this.#names.get(topicIds) ?? {
+      *[Symbol.iterator]() {
+        for (const id of topicIds) {
+          const name = topics.withId(id)?.name;
+          if (name !== undefined) yield name;
+        }
+      },
+    };
+    this.#names.set(topicIds, names);
+    return names;
+  }
+
+  /**
+   * Writes the whole table to the end of the log, so that the groups need no old segment. Resolves
+   * with whether it succeeded.
+   */
+  async rewrite(): Promise<boolean> {
+    const log = this.#log;
+    if (log === undefined) return false;
+    try {
+      return await log.writeTable();
+    } catch (error) {
+      this.#state.fail(log, error);
+      return false;
+    }
+  }
+
+  /** Updates the metrics of the table, in which deleted topics may have made room. */
+  updateUsage(): void {
+    this.#log?.forgetDeletedTopics();
+    this.#reportUsage();
+  }
+
+  describe(groupId: string): GroupDescription | undefined {
+    this.#forgetUnused();
+    return this.#groups.describe(groupId) ?? this.#consumers.describe(groupId);
+  }
+
+  *list(): Generator<ListedGroup, void> {
+    this.#forgetUnused();
+    yield* this.#groups.list();
+    for (const group of this.#consumers.list()) if (!this.#groups.has(group.groupId)) yield group;
+  }
+
+  /** The names that Kafka's clients have. */
+  *names(): Generator<string, void> {
+    this.#forgetUnused();
+    for (const { groupId } of this.#groups.list()) yield groupId;
+  }
+
+  /** Entries do this too, but a quiet server has none. */
+  #forgetUnused(): void {
+    this.table?.forgetUnused(this.#options.clock.now());
+  }
+
+  /** Answers all requests that wait. Members then go on with the next coordinator. */
+  close(): void {
+    this.#state.close();
+  }
+
+  get #nowMs(): number {
+    return this.#options.clock.monotonic();
+  }
+
+  get #log(): GroupLog | undefined {
+    return this.#state.current;
+  }
+
+  async #load(session: LeaderSession<GroupLog>): Promise<void> {
+    this.#hasWarnedOfFullTable = false;
+    this.#groups.load();
+    if (session.term !== this.#lastTerm) this.#onElected?.();
+    this.#lastTerm = session.term;
+    const { topics, control, observer } = this.#options;
+    const deleteBefore = (offset: number): Promise<unknown> =>
+      control.ask("DeleteBefore", { log: GROUPS_TOPIC, offset });
+    const log = await GroupLog.open({ topics, deleteBefore, observer }, session.signal);
+    session.signal.throwIfAborted();
+    session.provide(log);
+    this.#groups.elected(log.table, this.#nowMs);
+    this.#setTimer();
+    this.#reportUsage();
+  }
+
+  #depose(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#carryOut(this.#groups.deposed(this.#nowMs));
+    this.#reportUsage();
+  }
+
+  #carryOut(actions: readonly GroupsAction[]): void {
+    for (const action of actions) {
+      if (action.kind === "reply") {
+        const { body } = action;
+        if (body.kind === "commit" && body.entry !== undefined)
+          this.transactions.accept(body.entry);
+        this.#replies.get(action.request)?.(body);
+        this.#replies.delete(action.request);
+      } else {
+        void this.#append(action.token, action.payload);
+      }
+    }
+    const bytes = (this.table?.bytes ?? 0) + this.#groups.heldBytes;
+    if (Math.abs(bytes - this.#reportedBytes) >= limits.groupUsageStepBytes) this.#reportUsage();
+    this.#setTimer();
+  }
+
+  async #append(token: number, payload: Uint8Array): Promise<void> {
+    const log = this.#log;
+    if (log === undefined) return;
+    try {
+      const isCommitted = await log.append(payload).then(
+        () => true,
+        (error: unknown) => {
+          if (isUnchangedBy(error)) return false;
+          throw error;
+        },
+      );
+      if (this.#log !== log) return;
+      this.#carryOut(this.#groups.appended(token, isCommitted, this.#nowMs));
+      if (log.isTableDue) await log.writeTable();
+    } catch (error) {
+      this.#state.fail(log, error);
+    }
+  }
+
+  /** The outcome of `append` counts even if the groups cannot be read afterwards. */
+  async #letAppend<Result>(append: () => Promise<Result>): Promise<Result> {
+    let outcome: Promise<Result> | undefined;
+    const settle = async (): Promise<void> => {
+      outcome = append();
+      await outcome.catch(() => undefined);
+    };
+    await this.#withLog((log) => log.letAppend(settle)).catch(() => undefined);
+    if (outcome === undefined) throw notCoordinating();
+    this.#carryOut([]);
+    if (this.#log?.isTableDue === true) void this.rewrite();
+    return outcome;
+  }
+
+  /** Waits for the stored groups. Reads them again if `work` fails. */
+  async #withLog(work: (log: GroupLog) => Promise<void>): Promise<void> {
+    await this.#state.loaded();
+    const log = this.#log;
+    if (log === undefined) throw notCoordinating();
+    try {
+      await work(log);
+    } catch (error) {
+      if (!isUnchangedBy(error)) this.#state.fail(log, error);
+      throw notCoordinating();
+    }
+  }
+
+  #reportUsage(): void {
+    const { usage, heldBytes } = this.#groups;
+    this.#reportedBytes = (this.table?.bytes ?? 0) + heldBytes;
+    this.#offsetsUsage.report(usage?.offsetsRatio, () => usage?.subject);
+    this.#membersUsage.report(usage?.membersRatio, () => usage?.subject);
+    if (usage !== undefined && usage.offsetsRatio >= 1) this.#warnOfFullTable(usage.subject);
+  }
+
+  /** Once for each time that this server leads. */
+  #warnOfFullTable(subject: string | undefined): void {
+    if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
+    this.#hasWarnedOfFullTable = true;
+    const reason =
+      "the offsets of a client's consumer groups have reached its share, and those of further partitions are rejected: " +
+      "delete groups that are not used any more with proglog group delete";
+    this.#options.observer.log("warn", "kafka.groups-full", {
+      reason,
+      subject: subject || undefined,
+    });
+  }
+
+  #setTimer(): void {
+    if (this.#log === undefined) return;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    const atMs = this.#groups.nextAtMs;
+    if (atMs === Infinity) return;
+    const waitMs = Math.min(Math.max(0, atMs - this.#nowMs), limits.timerMsMax);
+    this.#cancelTimer = this.#options.clock.after(waitMs, () => {
+      this.#cancelTimer = undefined;
+      // After a pause of the process, requests that have arrived meanwhile renew sessions first.
+      setImmediate(() => {
+        if (this.#log !== undefined) this.#carryOut(this.#groups.tick(this.#nowMs));
+      });
+    });
+  }
+}
+
+/** Whether the groups in memory are still the stored ones. After a wrong offset, another server may coordinate. */
+function isUnchangedBy(failure: unknown): boolean {
+  const { code, notAppended } = ProglogError.from(failure);
+  return notAppended && code !== "OFFSET_MISMATCH";
+}

@@ -1,0 +1,84 @@
+import { assert, ProglogError } from "#base";
+import type { GroupTable } from "#groups/kafka/core";
+import type { Coordinator } from "./coordinator.ts";
+import { notCoordinating } from "./errors.ts";
+
+/** A coordinator that has read the stored groups. */
+export interface LoadedGroups {
+  readonly coordinator: Coordinator;
+  readonly table: GroupTable;
+}
+
+/**
+ * Owns the coordinator of a server. A server without a Kafka port has none, because the sessions of
+ * members would end there without their fault. It gets one for the time of each `use`.
+ */
+export class GroupService {
+  readonly #open: () => Coordinator;
+  #running: Coordinator | undefined;
+  #borrowed: { readonly coordinator: Coordinator; users: number } | undefined;
+
+  constructor(open: () => Coordinator) {
+    this.#open = open;
+  }
+
+  /** The coordinator for Kafka's clients; undefined without a Kafka port. */
+  get running(): Coordinator | undefined {
+    return this.#running;
+  }
+
+  /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */
+  start(): Coordinator {
+    assert(this.#running === undefined, "the coordinator starts once");
+    this.#running = this.#open();
+    return this.#running;
+  }
+
+  /** Rejects with `NOT_LEADER` if this server does not lead. */
+  async use<Answer>(work: (groups: LoadedGroups) => Promise<Answer>): Promise<Answer> {
+    if (this.#running !== undefined) return work(await loaded(this.#running));
+    const borrowed = (this.#borrowed ??= { coordinator: this.#open(), users: 0 });
+    borrowed.users += 1;
+    try {
+      return await work(await loaded(borrowed.coordinator));
+    } finally {
+      borrowed.users -= 1;
+      if (borrowed.users === 0) {
+        this.#borrowed = undefined;
+        borrowed.coordinator.close();
+      }
+    }
+  }
+
+  /**
+   * Whether Kafka's clients have the name. Consumers reserve it in their table before they ask, so the two
+   * cannot both take it. Rejects with `NOT_LEADER`.
+   */
+  isKafkaGroup(name: string): Promise<boolean> {
+    return this.use(async ({ coordinator, table }) => {
+      // The commit of a transaction can create a group.
+      const pending = await coordinator.transactions.pendingIn(new Set([name]));
+      if (coordinator.table !== table) throw notCoordinating();
+      return pending.size > 0 || coordinator.has(name);
+    });
+  }
+
+  /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */
+  async rewrite(): Promise<boolean> {
+    try {
+      return await this.use(({ coordinator }) => coordinator.rewrite());
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return false;
+    }
+  }
+
+  /** Answers the requests that wait for other members, and coordinates no more. */
+  close(): void {
+    this.#running?.close();
+  }
+}
+
+async function loaded(coordinator: Coordinator): Promise<LoadedGroups> {
+  return { coordinator, table: await coordinator.loaded() };
+}

@@ -1,0 +1,19 @@
+export * from "../core/limits.ts";
+export * from "../../../server/service/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** Groups, partitions or stored entries that are processed in one turn of the event loop. */
+export const groupElementsPerTurn = 1_000;
+/** The change of the groups' size after which the usage of the shares is computed again. */
+export const groupUsageStepBytes: number = 16 * KiB;
+/** Entries about groups, after which the whole table is stored, beyond twice its size. */
+export const groupTableEveryBytes: number = 1 * MiB;
+/** The pause before a coordinator reads the groups again after a failed append. */
+export const groupReloadPauseMs = 100;
+/** The wait for the stored groups of consumers, before a Kafka client gets an error that it retries. */
+export const consumersLoadWaitMs = 5_000;
+/** The pause before the refusal of a name is logged again, and the names that are logged in that time. */
+export const groupRefusalLogEveryMs = 60_000;
+export const groupRefusalsLoggedMax = 100;

@@ -1,0 +1,179 @@
+import type {
+  AddToTransaction,
+  AddTransactionOffsets,
+  EndTransaction,
+  InitTransactions,
+  ProducerIdentity,
+} from "#base";
+import { changedPartitionsIn, groupIdIn } from "#groups/kafka/core";
+import type { CommitReply, GroupPartition } from "#groups/kafka/core";
+import type { TransactionCall, Transactions } from "#server/service";
+import { notCoordinating } from "./errors.ts";
+
+/** What transactions need of the coordinator. Promises reject with `NOT_LEADER` if this server does not lead. */
+export interface TransactionGroups {
+  /** The term in which this server leads, once `Coordinator.onElected` has reported it. */
+  term(): number | undefined;
+  /** Creates the topic of the groups if it is missing. */
+  createTopic(): Promise<void>;
+  /** See `GroupLog.letAppend`. */
+  letAppend<Result>(append: () => Promise<Result>): Promise<Result>;
+}
+
+/** What an entry with offsets is about. */
+interface Claim {
+  readonly groupId: string;
+  readonly topicIds: readonly number[];
+}
+
+/**
+ * Passes the requests of transactional producers to the log, one of each transactional id at a time, and
+ * connects their offsets with the groups.
+ *
+ * An offset is pending from the moment at which its group accepts it until its transaction has ended. A
+ * member that gets the partition meanwhile must wait, or it would process the same records again. Pending
+ * offsets claim their group like committed ones, because the commit checks no permission.
+ */
+export class TransactionCoordinator {
+  readonly #transactions: Transactions;
+  readonly #groups: TransactionGroups;
+  /** Resolves after the last request of each id that has any in progress. */
+  readonly #lastRequests = new Map<string, Promise<unknown>>();
+  /** Entries on their way: from their group to the log, or from their commit to the table. */
+  readonly #inTransit = new Set<Uint8Array>();
+  readonly #claims = new WeakMap<Uint8Array, Claim>();
+  /** Kept for one turn of the event loop, because a list asks about each group. */
+  #topicIdsByGroup: Map<string, Set<readonly number[]>> | undefined;
+
+  constructor(transactions: Transactions, groups: TransactionGroups) {
+    this.#transactions = transactions;
+    this.#groups = groups;
+  }
+
+  init(request: InitTransactions, call: TransactionCall): Promise<ProducerIdentity> {
+    return this.#inTurn(request, () => this.#transactions.init(request, call));
+  }
+
+  addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void> {
+    return this.#inTurn(request, () => this.#transactions.addPartitions(request, call));
+  }
+
+  /**
+   * Stores the offsets that `check` accepts. Resolves with its error codes, and with the error of the log,
+   * which concerns the accepted offsets.
+   */
+  addOffsets(
+    request: Omit<AddTransactionOffsets, "entry">,
+    call: TransactionCall,
+    check: () => Promise<CommitReply>,
+  ): Promise<{ readonly errorCodes: readonly number[]; readonly error?: unknown }> {
+    const checkInTerm = this.#inThisTerm(check);
+    return this.#inTurn(request, async () => {
+      await this.#groups.createTopic();
+      const { errorCodes, entry } = await checkInTerm();
+      if (entry === undefined) return { errorCodes };
+      this.accept(entry);
+      try {
+        await this.#transactions.addOffsets({ ...request, entry }, call);
+        return { errorCodes };
+      } catch (error) {
+        return { errorCodes, error };
+      } finally {
+        this.#inTransit.delete(entry);
+      }
+    });
+  }
+
+  /** Call it at the moment at which `check` of `addOffsets` accepts the entry, before any other request. */
+  accept(entry: Uint8Array): void {
+    this.#inTransit.add(entry);
+    if (this.#topicIdsByGroup !== undefined) this.#index(entry, this.#topicIdsByGroup);
+  }
+
+  /** The topics of a group's pending offsets, in lists that stay the same objects. */
+  pendingTopicIds(groupId: string): (readonly number[])[] {
+    if (this.#topicIdsByGroup === undefined) {
+      if (!this.#transactions.hasIds) return [];
+      this.#topicIdsByGroup = new Map();
+      for (const entry of this.#pendingEntries()) this.#index(entry, this.#topicIdsByGroup);
+      setImmediate(() => (this.#topicIdsByGroup = undefined));
+    }
+    return [...(this.#topicIdsByGroup.get(groupId) ?? [])];
+  }
+
+  /** After a commit, the table of the groups has the offsets. */
+  end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
+    const { transactionalId, producer, commit } = request;
+    const end = this.#inThisTerm(() => this.#transactions.end(request, call));
+    return this.#inTurn(request, async () => {
+      const entries = commit
+        ? [...this.#transactions.pendingOffsets(transactionalId, producer)]
+        : [];
+      for (const entry of entries) this.#inTransit.add(entry);
+      try {
+        return await (entries.length > 0 ? this.#groups.letAppend(end) : end());
+      } finally {
+        for (const entry of entries) this.#inTransit.delete(entry);
+      }
+    });
+  }
+
+  /**
+   * The partitions with pending offsets, for those of the groups that have any. When it resolves, the
+   * table has the offsets of all transactions that had ended at the call.
+   */
+  async pendingIn(groupIds: ReadonlySet<string>): Promise<Map<string, GroupPartition[]>> {
+    const pending = new Map<string, GroupPartition[]>();
+    if (!this.#transactions.hasIds) return pending;
+    for (const entry of this.#pendingEntries()) {
+      const groupId = groupIdIn(entry);
+      if (!groupIds.has(groupId)) continue;
+      const partitions = pending.get(groupId) ?? [];
+      pending.set(groupId, partitions);
+      for (const partition of changedPartitionsIn(entry)) partitions.push(partition);
+    }
+    await this.#groups.letAppend(() => Promise.resolve());
+    return pending;
+  }
+
+  #index(entry: Uint8Array, byGroup: Map<string, Set<readonly number[]>>): void {
+    const claim = this.#claims.get(entry) ?? {
+      groupId: groupIdIn(entry),
+      topicIds: [...new Set(changedPartitionsIn(entry).map(({ topicId }) => topicId))],
+    };
+    this.#claims.set(entry, claim);
+    const lists = byGroup.get(claim.groupId) ?? new Set<readonly number[]>();
+    byGroup.set(claim.groupId, lists.add(claim.topicIds));
+  }
+
+  *#pendingEntries(): Generator<Uint8Array, void> {
+    yield* this.#inTransit;
+    yield* this.#transactions.allPendingOffsets();
+  }
+
+  /** An election closes the older connections, so their requests must not be executed after it. */
+  #inThisTerm<Result>(run: () => Promise<Result>): () => Promise<Result> {
+    const term = this.#groups.term();
+    return () =>
+      term !== undefined && term === this.#groups.term()
+        ? run()
+        : Promise.reject(notCoordinating());
+  }
+
+  /** A connection has one request in progress, so the connections limit the queues. */
+  #inTurn<Result>(
+    { transactionalId }: { readonly transactionalId: string },
+    request: () => Promise<Result>,
+  ): Promise<Result> {
+    const run = this.#inThisTerm(request);
+    const result = this.#lastRequests.get(transactionalId)?.then(run) ?? run();
+    const forget = (): void => {
+      if (this.#lastRequests.get(transactionalId) === last) {
+        this.#lastRequests.delete(transactionalId);
+      }
+    };
+    const last: Promise<void> = result.then(forget, forget);
+    this.#lastRequests.set(transactionalId, last);
+    return result;
+  }
+}

@@ -1,0 +1,253 @@
+/** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
+import { invalid, type ProglogError } from "#base";
+import type { AppendAnswer } from "#base";
+import * as limits from "./limits.ts";
+import {
+  lengthDelimitedSize,
+  ProtoReader,
+  ProtoWriter,
+  tagOf,
+  varintFieldSize,
+  varintSize,
+} from "./protobuf.ts";
+import {
+  noTarget,
+  readTarget,
+  targetSize,
+  TOPIC_EPOCH_FIELD,
+  writeTarget,
+} from "./target-fields.ts";
+import type { RequestedTarget } from "./target-fields.ts";
+
+/** In requests and in responses. */
+const SEVERAL_FIELD = 30;
+const ACCEPTS_SEVERAL_FIELD = 31;
+
+export interface ProduceBatchRequest extends RequestedTarget {
+  /** A view of the message. */
+  readonly batch: Uint8Array;
+  readonly expectedOffset: number | undefined;
+}
+
+/** Throws `INVALID_ARGUMENT` for a malformed ProduceBatchRequest. */
+export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchRequest {
+  let batch: Uint8Array | undefined;
+  const target = noTarget();
+  let expectedOffset: number | undefined;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) batch = reader.bytes();
+    else if (reader.field === 11) expectedOffset = reader.safeUint64("expected_offset");
+    else if (reader.field === SEVERAL_FIELD) throw misplacedSeveral();
+    else if (!readTarget(reader, target)) reader.skip();
+  }
+  if (batch === undefined) {
+    throw invalid("the request has no batch");
+  }
+  const { log, partition, create, partitionCount } = target;
+  return { batch, log, partition, create, partitionCount, expectedOffset };
+}
+
+export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer {
+  const { batch, expectedOffset } = request;
+  let size = lengthDelimitedSize(1, batch.length) + targetSize(request);
+  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  const writer = new ProtoWriter(size);
+  writer.bytesField(1, batch);
+  writeTarget(writer, request);
+  if (expectedOffset !== undefined) writer.presentField(11, expectedOffset);
+  return writer.finish();
+}
+
+/**
+ * The start of a ProduceBatchRequest, which the batch follows. Callers can write both into a buffer
+ * of their own.
+ */
+export function encodeProduceBatchHead(
+  target: RequestedTarget,
+  batchLength: number,
+  expectedOffset?: number,
+): Buffer {
+  let size = varintSize(tagOf(1, 0)) + varintSize(batchLength) + targetSize(target);
+  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  const writer = new ProtoWriter(size);
+  writeTarget(writer, target);
+  if (expectedOffset !== undefined) writer.presentField(11, expectedOffset);
+  writer.open(1, batchLength);
+  return writer.finish();
+}
+
+/** One message of ProduceBatches with several requests, or with several responses. */
+export function encodeSeveral(messages: readonly Uint8Array[]): Buffer {
+  return repeated(messages, SEVERAL_FIELD);
+}
+
+/**
+ * The requests in a message of `encodeSeveral`, as views; undefined for a single request. Throws
+ * `INVALID_ARGUMENT`.
+ */
+export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined {
+  const reader = new ProtoReader(message);
+  const isAtSeveral = (): boolean => reader.field === SEVERAL_FIELD;
+  if (!reader.next() || !isAtSeveral()) return undefined;
+  const requests: Buffer[] = [];
+  do {
+    if (!isAtSeveral()) throw misplacedSeveral();
+    if (requests.push(reader.bytes() as Buffer) > limits.severalBatchesMax) {
+      throw invalid(`a message has more than ${limits.severalBatchesMax} requests`);
+    }
+  } while (reader.next());
+  return requests;
+}
+
+function misplacedSeveral(): ProglogError {
+  return invalid('"several" must be the only field of a whole message of ProduceBatches');
+}
+
+/** The same response with `accepts_several`. */
+export function acceptingSeveral(response: Buffer): Buffer {
+  const writer = new ProtoWriter(response.length + varintFieldSize(ACCEPTS_SEVERAL_FIELD, 1));
+  writer.raw(response);
+  writer.varintField(ACCEPTS_SEVERAL_FIELD, 1);
+  return writer.finish();
+}
+
+/** A message from the server of ProduceBatches. */
+export interface BatchAnswers {
+  readonly answers: readonly BatchAnswer[];
+  readonly acceptsSeveral: boolean;
+}
+
+export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
+  const answers: BatchAnswer[] = [];
+  let acceptsSeveral = false;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === SEVERAL_FIELD) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    else if (reader.field === ACCEPTS_SEVERAL_FIELD) acceptsSeveral = reader.bool();
+    else reader.skip();
+  }
+  if (answers.length === 0) answers.push(decodeProduceBatchResponse(bytes));
+  return { answers, acceptsSeveral };
+}
+
+/** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
+export function decodeProduceAllRequest(bytes: Uint8Array): ProduceBatchRequest[] {
+  const requests: ProduceBatchRequest[] = [];
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) requests.push(decodeProduceBatchRequest(reader.bytes()));
+    else reader.skip();
+  }
+  return requests;
+}
+
+export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]): Buffer {
+  return repeated(requests.map(encodeProduceBatchRequest));
+}
+
+export function encodeProduceAllResponse(answers: readonly BatchAnswer[]): Buffer {
+  return repeated(answers.map(encodeProduceBatchResponse));
+}
+
+export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
+  const answers: BatchAnswer[] = [];
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    else reader.skip();
+  }
+  return answers;
+}
+
+/** Messages in a repeated field. */
+function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
+  const size = messages.reduce((sum, { length }) => sum + lengthDelimitedSize(field, length), 0);
+  const writer = new ProtoWriter(size);
+  for (const message of messages) writer.bytesField(field, message);
+  return writer.finish();
+}
+
+/** Without a timestamp, because each record of a batch has its own. */
+export type BatchAnswer = Omit<AppendAnswer, "timestampMs">;
+
+export function encodeProduceBatchResponse(answer: BatchAnswer): Buffer {
+  const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = answer;
+  const writer = new ProtoWriter(
+    varintFieldSize(1, baseOffset) +
+      varintFieldSize(2, recordCount) +
+      varintFieldSize(3, term) +
+      varintFieldSize(4, Number(duplicate)) +
+      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch),
+  );
+  writer.varintField(1, baseOffset);
+  writer.varintField(2, recordCount);
+  writer.varintField(3, term);
+  writer.varintField(4, Number(duplicate));
+  writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
+  return writer.finish();
+}
+
+export function decodeProduceBatchResponse(bytes: Uint8Array): BatchAnswer {
+  let baseOffset = 0;
+  let recordCount = 0;
+  let term = 0;
+  let duplicate = false;
+  let topicEpoch: number | undefined;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) baseOffset = reader.safeUint64("base_offset");
+    else if (reader.field === 2) recordCount = reader.uint32();
+    else if (reader.field === 3) term = reader.safeUint64("term");
+    else if (reader.field === 4) duplicate = reader.bool();
+    else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
+    else reader.skip();
+  }
+  return topicEpoch === undefined
+    ? { baseOffset, recordCount, term, duplicate }
+    : { baseOffset, recordCount, term, duplicate, topicEpoch };
+}
+
+export interface ConsumeBatchResponse {
+  /** One or more whole RecordBatches in sequence; a view of the message. */
+  readonly batches: Uint8Array;
+  readonly highWatermark: number;
+  /** Undefined for `default`. */
+  readonly topicEpoch?: number | undefined;
+}
+
+/** Allocates once and copies each batch once. */
+export function encodeConsumeBatchResponse(
+  batches: readonly Uint8Array[],
+  highWatermark: number,
+  topicEpoch: number = 0,
+): Buffer {
+  let length = 0;
+  for (const batch of batches) length += batch.length;
+  const writer = new ProtoWriter(
+    lengthDelimitedSize(1, length) +
+      varintFieldSize(2, highWatermark) +
+      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch),
+  );
+  writer.open(1, length);
+  for (const batch of batches) writer.raw(batch);
+  writer.varintField(2, highWatermark);
+  writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
+  return writer.finish();
+}
+
+export function decodeConsumeBatchResponse(bytes: Uint8Array): ConsumeBatchResponse {
+  let batches: Uint8Array = new Uint8Array();
+  let highWatermark = 0;
+  let topicEpoch: number | undefined;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) batches = reader.bytes();
+    else if (reader.field === 2) highWatermark = reader.safeUint64("high_watermark");
+    else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
+    else reader.skip();
+  }
+  return topicEpoch === undefined
+    ? { batches, highWatermark }
+    : { batches, highWatermark, topicEpoch };
+}

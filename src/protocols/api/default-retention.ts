@@ -1,0 +1,24 @@
+import { DEFAULT_TOPIC, invalid, zeroRetentions } from "#base";
+import type { SetRetentionRequest, SetTopicRequest } from "#base";
+import { asWholeNumber } from "./json.ts";
+
+/**
+ * `default` has no settings, and takes its retention by `SetRetention`, where 0 is no limit. Returns that
+ * request for a change of only the retention of `default`, and undefined for all other changes.
+ */
+export function defaultRetentionOf(change: SetTopicRequest): SetRetentionRequest | undefined {
+  const { name: topic, partitions = 0, settings = {} } = change;
+  const { "retention.ms": ms, "retention.bytes": bytes, ...others } = settings;
+  if (topic !== DEFAULT_TOPIC || (ms ?? bytes) === undefined) return undefined;
+  if (partitions > 1 || Object.keys(others).length > 0) return undefined;
+  const limitOf = (text: string | undefined, name: string): number | undefined => {
+    if (text === undefined) return undefined;
+    if (zeroRetentions(settings).includes(name))
+      throw invalid(`${name} of "${topic}" must be above 0, or -1 or unlimited for no limit`);
+    return text === "" || text === "-1" ? 0 : asWholeNumber(text, name);
+  };
+  return {
+    retentionMs: limitOf(ms, "retention.ms"),
+    retentionBytes: limitOf(bytes, "retention.bytes"),
+  };
+}

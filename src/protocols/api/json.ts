@@ -1,0 +1,283 @@
+import { isUtf8 } from "node:buffer";
+import { errorText, invalid, nearest, ProglogError } from "#base";
+import * as limits from "./limits.ts";
+
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const MINUS = 0x2d;
+const COMMA = 0x2c;
+const SHORT_STRING_BYTES = 16;
+/** Longer than any number that a program writes. */
+const NUMBER_CHARS_MAX = 100;
+
+/** An object of a request. The client chooses its names, so read them with `fieldOf`. */
+export type JsonObject = Readonly<Record<string, unknown>>;
+
+/**
+ * `JSON.parse` for untrusted bytes. First, one pass over the bytes rejects what `JSON.parse`
+ * accepts: nesting that would block the event loop for seconds, too many values, fractions that it
+ * would round to a whole number, and bytes that are not UTF-8. Throws `INVALID_ARGUMENT`.
+ */
+export function parseJson(
+  bytes: Buffer,
+  depthMax: number,
+  name = "the body",
+  marksMax: number = limits.jsonMarksMax,
+): unknown {
+  if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
+  if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
+  const scanner = new JsonScanner(bytes, depthMax, name, marksMax);
+  while (scanner.next() >= 0);
+  return parseChecked(bytes, name);
+}
+
+/** The same for bytes that a `JsonScanner` has already checked. */
+export function parseChecked(bytes: Buffer, name: string): unknown {
+  try {
+    return JSON.parse(bytes.toString());
+  } catch (cause) {
+    const reason = errorText(cause);
+    throw new ProglogError("INVALID_ARGUMENT", `${name} is not JSON: ${reason}`, { cause });
+  }
+}
+
+/**
+ * A list whose entries are parsed on access. Parsed all at once, they would take ten times the
+ * memory.
+ */
+export class JsonList {
+  readonly #bytes: Buffer;
+  readonly #name: string;
+  /** The start and end of each entry, alternately. */
+  readonly #places: readonly number[];
+
+  constructor(bytes: Buffer, places: readonly number[], name: string) {
+    this.#bytes = bytes;
+    this.#places = places;
+    this.#name = name;
+  }
+
+  get length(): number {
+    return this.#places.length / 2;
+  }
+
+  /** Parses an entry. Throws `INVALID_ARGUMENT` if it is not JSON. */
+  at(index: number): unknown {
+    const [start, end] = this.#places.slice(2 * index, 2 * index + 2);
+    return parseChecked(this.#bytes.subarray(start, end), `entry ${index} of ${this.#name}`);
+  }
+}
+
+/**
+ * Finds the brackets and commas of JSON, and checks the numbers between them. It does not check
+ * that the bytes are valid JSON; `JSON.parse` does.
+ */
+export class JsonScanner {
+  readonly #bytes: Buffer;
+  readonly #depthMax: number;
+  readonly #marksMax: number;
+  readonly #name: string;
+  #at = 0;
+  depth = 0;
+  /** The number of brackets and commas so far. Callers that parse parts separately can reset it. */
+  count = 0;
+
+  constructor(
+    bytes: Buffer,
+    depthMax: number,
+    name: string,
+    marksMax: number = limits.jsonMarksMax,
+  ) {
+    this.#marksMax = marksMax;
+    this.#bytes = bytes;
+    this.#depthMax = depthMax;
+    this.#name = name;
+  }
+
+  /** The position of the next bracket or comma; -1 at the end. */
+  next(): number {
+    const bytes = this.#bytes;
+    for (let at = this.#at; at < bytes.length; at++) {
+      const byte = bytes[at] as number;
+      if (byte === QUOTE) {
+        at = endOfString(bytes, at + 1);
+      } else if (isDigit(byte) || byte === MINUS) {
+        at = endOfNumber(bytes, at) - 1;
+      } else if (byte === COMMA || (byte | 0x20) === 0x7b || (byte | 0x20) === 0x7d) {
+        this.#at = at + 1;
+        this.#pass(byte);
+        return at;
+      }
+    }
+    return -1;
+  }
+
+  #pass(byte: number): void {
+    this.count += 1;
+    if (this.count > this.#marksMax) {
+      throw invalid(`${this.#name} has too many values, or a record with too many headers`);
+    }
+    if ((byte | 0x20) === 0x7d) this.depth -= 1;
+    else if (byte !== COMMA) this.depth += 1;
+    if (this.depth <= this.#depthMax) return;
+    throw invalid(`${this.#name} is nested deeper than ${this.#depthMax} levels`);
+  }
+}
+
+/**
+ * The position of the quote that ends a string. Long strings are searched natively, which is slower
+ * for short ones.
+ */
+function endOfString(bytes: Buffer, start: number): number {
+  for (let at = start; at < start + SHORT_STRING_BYTES; at++) {
+    const byte = bytes[at];
+    if (byte === QUOTE) return at;
+    if (byte === BACKSLASH) break;
+  }
+  for (let from = start; ;) {
+    const quote = bytes.indexOf(QUOTE, from);
+    if (quote < 0) return bytes.length;
+    let at = quote;
+    while (at > from && bytes[at - 1] === BACKSLASH) at -= 1;
+    if ((quote - at) % 2 === 0) return quote;
+    from = quote + 1;
+  }
+}
+
+/**
+ * The position after a number. The API has only whole numbers, and `asWholeNumber` rejects others
+ * with the name of their field. It cannot detect a fraction that `JSON.parse` rounds to a whole
+ * number, so this function rejects those.
+ */
+function endOfNumber(bytes: Buffer, start: number): number {
+  let end = start + 1;
+  let hasDigitsOnly = true;
+  for (; end < bytes.length; end++) {
+    const byte = bytes[end] as number;
+    if (isDigit(byte)) continue;
+    if (!isNumberPart(byte)) break;
+    hasDigitsOnly = false;
+  }
+  if (hasDigitsOnly) return end;
+  const text = bytes.toString("latin1", start, Math.min(end, start + NUMBER_CHARS_MAX));
+  if (end - start > NUMBER_CHARS_MAX) throw invalid(`the number ${text}… is too long`);
+  if (Number.isInteger(Number(text)) && !isWhole(text)) {
+    throw invalid(`${text} is not a whole number`);
+  }
+  return end;
+}
+
+/** Whether a number with a fraction or an exponent is exactly whole: `1.0` is, `25e-1` is not. */
+function isWhole(text: string): boolean {
+  const [, whole = "", fraction = "", exponent = "0"] =
+    /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i.exec(text) ?? [];
+  const digits = `${whole}${fraction}`.replace(/0+$/, "");
+  const zeros = whole.length + fraction.length - digits.length;
+  return /^0*$/.test(digits) || Number(exponent) + zeros >= fraction.length;
+}
+
+function isDigit(byte: number): boolean {
+  return byte >= 0x30 && byte <= 0x39;
+}
+
+/** The characters of a number besides digits: sign, point, exponent. */
+function isNumberPart(byte: number): boolean {
+  return byte === 0x2e || byte === 0x2b || byte === MINUS || (byte | 0x20) === 0x65;
+}
+
+/** The white space of JSON: space, tab, line feed and carriage return (RFC 8259, section 2). */
+export function isJsonSpace(byte: number): boolean {
+  return byte === 0x20 || byte === 0x09 || byte === 0x0a || byte === 0x0d;
+}
+
+export function isList(value: unknown): value is readonly unknown[] | JsonList {
+  return Array.isArray(value) || value instanceof JsonList;
+}
+
+export function asObject(value: unknown, name: string): JsonObject {
+  if (typeof value === "object" && value !== null && !isList(value)) {
+    return value as JsonObject;
+  }
+  throw invalid(`${name} must be an object, not ${describe(value)}`);
+}
+
+/** Reads an own property: inherited ones are ignored. */
+export function fieldOf(object: JsonObject, name: string): unknown {
+  return Object.hasOwn(object, name) ? object[name] : undefined;
+}
+
+/** An unknown field is probably misspelled, and its value would be lost. */
+export function refuseUnknownFields(
+  object: JsonObject,
+  known: ReadonlySet<string>,
+  name: string,
+): void {
+  for (const field of Object.keys(object)) {
+    if (known.has(field)) continue;
+    const fields = [...known].join(", ");
+    throw invalid(`${unknownField(name, field, known)}; the fields are ${fields}`);
+  }
+}
+
+/**
+ * For requests that earlier releases accepted with unknown fields: adds a sentence for each to
+ * `warnings`, up to `limits.jsonWarningsMax`.
+ */
+export function reportUnknownFields(
+  object: JsonObject,
+  known: ReadonlySet<string>,
+  name: string,
+  warnings: string[],
+): void {
+  for (const field of Object.keys(object)) {
+    if (warnings.length >= limits.jsonWarningsMax) return;
+    if (!known.has(field)) warnings.push(`${unknownField(name, field, known)}; it is ignored`);
+  }
+}
+
+function unknownField(name: string, field: string, known: ReadonlySet<string>): string {
+  const meant = nearest(field, known);
+  const hint = meant === undefined ? "" : ` (did you mean "${meant}"?)`;
+  return `${name} has the unknown field ${quote(field)}${hint}`;
+}
+
+/**
+ * Reads a whole number from 0 to `max`, given as a number or a decimal string. `place` is the start
+ * of the error message.
+ */
+export function asWholeNumber(
+  value: unknown,
+  name: string,
+  max: number = Number.MAX_SAFE_INTEGER,
+  place?: string,
+): number {
+  const written = typeof value === "string" && /^(0|[1-9]\d{0,15})$/.test(value);
+  const number = written ? Number(value) : value;
+  if (typeof number === "number" && Number.isSafeInteger(number) && number >= 0 && number <= max) {
+    // Converts -0 to 0.
+    return number + 0;
+  }
+  const top = max === Number.MAX_SAFE_INTEGER ? "2^53−1" : String(max);
+  const where = place === undefined ? "" : `${place}: `;
+  throw invalid(
+    `${where}"${name}" must be a whole number from 0 to ${top}, not ${describe(value)}`,
+  );
+}
+
+/** Describes a value for the end of an error message: "…, not an object". */
+export function describe(value: unknown): string {
+  if (value === undefined) return "absent";
+  if (value === null) return "null";
+  if (isList(value)) return "a list";
+  if (typeof value === "object") return "an object";
+  // JavaScript has rounded the number, so the message must not repeat it.
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) {
+    return "a number beyond 2^53−1";
+  }
+  return typeof value === "string" ? quote(value) : JSON.stringify(value);
+}
+
+/** Quotes text of a client, shortened for an error message. */
+export function quote(text: string): string {
+  return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}…` : text);
+}

@@ -1,0 +1,153 @@
+/** Codecs of Produce and ProduceStream: one record per message. */
+import { ProglogError } from "#base";
+import type { AppendAnswer, ProducerStamp, RecordInput } from "#base";
+import {
+  lengthDelimitedSize,
+  ProtoReader,
+  ProtoWriter,
+  tagOf,
+  varintFieldSize,
+  varintSize,
+} from "./protobuf.ts";
+import { asInput, emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
+import {
+  noTarget,
+  readTarget,
+  targetSize,
+  TOPIC_EPOCH_FIELD,
+  writeTarget,
+} from "./target-fields.ts";
+import type { RequestedTarget } from "./target-fields.ts";
+
+export interface ProduceRequest extends RequestedTarget {
+  /** The bytes of the record are views of the message. */
+  readonly record: RecordInput;
+  readonly expectedOffset: number | undefined;
+  readonly stamp: ProducerStamp | undefined;
+}
+
+const SEQUENCE_MAX = 0x7fffffff;
+
+/** Throws `INVALID_ARGUMENT` for a malformed ProduceRequest. */
+export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
+  const record = emptyRecord();
+  let hasRecord = false;
+  const target = noTarget();
+  let expectedOffset: number | undefined;
+  let stamp: MutableStamp | undefined;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    switch (reader.field) {
+      case 1:
+        hasRecord = true;
+        readRecord(reader.message(), record);
+        break;
+      case 11:
+        expectedOffset = reader.safeUint64("expected_offset");
+        break;
+      case 12:
+        stamp ??= { id: 0, epoch: 0, sequence: 0 };
+        readStamp(reader.message(), stamp);
+        break;
+      default:
+        if (!readTarget(reader, target)) reader.skip();
+    }
+  }
+  if (!hasRecord) throw new ProglogError("INVALID_ARGUMENT", "the request has no record");
+  const { log, partition, create, partitionCount } = target;
+  return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
+}
+
+type MutableStamp = { -readonly [K in keyof ProducerStamp]: ProducerStamp[K] };
+
+function readStamp(reader: ProtoReader, into: MutableStamp): void {
+  while (reader.next()) {
+    if (reader.field === 1) into.id = reader.safeUint64("producer.id");
+    else if (reader.field === 2) into.epoch = reader.uint32();
+    else if (reader.field === 3) into.sequence = reader.uint32();
+    else reader.skip();
+  }
+  if (into.sequence > SEQUENCE_MAX) {
+    throw new ProglogError("INVALID_ARGUMENT", "producer.sequence is above 2^31−1");
+  }
+}
+
+export function encodeProduceRequest(request: ProduceRequest): Buffer {
+  const { record, expectedOffset, stamp } = request;
+  const sizes = measureRecord(record);
+  const stampSize = stamp === undefined ? 0 : measureStamp(stamp);
+  let size = lengthDelimitedSize(1, sizes.size);
+  size += targetSize(request);
+  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  if (stamp !== undefined) size += lengthDelimitedSize(12, stampSize);
+
+  const writer = new ProtoWriter(size);
+  writer.open(1, sizes.size);
+  writeRecord(writer, record, sizes);
+  writeTarget(writer, request);
+  if (expectedOffset !== undefined) writer.presentField(11, expectedOffset);
+  if (stamp !== undefined) {
+    writer.open(12, stampSize);
+    writer.varintField(1, stamp.id);
+    writer.varintField(2, stamp.epoch);
+    writer.varintField(3, stamp.sequence);
+  }
+  return writer.finish();
+}
+
+function measureStamp(stamp: ProducerStamp): number {
+  return (
+    varintFieldSize(1, stamp.id) +
+    varintFieldSize(2, stamp.epoch) +
+    varintFieldSize(3, stamp.sequence)
+  );
+}
+
+export function encodeProduceResponse(answer: AppendAnswer): Buffer {
+  const writer = new ProtoWriter(produceResponseSize(answer));
+  writeProduceResponse(writer, answer);
+  return writer.finish();
+}
+
+export function produceResponseSize(answer: AppendAnswer): number {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+  return (
+    varintFieldSize(1, baseOffset) +
+    varintFieldSize(10, term) +
+    varintFieldSize(11, timestampMs) +
+    varintFieldSize(12, Number(duplicate)) +
+    varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
+  );
+}
+
+export function writeProduceResponse(writer: ProtoWriter, answer: AppendAnswer): void {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
+  writer.varintField(1, baseOffset);
+  writer.varintField(10, term);
+  writer.varintField(11, timestampMs);
+  writer.varintField(12, Number(duplicate));
+  writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
+}
+
+export function decodeProduceResponse(bytes: Uint8Array): AppendAnswer {
+  return readProduceResponse(new ProtoReader(bytes));
+}
+
+export function readProduceResponse(reader: ProtoReader): AppendAnswer {
+  let baseOffset = 0;
+  let term = 0;
+  let timestampMs = 0;
+  let duplicate = false;
+  let topicEpoch: number | undefined;
+  while (reader.next()) {
+    if (reader.field === 1) baseOffset = reader.safeUint64("offset");
+    else if (reader.field === 10) term = reader.safeUint64("term");
+    else if (reader.field === 11) timestampMs = reader.safeInt64("timestamp_ms");
+    else if (reader.field === 12) duplicate = reader.bool();
+    else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
+    else reader.skip();
+  }
+  return topicEpoch === undefined
+    ? { baseOffset, recordCount: 1, term, timestampMs, duplicate }
+    : { baseOffset, recordCount: 1, term, timestampMs, duplicate, topicEpoch };
+}

@@ -1,0 +1,125 @@
+/** Codecs of ProduceGroups: several requests of Produce in one message, and their results. */
+import { Metadata } from "@grpc/grpc-js";
+import { ProglogError } from "#base";
+import type { AppendAnswer, AppendOutcome } from "#base";
+import { fromServiceError, NOT_APPENDED_HEADER, STATUS_DETAILS_HEADER } from "./error-details.ts";
+import type { ServiceStatus } from "./error-details.ts";
+import * as limits from "./limits.ts";
+import { produceResponseSize, readProduceResponse, writeProduceResponse } from "./produce-codec.ts";
+import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+
+/** `Part` is a request or a result. */
+export interface Group<Part> {
+  readonly id: number;
+  readonly parts: readonly Part[];
+}
+
+/** Each request is an encoded ProduceRequest. */
+export function encodeProduceGroup({ id, parts }: Group<Uint8Array>): Buffer {
+  let size = varintFieldSize(1, id);
+  for (const part of parts) size += lengthDelimitedSize(2, part.length);
+  const writer = new ProtoWriter(size);
+  writer.varintField(1, id);
+  for (const part of parts) writer.bytesField(2, part);
+  return writer.finish();
+}
+
+/**
+ * The requests are views of the message and are not decoded. Throws `INVALID_ARGUMENT` if the
+ * message is malformed or has more than `limits.produceGroupMax` requests.
+ */
+export function decodeProduceGroup(bytes: Uint8Array): Group<Uint8Array> {
+  return decodeParts(bytes, (reader) => reader.bytes());
+}
+
+/** The result of a request: its answer, or the status of its error. */
+export type ProduceResult = AppendAnswer | ServiceStatus;
+
+export function encodeProduceGroupResult({ id, parts }: Group<ProduceResult>): Buffer {
+  let size = varintFieldSize(1, id);
+  for (const result of parts) size += lengthDelimitedSize(2, resultSize(result));
+  const writer = new ProtoWriter(size);
+  writer.varintField(1, id);
+  for (const result of parts) writeResult(writer, result);
+  return writer.finish();
+}
+
+export function decodeProduceGroupResult(bytes: Uint8Array): Group<AppendOutcome> {
+  return decodeParts(bytes, (reader) => readResult(reader.message()));
+}
+
+function decodeParts<Part>(
+  bytes: Uint8Array,
+  readPart: (reader: ProtoReader) => Part,
+): Group<Part> {
+  let id = 0;
+  const parts: Part[] = [];
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === 1) id = reader.safeUint64("id");
+    else if (reader.field === 2) parts.push(readPart(reader));
+    else reader.skip();
+    if (parts.length > limits.produceGroupMax) {
+      const message = `the group has too many requests: at most ${limits.produceGroupMax} are allowed`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+  }
+  return { id, parts };
+}
+
+function resultSize(result: ProduceResult): number {
+  if ("baseOffset" in result) return lengthDelimitedSize(1, produceResponseSize(result));
+  return (
+    lengthDelimitedSize(2, detailsOf(result).length) + varintFieldSize(3, notAppendedOf(result))
+  );
+}
+
+function writeResult(writer: ProtoWriter, result: ProduceResult): void {
+  writer.open(2, resultSize(result));
+  if ("baseOffset" in result) {
+    writer.open(1, produceResponseSize(result));
+    writeProduceResponse(writer, result);
+  } else {
+    writer.bytesField(2, detailsOf(result));
+    writer.varintField(3, notAppendedOf(result));
+  }
+}
+
+function detailsOf({ metadata }: ServiceStatus): Buffer {
+  return metadata.get(STATUS_DETAILS_HEADER)[0] as Buffer;
+}
+
+function notAppendedOf({ metadata }: ServiceStatus): number {
+  return Number(metadata.get(NOT_APPENDED_HEADER).length > 0);
+}
+
+const NO_BYTES = new Uint8Array();
+
+function readResult(reader: ProtoReader): AppendOutcome {
+  let response: ProtoReader | undefined;
+  let status: Uint8Array | undefined;
+  let notAppended = false;
+  while (reader.next()) {
+    if (reader.field === 1) response = reader.message();
+    else if (reader.field === 2) status = reader.bytes();
+    else if (reader.field === 3) notAppended = reader.bool();
+    else reader.skip();
+  }
+  if (status !== undefined) return errorOf(status, notAppended);
+  return readProduceResponse(response ?? new ProtoReader(NO_BYTES));
+}
+
+function errorOf(status: Uint8Array, notAppended: boolean): ProglogError {
+  let code = 0;
+  let details = "";
+  const reader = new ProtoReader(status);
+  while (reader.next()) {
+    if (reader.field === 1) code = reader.uint32();
+    else if (reader.field === 2) details = reader.text();
+    else reader.skip();
+  }
+  const metadata = new Metadata();
+  metadata.set(STATUS_DETAILS_HEADER, Buffer.from(status));
+  if (notAppended) metadata.set(NOT_APPENDED_HEADER, "1");
+  return fromServiceError({ code, details, metadata });
+}

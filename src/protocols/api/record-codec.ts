@@ -1,0 +1,156 @@
+/** The codec of `log.v1.Record`. Byte fields are views of the message, without copies. */
+import { ProglogError } from "#base";
+import type { RecordHeader, RecordInput } from "#base";
+import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
+import type { ProtoReader, ProtoWriter } from "./protobuf.ts";
+
+/** A stored record, as `encodeConsumeResponse` needs it. */
+export interface ServedRecord {
+  readonly offset: number;
+  /** The term of the leader that accepted the record. */
+  readonly term: number;
+  readonly value: Uint8Array | null;
+  readonly key: Uint8Array | null;
+  readonly headers: readonly RecordHeader[];
+  readonly timestampMs: number;
+}
+
+/**
+ * The fields of a record while it is decoded. Protobuf merges repeated occurrences of an embedded
+ * message.
+ */
+export interface RecordFields {
+  value: Uint8Array | null;
+  key: Uint8Array | null;
+  headers: RecordHeader[] | undefined;
+  timestampMs: number;
+  offset: number;
+  term: number;
+}
+
+const NO_BYTES = new Uint8Array();
+/** The field numbers of `Record.null_value` and `Header.null_value`. */
+export const NULL_VALUE_FIELD = 13;
+export const HEADER_NULL_VALUE_FIELD = 3;
+
+export function emptyRecord(): RecordFields {
+  return { value: NO_BYTES, key: null, headers: undefined, timestampMs: 0, offset: 0, term: 0 };
+}
+
+export function readRecord(reader: ProtoReader, into: RecordFields): void {
+  let isNull = into.value === null;
+  while (reader.next()) {
+    switch (reader.field) {
+      case 1:
+        into.value = reader.bytes();
+        break;
+      case 2:
+        into.offset = reader.safeUint64("offset");
+        break;
+      case 3:
+        into.term = reader.safeUint64("term");
+        break;
+      case 10:
+        into.key = reader.bytes();
+        break;
+      case 11:
+        (into.headers ??= []).push(readHeader(reader.message()));
+        break;
+      case 12:
+        into.timestampMs = reader.safeInt64("timestamp_ms");
+        break;
+      case 13:
+        isNull = reader.bool();
+        break;
+      default:
+        reader.skip();
+    }
+  }
+  into.value = valueOf(into.value ?? NO_BYTES, isNull, "a record");
+}
+
+function readHeader(reader: ProtoReader): RecordHeader {
+  let key = "";
+  let value: Uint8Array = NO_BYTES;
+  let isNull = false;
+  while (reader.next()) {
+    if (reader.field === 1) key = reader.text();
+    else if (reader.field === 2) value = reader.bytes();
+    else if (reader.field === 3) isNull = reader.bool();
+    else reader.skip();
+  }
+  return { key, value: valueOf(value, isNull, "a header") };
+}
+
+/** `null_value` is a separate flag because earlier clients omit an empty value. */
+function valueOf(value: Uint8Array, isNull: boolean, name: string): Uint8Array | null {
+  if (!isNull) return value;
+  if (value.length === 0) return null;
+  throw new ProglogError("INVALID_ARGUMENT", `${name} has both a value and null_value`);
+}
+
+/** The fields that a producer may set. The log assigns offset and term. */
+export function asInput(fields: RecordFields): RecordInput {
+  if (fields.timestampMs < 0) {
+    throw new ProglogError("INVALID_ARGUMENT", "timestamp_ms is negative");
+  }
+  return fields;
+}
+
+interface HeaderBytes {
+  readonly key: Buffer;
+  readonly value: Uint8Array | null;
+  readonly size: number;
+}
+
+/** Sizes that are needed twice: for the allocation, and for the lengths. */
+export interface RecordSizes {
+  readonly size: number;
+  readonly headers: readonly HeaderBytes[];
+}
+
+const NO_HEADERS: readonly HeaderBytes[] = [];
+
+type WrittenRecord = RecordInput & { readonly offset?: number; readonly term?: number };
+
+export function measureRecord(record: WrittenRecord): RecordSizes {
+  let size = 0;
+  const { value, key, headers } = record;
+  size += valueSize(1, value, NULL_VALUE_FIELD);
+  size += varintFieldSize(2, record.offset ?? 0);
+  size += varintFieldSize(3, record.term ?? 0);
+  if (key) size += lengthDelimitedSize(10, key.length);
+  size += varintFieldSize(12, record.timestampMs ?? 0);
+  if (headers === undefined || headers.length === 0) return { size, headers: NO_HEADERS };
+  const measured = headers.map(measureHeader);
+  for (const header of measured) size += lengthDelimitedSize(11, header.size);
+  return { size, headers: measured };
+}
+
+function measureHeader(header: RecordHeader): HeaderBytes {
+  const key = Buffer.from(header.key);
+  const { value } = header;
+  const keySize = key.length === 0 ? 0 : lengthDelimitedSize(1, key.length);
+  return { key, value, size: keySize + valueSize(2, value, HEADER_NULL_VALUE_FIELD) };
+}
+
+function valueSize(field: number, value: Uint8Array | null, nullField: number): number {
+  if (value === null) return varintFieldSize(nullField, 1);
+  return value.length === 0 ? 0 : lengthDelimitedSize(field, value.length);
+}
+
+export function writeRecord(writer: ProtoWriter, record: WrittenRecord, sizes: RecordSizes): void {
+  const { value, key } = record;
+  if (value !== null && value.length > 0) writer.bytesField(1, value);
+  writer.varintField(2, record.offset ?? 0);
+  writer.varintField(3, record.term ?? 0);
+  if (key) writer.bytesField(10, key);
+  for (const header of sizes.headers) {
+    writer.open(11, header.size);
+    if (header.key.length > 0) writer.bytesField(1, header.key);
+    if (header.value === null) writer.varintField(HEADER_NULL_VALUE_FIELD, 1);
+    else if (header.value.length > 0) writer.bytesField(2, header.value);
+  }
+  writer.varintField(12, record.timestampMs ?? 0);
+  if (value === null) writer.varintField(NULL_VALUE_FIELD, 1);
+}

@@ -1,0 +1,117 @@
+import { isUtf8 } from "node:buffer";
+import { VarintReader } from "#base";
+import type { RecordCursor, TopicPartition } from "#base";
+import * as limits from "./limits.ts";
+import { startOfJson } from "./record-json.ts";
+
+type Pieces = Generator<string, void, undefined>;
+
+/** Base64 encodes three bytes at a time. */
+const BASE64_PIECE_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
+/** The bytes of a character after its first one, in UTF-8. */
+const CONTINUATIONS_MAX = 3;
+
+/**
+ * The text of `recordToJson` for the record at the cursor, in pieces of about
+ * `limits.jsonPieceBytes`. An oversized record can have 400 MB as JSON.
+ *
+ * The result holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
+ * caller can free them between two pieces, and decompress them again.
+ */
+export function recordToJsonPieces(
+  cursor: RecordCursor,
+  bytes: () => Uint8Array,
+  source?: TopicPartition,
+): Pieces {
+  const { offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
+  const { headersStart, headerCount } = cursor;
+  const fields = new Fields(bytes);
+  function* parts(): Pieces {
+    yield startOfJson(offset, timestampMs, source);
+    if (keyStart >= 0) yield* fields.named("key", keyStart, keyEnd);
+    yield* fields.named("value", valueStart, valueEnd);
+    for (let index = 0, at = headersStart; index < headerCount; index++) {
+      const key = fields.at(at);
+      const value = fields.at(key.end);
+      yield index === 0 ? `,"headers":[{"key":` : `,{"key":`;
+      yield* fields.text(key.start, key.end);
+      yield* fields.named("value", value.start, value.end);
+      yield index === headerCount - 1 ? "}]" : "}";
+      at = value.end;
+    }
+    yield "}";
+  }
+  return joined(parts());
+}
+
+function* joined(parts: Pieces): Pieces {
+  let piece = "";
+  for (const part of parts) {
+    piece += part;
+    if (piece.length < limits.jsonPieceBytes) continue;
+    yield piece;
+    piece = "";
+  }
+  if (piece !== "") yield piece;
+}
+
+/** The generators use the bytes only through methods that return, so they keep no view of them. */
+class Fields {
+  readonly #bytes: () => Uint8Array;
+
+  constructor(bytes: () => Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  /** The field whose length is at a position. `start` is −1 for null. */
+  at(position: number): { readonly start: number; readonly end: number } {
+    const bytes = this.#bytes();
+    const reader = new VarintReader(bytes, position, bytes.length);
+    const length = reader.read();
+    return { start: length < 0 ? -1 : reader.at, end: reader.at + Math.max(0, length) };
+  }
+
+  /** A comma, the name and the bytes, as text or as base64. */
+  *named(name: string, start: number, end: number): Pieces {
+    if (start < 0) {
+      yield `,"${name}":null`;
+    } else if (this.#isText(start, end)) {
+      yield `,"${name}":`;
+      yield* this.text(start, end);
+    } else {
+      yield `,"${name}_base64":"`;
+      for (let at = start; at < end; at += BASE64_PIECE_BYTES) {
+        yield this.#decode(at, Math.min(at + BASE64_PIECE_BYTES, end), "base64");
+      }
+      yield '"';
+    }
+  }
+
+  *text(start: number, end: number): Pieces {
+    yield '"';
+    for (let at = start; at < end;) {
+      const next = this.#pieceEnd(at, end);
+      yield JSON.stringify(this.#decode(at, next, "utf8")).slice(1, -1);
+      at = next;
+    }
+    yield '"';
+  }
+
+  /** A piece does not end within a character. */
+  #pieceEnd(start: number, end: number): number {
+    const bytes = this.#bytes();
+    let at = Math.min(start + limits.jsonPieceBytes, end);
+    const last = Math.min(at + CONTINUATIONS_MAX, end);
+    while (at < last && ((bytes[at] as number) & 0xc0) === 0x80) at += 1;
+    return at;
+  }
+
+  #isText(start: number, end: number): boolean {
+    return start === end || isUtf8(this.#bytes().subarray(start, end));
+  }
+
+  #decode(start: number, end: number, encoding: BufferEncoding): string {
+    const { buffer, byteOffset } = this.#bytes();
+    return Buffer.from(buffer, byteOffset + start, end - start).toString(encoding);
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * The JSON form of a record, for the HTTP API and the command line. Bytes that are valid UTF-8 are
+ * written as text, others as base64 in a field `…_base64`. A record that was read can be appended
+ * again unchanged.
+ */
+import { isUtf8 } from "node:buffer";
+import {
+  type DecodedRecord,
+  invalid,
+  type RecordHeader,
+  type RecordInput,
+  type TopicPartition,
+} from "#base";
+import { decodeBase64, encodeBase64 } from "./base64.ts";
+import {
+  asObject,
+  asWholeNumber,
+  describe,
+  fieldOf,
+  isJsonSpace,
+  isList,
+  parseJson,
+  quote,
+  refuseUnknownFields,
+} from "./json.ts";
+import type { JsonObject } from "./json.ts";
+import * as limits from "./limits.ts";
+
+export const RECORD_FIELDS: readonly string[] = [
+  "value",
+  "value_base64",
+  "key",
+  "key_base64",
+  "headers",
+  "timestamp_ms",
+  // Accepted in a record that was read. Its copy gets new ones.
+  "offset",
+  "topic",
+  "partition",
+];
+const RECORD: ReadonlySet<string> = new Set(RECORD_FIELDS);
+const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base64"]);
+/** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
+const OPEN_LIST = 0x5b;
+const MARK = Buffer.from("\ufeff");
+
+/**
+ * Reads a record from one line; undefined if the line is blank. `place` is the start of the error
+ * message.
+ */
+export function readRecordLine(
+  line: Uint8Array,
+  place: string,
+  headersMax: number = limits.recordHeadersMax,
+): RecordInput | undefined {
+  const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
+  const start = startOfRecord(bytes, 0);
+  if (start === bytes.length) return undefined;
+  if (bytes[start] === OPEN_LIST) {
+    throw invalid(`${place} is a list: each line must be one record, as a JSON object`);
+  }
+  const marksMax = limits.jsonMarksMax * (headersMax / limits.recordHeadersMax);
+  const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, place, marksMax);
+  return readRecord(json, place, headersMax);
+}
+
+/**
+ * Skips white space and blank lines from `at` on. Byte-order marks count as white space, because
+ * several concatenated files may each begin with one.
+ */
+export function startOfRecord(bytes: Buffer, at: number): number {
+  for (;;) {
+    while (at < bytes.length && isJsonSpace(bytes[at] as number)) at += 1;
+    if (!bytes.subarray(at, at + MARK.length).equals(MARK)) return at;
+    at += MARK.length;
+  }
+}
+
+/** Reads a record. Unknown fields are rejected. Throws `INVALID_ARGUMENT`. */
+export function readRecord(value: unknown, place: string, headersMax?: number): RecordInput {
+  const object = asObject(value, place);
+  refuseUnknownFields(object, RECORD, place);
+  return readRecordFields(object, place, headersMax);
+}
+
+/** Reads the fields of a record from an object that may have others. Throws `INVALID_ARGUMENT`. */
+export function readRecordFields(
+  object: JsonObject,
+  place: string,
+  headersMax: number = limits.recordHeadersMax,
+): RecordInput {
+  const value = readBytes(object, "value", place);
+  if (value === undefined) throw invalid(`${place} has neither "value" nor "value_base64"`);
+  if (fieldOf(object, "offset") === undefined) refuseDestination(object, place);
+  return {
+    value,
+    key: readBytes(object, "key", place),
+    headers: readHeaders(fieldOf(object, "headers"), place, headersMax),
+    timestampMs: readTimestamp(object, place),
+  };
+}
+
+/** In a new record, these fields would look as if they chose where it is appended. */
+function refuseDestination(object: JsonObject, place: string): void {
+  for (const name of ["topic", "partition"]) {
+    if (fieldOf(object, name) === undefined) continue;
+    throw invalid(
+      `${place} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
+    );
+  }
+}
+
+/**
+ * The timestamp of a record. Batches of other clients may have negative ones, such as Kafka's −1
+ * for "none". So a record that was read (it has an offset) may have one, and its copy gets the time
+ * of its append. A new record may not.
+ */
+function readTimestamp(object: JsonObject, place: string): number | undefined {
+  const timestamp = fieldOf(object, "timestamp_ms");
+  const wasRead = fieldOf(object, "offset") !== undefined;
+  if (timestamp === undefined) return undefined;
+  if (wasRead && Number.isSafeInteger(timestamp) && (timestamp as number) < 0) return undefined;
+  return asWholeNumber(timestamp, "timestamp_ms", Number.MAX_SAFE_INTEGER, place);
+}
+
+/** Reads `name` as text, or `name_base64` as base64. Undefined if both are absent. */
+function readBytes(object: JsonObject, name: string, place: string): Uint8Array | null | undefined {
+  const text = fieldOf(object, name);
+  const base64 = fieldOf(object, `${name}_base64`);
+  if (base64 !== undefined) {
+    const field = `${place}: "${name}_base64"`;
+    if (text !== undefined) throw invalid(`${place} has both "${name}" and "${name}_base64"`);
+    if (typeof base64 === "string") return decodeBase64(base64, field);
+    throw invalid(`${field} must be a string, not ${describe(base64)}`);
+  }
+  if (text === undefined || text === null) return text;
+  return readText(text, `${place}: "${name}"`);
+}
+
+function readText(text: unknown, field: string): Uint8Array {
+  if (typeof text !== "string") {
+    const remedy = typeof text === "object" ? "; write JSON as a string" : "";
+    throw invalid(`${field} is a string or null, not ${describe(text)}${remedy}`);
+  }
+  refuseLoneSurrogates(text, field);
+  return Buffer.from(text);
+}
+
+function readHeaders(
+  value: unknown,
+  place: string,
+  headersMax: number,
+): RecordHeader[] | undefined {
+  if (value === undefined) return undefined;
+  if (typeof value !== "object" || value === null) {
+    throw invalid(
+      `${place}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
+    );
+  }
+  if ((isList(value) ? value : Object.keys(value)).length > headersMax) {
+    throw invalid(`${place} has more than ${headersMax} headers`);
+  }
+  if (!isList(value)) {
+    return Object.entries(value as JsonObject).map(([key, text]) => {
+      const field = `${place}: the header ${quote(key)}`;
+      refuseLoneSurrogates(key, field);
+      return { key, value: text === null ? null : readText(text, field) };
+    });
+  }
+  return Array.from({ length: value.length }, (_, index) => {
+    const entry: unknown = value.at(index);
+    const name = `${place}: headers[${index}]`;
+    const header = asObject(entry, name);
+    refuseUnknownFields(header, HEADER_FIELDS, name);
+    const key = readHeaderKey(header, name);
+    const bytes = readBytes(header, "value", name);
+    if (bytes === undefined) throw invalid(`${name} has neither "value" nor "value_base64"`);
+    return { key, value: bytes };
+  });
+}
+
+/** Reads the key of a header. `place` is the start of the error message. */
+export function readHeaderKey(header: JsonObject, place: string): string {
+  const key = fieldOf(header, "key");
+  const field = `${place}: "key"`;
+  if (typeof key !== "string") throw invalid(`${field} must be a string, not ${describe(key)}`);
+  refuseLoneSurrogates(key, field);
+  return key;
+}
+
+function refuseLoneSurrogates(text: string, field: string): void {
+  if (!LONE_SURROGATE.test(text)) return;
+  throw invalid(`${field} has an unpaired surrogate: the text was cut within a character`);
+}
+
+/** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */
+export function recordToJson(record: DecodedRecord, source?: TopicPartition): string {
+  const { offset, timestampMs, key, value, headers } = record;
+  let json = startOfJson(offset, timestampMs, source);
+  if (key !== null) json += `,${bytesToJson("key", key)}`;
+  json += `,${bytesToJson("value", value)}`;
+  if (headers.length > 0) json += `,"headers":[${headers.map(headerToJson).join()}]`;
+  return `${json}}`;
+}
+
+/** The JSON of a record up to its key. */
+export function startOfJson(
+  offset: number,
+  timestampMs: number,
+  source: TopicPartition | undefined,
+): string {
+  const start = `{"offset":${offset},"timestamp_ms":${timestampMs}`;
+  // JSON escapes none of the characters that the name of a topic can have.
+  return source === undefined
+    ? start
+    : `${start},"topic":"${source.topic}","partition":${source.partition}`;
+}
+
+function headerToJson({ key, value }: RecordHeader): string {
+  return `{"key":${JSON.stringify(key)},${bytesToJson("value", value)}}`;
+}
+
+function bytesToJson(name: string, bytes: Uint8Array | null): string {
+  if (bytes === null) return `"${name}":null`;
+  if (!isUtf8(bytes)) return `"${name}_base64":"${encodeBase64(bytes)}"`;
+  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
+  return `"${name}":${JSON.stringify(text)}`;
+}

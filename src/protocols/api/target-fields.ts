@@ -1,0 +1,80 @@
+/** The fields that name the topic of a request. They have the same numbers in all messages. */
+import { DEFAULT_TOPIC, utf8Length } from "#base";
+import type { ProtoReader, ProtoWriter } from "./protobuf.ts";
+import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
+
+/** The topic and partition of a request. */
+export interface RequestedTopic {
+  /** The topic's name; empty: `default`. */
+  readonly log: string;
+  /** Default: 0. */
+  readonly partition?: number | undefined;
+  /** Only the topic with this epoch, not a later one with the same name. */
+  readonly topicEpoch?: number | undefined;
+  /** The topic must have this epoch or a later one. `minOffset` applies only to this epoch. */
+  readonly topicEpochMin?: number | undefined;
+}
+
+export interface RequestedTarget extends RequestedTopic {
+  /** Create the topic if it does not exist. */
+  readonly create?: boolean | undefined;
+  /** See `AppendTarget`. */
+  readonly partitionCount?: number | undefined;
+}
+
+const LOG_FIELD = 10;
+const PARTITION_FIELD = 20;
+const CREATE_FIELD = 21;
+const EPOCH_FIELD = 22;
+const EPOCH_MIN_FIELD = 23;
+const PARTITION_COUNT_FIELD = 24;
+/** In responses. */
+export const TOPIC_EPOCH_FIELD = 20;
+
+/** The same for all targets that mean the same partition. */
+export function partitionKey({ log, partition = 0 }: RequestedTopic): string {
+  return `${partition}/${log || DEFAULT_TOPIC}`;
+}
+
+export type MutableTarget = { -readonly [K in keyof RequestedTarget]: RequestedTarget[K] };
+
+export function noTarget(): MutableTarget {
+  return { log: "", partition: undefined, create: undefined, partitionCount: undefined };
+}
+
+/** Reads the current field if it is one of these. */
+export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
+  if (reader.field === LOG_FIELD) into.log = reader.text();
+  else if (reader.field === PARTITION_FIELD) into.partition = reader.uint32();
+  else if (reader.field === CREATE_FIELD) into.create = reader.bool();
+  else if (reader.field === EPOCH_FIELD) into.topicEpoch = reader.safeUint64("topic_epoch");
+  else if (reader.field === EPOCH_MIN_FIELD) {
+    into.topicEpochMin = reader.safeUint64("topic_epoch_min");
+  } else if (reader.field === PARTITION_COUNT_FIELD) {
+    into.partitionCount = reader.uint32() || undefined;
+  } else return false;
+  return true;
+}
+
+export function targetSize(target: RequestedTarget): number {
+  const { log, partition = 0, create = false, topicEpoch = 0, topicEpochMin = 0 } = target;
+  const name = log === "" ? 0 : lengthDelimitedSize(LOG_FIELD, utf8Length(log));
+  return (
+    name +
+    varintFieldSize(PARTITION_FIELD, partition) +
+    varintFieldSize(CREATE_FIELD, Number(create)) +
+    varintFieldSize(EPOCH_FIELD, topicEpoch) +
+    varintFieldSize(EPOCH_MIN_FIELD, topicEpochMin) +
+    varintFieldSize(PARTITION_COUNT_FIELD, target.partitionCount ?? 0)
+  );
+}
+
+export function writeTarget(writer: ProtoWriter, target: RequestedTarget): void {
+  const { log, partition = 0, create = false, topicEpoch = 0, topicEpochMin = 0 } = target;
+  if (log !== "") writer.shortTextField(LOG_FIELD, log);
+  writer.varintField(PARTITION_FIELD, partition);
+  writer.varintField(CREATE_FIELD, Number(create));
+  writer.varintField(EPOCH_FIELD, topicEpoch);
+  writer.varintField(EPOCH_MIN_FIELD, topicEpochMin);
+  writer.varintField(PARTITION_COUNT_FIELD, target.partitionCount ?? 0);
+}

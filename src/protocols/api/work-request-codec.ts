@@ -1,0 +1,296 @@
+/** The codec of `log.v1.WorkRequest`. The bytes of outputs are views of the message. */
+import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
+import type {
+  ConsumerOrder,
+  ConsumerStart,
+  ProglogError,
+  WorkOutcome,
+  WorkOutput,
+  WorkRequest,
+  WorkResult,
+  WorkSettings,
+} from "#base";
+import * as limits from "./limits.ts";
+import {
+  lengthDelimitedSize,
+  presentFieldSize,
+  ProtoReader,
+  ProtoWriter,
+  textFieldSize,
+  varintFieldSize,
+  varintSize,
+} from "./protobuf.ts";
+import { asInput, emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
+import type { RecordSizes } from "./record-codec.ts";
+
+/** In the order of their numbers in the proto file, which begin at 1. */
+export const WORK_OUTCOMES: readonly WorkOutcome[] = [
+  "done",
+  "fail",
+  "reject",
+  "release",
+  "extend",
+];
+export const CONSUMER_ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** The error for a call with more of `what` than `max`. */
+export function tooManyInWork(what: string, max: number): ProglogError {
+  return invalid(`the call has too many ${what}: at most ${max} are allowed`);
+}
+
+/**
+ * Throws `INVALID_ARGUMENT` if the message is malformed, or has too many results, outputs or offsets.
+ * Names and the ranges of numbers are not checked.
+ */
+export function decodeWorkRequest(bytes: Uint8Array): WorkRequest {
+  const results: WorkResult[] = [];
+  const settings: Mutable<WorkSettings> = {};
+  const request: Mutable<WorkRequest> = {
+    topic: DEFAULT_TOPIC,
+    topicEpoch: undefined,
+    group: "",
+    worker: "",
+    requestId: "",
+    results,
+    maxLeases: 0,
+    runRecords: 0,
+    waitMs: 0,
+    settings,
+  };
+  let outputsLeft: number = limits.workOutputsMax;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    const { field } = reader;
+    if (field === 4) {
+      if (results.length === limits.workResultsMax) {
+        throw tooManyInWork("results", limits.workResultsMax);
+      }
+      const result = readResult(reader.message(), outputsLeft);
+      outputsLeft -= result.outputs?.length ?? 0;
+      results.push(result);
+    } else if (field === 1) request.group = reader.text();
+    else if (field === 2) request.worker = reader.text();
+    else if (field === 3) request.requestId = reader.text();
+    else if (field === 5) request.maxLeases = reader.uint32();
+    else if (field === 6) request.runRecords = reader.uint32();
+    else if (field === 7) request.waitMs = reader.uint32();
+    else if (field === 8) readSettings(reader.message(), settings);
+    else if (field === 10) request.topic = reader.text() || DEFAULT_TOPIC;
+    else if (field === 22) request.topicEpoch = reader.safeUint64("topic_epoch") || undefined;
+    else reader.skip();
+  }
+  return request;
+}
+
+function readResult(reader: ProtoReader, outputsLeft: number): WorkResult {
+  let lease = "";
+  let offset = 0;
+  let outcomeNumber = 0;
+  let delayMs: number | undefined;
+  let error: string | undefined;
+  let outputs: WorkOutput[] | undefined;
+  while (reader.next()) {
+    const { field } = reader;
+    if (field === 1) lease = reader.text();
+    else if (field === 2) offset = reader.safeUint64("offset");
+    else if (field === 3) outcomeNumber = reader.uint32();
+    else if (field === 4) delayMs = reader.uint32();
+    else if (field === 5) error = reader.text() || undefined;
+    else if (field === 6) {
+      outputs ??= [];
+      if (outputs.length === outputsLeft) throw tooManyInWork("outputs", limits.workOutputsMax);
+      outputs.push(readOutput(reader.message()));
+    } else reader.skip();
+  }
+  const outcome = WORK_OUTCOMES[outcomeNumber - 1];
+  if (outcome === undefined) {
+    throw invalid(`a result has the outcome ${outcomeNumber}: set one from 1 (done) to 5 (extend)`);
+  }
+  return { lease, offset, outcome, delayMs, error, outputs };
+}
+
+function readOutput(reader: ProtoReader): WorkOutput {
+  const record = emptyRecord();
+  let hasRecord = false;
+  let topic = "";
+  let partition: number | undefined;
+  while (reader.next()) {
+    if (reader.field === 1) {
+      hasRecord = true;
+      readRecord(reader.message(), record);
+    } else if (reader.field === 10) topic = reader.text();
+    else if (reader.field === 20) partition = reader.uint32();
+    else reader.skip();
+  }
+  if (!hasRecord) throw invalid("an output has no record");
+  return { topic: topic || DEFAULT_TOPIC, partition, record: asInput(record) };
+}
+
+function readSettings(reader: ProtoReader, into: Mutable<WorkSettings>): void {
+  while (reader.next()) {
+    const { field } = reader;
+    if (field === 1) into.from = edgeOf(reader.uint32());
+    else if (field === 2) into.from = timeOf(reader.safeInt64("from_timestamp_ms"));
+    else if (field === 3) into.from = readOffsets(reader.message());
+    else if (field === 4) into.order = orderOf(reader.uint32());
+    else if (field === 5) into.attempts = reader.uint32();
+    else if (field === 6) into.attempts = reader.bool() ? Infinity : undefined;
+    else if (field === 7) into.delayMsMin = reader.uint32();
+    else if (field === 8) into.delayMsMax = reader.uint32();
+    else if (field === 9) into.leaseMs = reader.uint32();
+    else reader.skip();
+  }
+}
+
+function edgeOf(number: number): ConsumerStart {
+  if (number > 1) throw invalid(`from_edge is ${number}: it must be 0 (start) or 1 (end)`);
+  return number === 0 ? "start" : "end";
+}
+
+function timeOf(timestampMs: number): Date {
+  const time = new Date(timestampMs);
+  if (Number.isNaN(time.getTime())) throw invalid(`from_timestamp_ms is no time: ${timestampMs}`);
+  return time;
+}
+
+function orderOf(number: number): ConsumerOrder | undefined {
+  if (number <= CONSUMER_ORDERS.length) return CONSUMER_ORDERS[number - 1];
+  throw invalid(`order is ${number}: it must be 1 (key), 2 (partition) or 3 (none)`);
+}
+
+function readOffsets(reader: ProtoReader): number[] {
+  const offsets: number[] = [];
+  while (reader.next()) {
+    if (reader.field === 1) reader.safeUint64s("from_offsets", offsets, limits.topicPartitionsMax);
+    else reader.skip();
+    if (offsets.length > limits.topicPartitionsMax) {
+      throw tooManyInWork("offsets to begin at", limits.topicPartitionsMax);
+    }
+  }
+  return offsets;
+}
+
+/** Throws `INVALID_ARGUMENT` for a number that its field cannot hold. */
+export function encodeWorkRequest(request: WorkRequest): Buffer {
+  const { topic, topicEpoch = 0, group, worker, requestId, results } = request;
+  const { maxLeases, runRecords, waitMs } = request;
+  const settings = encodeSettings(request.settings);
+  const measured = results.map(measureResult);
+  let size =
+    textFieldSize(1, group) +
+    textFieldSize(2, worker) +
+    textFieldSize(3, requestId) +
+    varintFieldSize(5, whole(maxLeases, "maxLeases")) +
+    varintFieldSize(6, whole(runRecords, "runRecords")) +
+    varintFieldSize(7, whole(waitMs, "waitMs")) +
+    lengthDelimitedSize(8, settings.length) +
+    textFieldSize(10, topic) +
+    varintFieldSize(22, whole(topicEpoch, "topicEpoch", Number.MAX_SAFE_INTEGER));
+  for (const result of measured) size += lengthDelimitedSize(4, result.size);
+
+  const writer = new ProtoWriter(size);
+  writer.textField(1, group);
+  writer.textField(2, worker);
+  writer.textField(3, requestId);
+  for (const result of measured) writeResult(writer, result);
+  writer.varintField(5, maxLeases);
+  writer.varintField(6, runRecords);
+  writer.varintField(7, waitMs);
+  writer.bytesField(8, settings);
+  writer.textField(10, topic);
+  writer.varintField(22, topicEpoch);
+  return writer.finish();
+}
+
+/** The format would silently cut a number that does not fit. */
+function whole<T extends number | undefined>(value: T, name: string, max: number = UINT32_MAX): T {
+  if (value === undefined || (Number.isInteger(value) && value >= 0 && value <= max)) return value;
+  throw invalid(`${name} must be a whole number from 0 to ${max}, not ${String(value)}`);
+}
+
+interface MeasuredOutput {
+  readonly output: WorkOutput;
+  readonly record: RecordSizes;
+  readonly size: number;
+}
+
+interface MeasuredResult {
+  readonly result: WorkResult;
+  readonly outputs: readonly MeasuredOutput[];
+  readonly size: number;
+}
+
+const NO_OUTPUTS: readonly MeasuredOutput[] = [];
+
+function measureResult(result: WorkResult): MeasuredResult {
+  const outputs = result.outputs?.map(measureOutput) ?? NO_OUTPUTS;
+  let size =
+    textFieldSize(1, result.lease) +
+    varintFieldSize(2, whole(result.offset, "offset", Number.MAX_SAFE_INTEGER)) +
+    varintFieldSize(3, WORK_OUTCOMES.indexOf(result.outcome) + 1) +
+    presentFieldSize(4, whole(result.delayMs, "delayMs")) +
+    textFieldSize(5, result.error ?? "");
+  for (const output of outputs) size += lengthDelimitedSize(6, output.size);
+  return { result, outputs, size };
+}
+
+function measureOutput(output: WorkOutput): MeasuredOutput {
+  const record = measureRecord(output.record);
+  const size =
+    lengthDelimitedSize(1, record.size) +
+    textFieldSize(10, output.topic) +
+    presentFieldSize(20, whole(output.partition, "partition"));
+  return { output, record, size };
+}
+
+function writeResult(writer: ProtoWriter, { result, outputs, size }: MeasuredResult): void {
+  writer.open(4, size);
+  writer.textField(1, result.lease);
+  writer.varintField(2, result.offset);
+  writer.varintField(3, WORK_OUTCOMES.indexOf(result.outcome) + 1);
+  if (result.delayMs !== undefined) writer.presentField(4, result.delayMs);
+  writer.textField(5, result.error ?? "");
+  for (const { output, record, size: outputSize } of outputs) {
+    writer.open(6, outputSize);
+    writer.open(1, record.size);
+    writeRecord(writer, output.record, record);
+    writer.textField(10, output.topic);
+    if (output.partition !== undefined) writer.presentField(20, output.partition);
+  }
+}
+
+function encodeSettings(settings: WorkSettings): Buffer {
+  const { from, order, attempts } = settings;
+  const offsets = typeof from === "object" && "length" in from ? encodeOffsets(from) : undefined;
+  const numbers: readonly (readonly [field: number, value: number | undefined])[] = [
+    [1, typeof from === "string" ? Number(from === "end") : undefined],
+    [2, typeof from === "object" && "getTime" in from ? timestampOf(from) : undefined],
+    [4, order === undefined ? undefined : CONSUMER_ORDERS.indexOf(order) + 1],
+    attempts === Infinity ? [6, 1] : [5, whole(attempts, "attempts")],
+    [7, whole(settings.delayMsMin, "delayMsMin")],
+    [8, whole(settings.delayMsMax, "delayMsMax")],
+    [9, whole(settings.leaseMs, "leaseMs")],
+  ];
+  let size = offsets === undefined ? 0 : lengthDelimitedSize(3, offsets.length);
+  for (const [field, value] of numbers) size += presentFieldSize(field, value);
+  const writer = new ProtoWriter(size);
+  if (offsets !== undefined) writer.bytesField(3, offsets);
+  for (const [field, value] of numbers) if (value !== undefined) writer.presentField(field, value);
+  return writer.finish();
+}
+
+function timestampOf(time: Date): number {
+  if (Number.isNaN(time.getTime())) throw invalid("from is an invalid date");
+  return time.getTime();
+}
+
+function encodeOffsets(offsets: readonly number[]): Buffer {
+  let size = 0;
+  for (const offset of offsets) size += varintSize(whole(offset, "from", Number.MAX_SAFE_INTEGER));
+  const writer = new ProtoWriter(lengthDelimitedSize(1, size));
+  writer.open(1, size);
+  for (const offset of offsets) writer.varint(offset);
+  return writer.finish();
+}

@@ -1,0 +1,129 @@
+import type { ServerDuplexStream } from "@grpc/grpc-js";
+import { decodeBackupRequest, encodeBackupResponse } from "#protocols/api";
+import type { BackupRequest, BackupResponse } from "#protocols/api";
+import { limitError, onAbort, ProglogError, reported, Shares, unlessAborted } from "#base";
+import type { Observer } from "#base";
+import type { BackupControl } from "#server/service";
+import { signalOf, statusWith } from "./calls.ts";
+import type { StatusOf } from "./calls.ts";
+import * as limits from "./limits.ts";
+import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
+
+type Call = ServerDuplexStream<Buffer, Buffer>;
+
+/**
+ * `cluster.v1.Backups`. A backup is one call, because its requests must reach the same server:
+ * servers differ in their first index and in the boundaries of their segments.
+ */
+export class BackupService {
+  readonly #control: BackupControl;
+  readonly #observer: Observer;
+  readonly #statusOf: StatusOf;
+  readonly #running = new Shares();
+  readonly #ends = new Set<(error: unknown) => void>();
+  #stopped: ProglogError | undefined;
+
+  constructor(control: BackupControl, observer: Observer) {
+    this.#control = control;
+    this.#observer = observer;
+    this.#statusOf = statusWith(observer);
+  }
+
+  handlers(): { Backup: (call: Call) => void } {
+    return { Backup: (call) => void this.#serve(call) };
+  }
+
+  /** Ends all backups. Their clients continue at another server. */
+  stop(error: ProglogError): void {
+    this.#stopped = error;
+    for (const end of this.#ends) end(error);
+  }
+
+  async #serve(call: Call): Promise<void> {
+    const subject = subjectOf(call);
+    const refusal = this.#stopped ?? this.#refusalOf(subject);
+    if (refusal !== undefined) {
+      call.emit("error", this.#statusOf(refusal, call));
+      return;
+    }
+    const ended = new AbortController();
+    const end = (error?: unknown): void => {
+      if (!this.#ends.delete(end)) return;
+      this.#running.add(subject, -1);
+      ended.abort(new ProglogError("CANCELLED", "the call has ended"));
+      if (call.cancelled) return;
+      if (error === undefined) call.end();
+      else call.emit("error", this.#statusOf(error, call));
+    };
+    this.#ends.add(end);
+    this.#running.add(subject, 1);
+    onAbort(signalOf(call), () => end());
+    // It reads all records of all topics, so it is logged like an operator's change.
+    this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
+    try {
+      for await (const bytes of requestsOf(call, ended.signal)) {
+        const request = decodeBackupRequest(bytes);
+        for await (const response of this.#answer(request, ended.signal)) {
+          await send(call, response, ended.signal);
+        }
+      }
+      end();
+    } catch (error) {
+      end(error);
+    }
+  }
+
+  #refusalOf(subject: string): ProglogError | undefined {
+    const { backupsMax, backupsPerSubjectMax } = limits;
+    const isOwn = this.#running.of(subject) >= backupsPerSubjectMax;
+    if (!isOwn && this.#running.total < backupsMax) return undefined;
+    const limit = isOwn ? `${backupsPerSubjectMax} backups of one client` : `${backupsMax} backups`;
+    const message = `this server runs at most ${limit} at a time. Try again when one has ended`;
+    return reported(this.#observer, limitError("backups", message), subject);
+  }
+
+  async *#answer(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
+    const control = this.#control;
+    if (request.kind === "barrier") {
+      yield { kind: "state", state: await control.barrier(signal) };
+    } else if (request.kind === "cursor") {
+      yield { kind: "cursor", cursor: await control.cursorAt(request.index, signal) };
+    } else {
+      for await (const bytes of control.stream(request.fromIndex, request.lastIndex, signal)) {
+        this.#observer.count("backup_sent_bytes_total", bytes.length);
+        yield { kind: "chunk", bytes };
+      }
+      yield { kind: "packEnd" };
+    }
+  }
+}
+
+/** The call's own iterator would destroy it at an error, before the status is sent. */
+async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buffer> {
+  let wake = (): void => undefined;
+  call.on("readable", () => wake()).on("end", () => wake());
+  onAbort(signal, () => wake());
+  while (!call.readableEnded && !signal.aborted) {
+    const bytes = call.read() as Buffer | null;
+    if (bytes === null) await new Promise<void>((resolve) => (wake = resolve));
+    else yield bytes;
+  }
+}
+
+/** Resolves when the connection has taken the message, so a call holds one message at a time. */
+async function send(call: Call, response: BackupResponse, signal: AbortSignal): Promise<void> {
+  const open = openCallOf(call);
+  const message = await inRoomOf(
+    call,
+    () => signal,
+    () => {
+      const bytes = encodeBackupResponse(response);
+      open?.holdAnswer(bytes.length);
+      return Promise.resolve(bytes);
+    },
+  );
+  signal.throwIfAborted();
+  await unlessAborted(new Promise((sent) => call.write(message, sent)), signal);
+  signal.throwIfAborted();
+  open?.holdAnswer(-message.length);
+}

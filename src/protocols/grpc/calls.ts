@@ -1,0 +1,157 @@
+import type { handleUnaryCall, sendUnaryData, ServerUnaryCall } from "@grpc/grpc-js";
+import { GRPC_STATUS, toServiceError, WIRE_STATUS } from "#protocols/api";
+import type { ServiceStatus } from "#protocols/api";
+import { isError, ProglogError } from "#base";
+import type { AppendOrigin, Observer } from "#base";
+import { failureOf } from "#server/service";
+import { openCallOf } from "./open-call.ts";
+
+export type UnaryCall = ServerUnaryCall<Buffer, Buffer>;
+
+/** Converts a caught error to the status of a call, and logs internal errors. */
+export type StatusOf = (
+  caught: unknown,
+  call: Pick<UnaryCall, "getHost" | "getPath">,
+) => ServiceStatus;
+
+export function statusWith(observer: Observer): StatusOf {
+  return (caught, call) => {
+    const failure = failureOf(caught);
+    if (WIRE_STATUS[failure.code].grpc === GRPC_STATUS.INTERNAL) {
+      const { cause, code, message } = failure;
+      const stack = isError(cause) ? cause.stack : undefined;
+      observer.log("error", "grpc.request-failed", {
+        method: call.getPath(),
+        code,
+        error: stack ?? message,
+      });
+    }
+    return toServiceError(openCallOf(call)?.access?.shown(failure) ?? failure);
+  };
+}
+
+type Answer = (request: Buffer, call: UnaryCall) => Promise<Buffer> | Buffer;
+
+/** A method with one request and one answer. A thrown error becomes the status of the call. */
+export function unary(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
+  return unaryCounted(statusOf, async (request, call) =>
+    counted(call, await answer(request, call)),
+  );
+}
+
+/** Counts an answer as held until the call has ended. */
+export function counted(call: UnaryCall, bytes: Buffer): Buffer {
+  openCallOf(call)?.holdAnswer(bytes.length);
+  return bytes;
+}
+
+/** The same for a method that calls `counted` itself. */
+export function unaryCounted(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
+  return (call, callback) => {
+    void reply(statusOf, answer, call, callback);
+  };
+}
+
+async function reply(
+  statusOf: StatusOf,
+  answer: Answer,
+  call: UnaryCall,
+  callback: sendUnaryData<Buffer>,
+): Promise<void> {
+  let bytes: Buffer;
+  try {
+    bytes = await answer(call.request, call);
+  } catch (caught) {
+    callback(statusOf(caught, call));
+    return;
+  }
+  callback(null, bytes);
+}
+
+/**
+ * The same in two steps, for the most frequent method. The answer is encoded where it is sent, so
+ * that a call needs one promise. Async functions would create four, which all exist until the
+ * fsync. The answer must be short, because it is not counted.
+ */
+export function unaryInSteps<T>(
+  statusOf: StatusOf,
+  ask: (request: Buffer, call: UnaryCall) => Promise<T>,
+  encode: (answer: T) => Buffer,
+): handleUnaryCall<Buffer, Buffer> {
+  return (call, callback) => {
+    const fail = (caught: unknown): void => callback(statusOf(caught, call));
+    let asked: Promise<T>;
+    try {
+      asked = ask(call.request, call);
+    } catch (caught) {
+      fail(caught);
+      return;
+    }
+    const reply = (answer: T): void => {
+      let bytes: Buffer;
+      try {
+        bytes = encode(answer);
+      } catch (caught) {
+        fail(caught);
+        return;
+      }
+      callback(null, bytes);
+    };
+    asked.then(reply, fail);
+  };
+}
+
+interface Cancellable {
+  readonly cancelled: boolean;
+  on(event: "cancelled", listener: () => void): unknown;
+}
+
+/** Aborted when the client cancels, disconnects, or its deadline passes. */
+export function signalOf(call: Cancellable): AbortSignal {
+  const controller = new AbortController();
+  const abort = (): void => controller.abort(new ProglogError("CANCELLED", "the call has ended"));
+  if (call.cancelled) abort();
+  else call.on("cancelled", abort);
+  return controller.signal;
+}
+
+/** Creates the signal only when it is needed: it costs more than many calls. */
+export function lazySignalOf(call: Cancellable): () => AbortSignal {
+  let signal: AbortSignal | undefined;
+  return () => (signal ??= signalOf(call));
+}
+
+interface Call {
+  getHost(): string;
+  getPeer(): string;
+  getDeadline(): Date | number;
+}
+
+/** The subject of the client's certificate; empty without one. */
+export type SubjectAt = (call: Pick<Call, "getHost">) => string;
+
+/** The caller of an append. The subject is looked up on first use, which is rare. */
+export class CallOrigin implements AppendOrigin {
+  readonly #call: Call;
+  readonly #subjectAt: SubjectAt;
+  #subject: string | undefined;
+
+  constructor(call: Call, subjectAt: SubjectAt) {
+    this.#call = call;
+    this.#subjectAt = subjectAt;
+  }
+
+  get subject(): string {
+    this.#subject ??= this.#subjectAt(this.#call);
+    return this.#subject;
+  }
+
+  get connection(): string {
+    return this.#call.getPeer();
+  }
+
+  get deadlineMs(): number | undefined {
+    const deadline = Number(this.#call.getDeadline());
+    return Number.isFinite(deadline) ? deadline : undefined;
+  }
+}

@@ -1,0 +1,79 @@
+import { ServerInterceptingCall } from "@grpc/grpc-js";
+import type { ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
+import { LOG_METHODS } from "#protocols/api";
+import type { GrpcConnections } from "./connections.ts";
+import * as limits from "./limits.ts";
+import { explainRefusals } from "./message-size.ts";
+import type { OpenCall } from "./open-call.ts";
+
+/**
+ * Sends several messages of a stream in one write. grpc-js passes the next message to HTTP/2 only
+ * after the previous one was sent, which costs a turn of the event loop and a system call for each.
+ * Here the next message follows at once while fewer than `limits.streamWindowBytes` are unsent.
+ */
+class CoalescingCall extends ServerInterceptingCall {
+  readonly #next: ServerInterceptingCallInterface;
+  readonly #open: OpenCall | undefined;
+  /** Bytes that were passed to HTTP/2 and are not sent. */
+  #bytes = 0;
+  #held: (() => void) | undefined;
+
+  constructor(next: ServerInterceptingCallInterface, open: OpenCall | undefined) {
+    super(next);
+    this.#open = open;
+    this.#next = next;
+  }
+
+  override start(listener: Parameters<ServerInterceptingCallInterface["start"]>[0]): void {
+    this.#next.start(listener);
+  }
+
+  override sendMetadata(
+    metadata: Parameters<ServerInterceptingCallInterface["sendMetadata"]>[0],
+  ): void {
+    this.#next.sendMetadata(metadata);
+  }
+
+  override sendMessage(message: Buffer, callback: () => void): void {
+    const { length } = message;
+    // The handler counts a message until its callback is called. If the callback is called early,
+    // the message is counted here.
+    let isAhead = false;
+    this.#bytes += length;
+    this.#next.sendMessage(message, () => {
+      this.#bytes -= length;
+      if (isAhead) this.#open?.holdAnswer(-length);
+      if (this.#held === undefined || this.#bytes >= limits.streamWindowBytes) return;
+      const held = this.#held;
+      this.#held = undefined;
+      held();
+    });
+    // grpc-js sends one message at a time, so at most one callback is held back.
+    if (this.#bytes < limits.streamWindowBytes) {
+      isAhead = true;
+      this.#open?.holdAnswer(length);
+      callback();
+    } else this.#held = callback;
+  }
+
+  override sendStatus(status: Parameters<ServerInterceptingCallInterface["sendStatus"]>[0]): void {
+    this.#next.sendStatus(status);
+  }
+}
+
+const STREAMS = new Set(
+  Object.values(LOG_METHODS)
+    .filter(({ responseStream }) => responseStream)
+    .map(({ path }) => path),
+);
+
+/** Applies to the streams of `log.v1.Log`; other calls are not changed. */
+export function coalescing(connections: GrpcConnections): ServerInterceptor {
+  return (method, call) => {
+    // Has an effect only if this is the first interceptor.
+    explainRefusals(call, method.path);
+    return STREAMS.has(method.path)
+      ? new CoalescingCall(call, connections.beginning)
+      : (call as unknown as ServerInterceptingCall);
+  };
+}

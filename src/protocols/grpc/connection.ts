@@ -1,0 +1,256 @@
+import type { Http2Session } from "node:http2";
+import type { Duplex } from "node:stream";
+import { CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
+import { AnswerRoom } from "#server/service";
+import type { Account, Caller } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** Totals of a connection: bytes, chunks of requests, and calls. */
+interface Traffic {
+  readonly read: number;
+  readonly written: number;
+  readonly data: number;
+  readonly chunks: number;
+  readonly calls: number;
+}
+
+/** Sockets have these counters; other streams may not. */
+type Counters = Duplex & { readonly bytesRead?: number; readonly bytesWritten?: number };
+
+/**
+ * Node's private handle of a socket. HTTP/2 reads from it directly, so `socket.pause()` has no
+ * effect. If a later version does not have these members, a test fails.
+ */
+interface Handle {
+  readonly writeQueueSize?: number;
+  readonly readStop?: () => void;
+  readonly readStart?: () => void;
+}
+
+/** The header of a frame (RFC 9113, section 4.1), and some padding. */
+const FRAME_ALLOWANCE_BYTES = 32;
+/**
+ * The headers of a call. HTTP/2's default limit is 64 KiB; clients send about a tenth of this
+ * value.
+ */
+const CALL_ALLOWANCE_BYTES = 16 * 1024;
+/**
+ * The share of the sent bytes that may come back as window updates, settings and answers to pings.
+ */
+const ACKNOWLEDGED_SHARE = 0.25;
+
+/**
+ * One HTTP/2 connection and its budgets. Node limits most floods itself, with two exceptions: it
+ * accepts empty legal frames without limit, and after it closes a session with too many reset calls
+ * (GOAWAY), it stops reading but leaves the socket open.
+ *
+ * Waste is received data that is neither part of a request, nor the frames and headers around it,
+ * nor an acknowledgement of sent data.
+ */
+export class GrpcConnection {
+  readonly socket: Duplex;
+  readonly caller: Caller | undefined;
+  readonly account: Account;
+  readonly answers: AnswerRoom;
+  #session: Http2Session | undefined;
+  #calls = 0;
+  #openCalls = 0;
+  /** Consecutive checks without an open call. */
+  #unusedChecks = 0;
+  /** Open calls that must be answered before the connection is closed. */
+  #awaited = 0;
+  #isDismissed = false;
+  #resets = 0;
+  #waste = 0;
+  #data = 0;
+  #chunks = 0;
+  #last: Traffic = { read: 0, written: 0, data: 0, chunks: 0, calls: 0 };
+  /** Nothing was received since the last check. */
+  #isSilent = true;
+  /** Consecutive checks in which nothing was sent. */
+  #stillChecks = 0;
+  /** The ping that is not answered yet. */
+  #pinged: { readonly atMs: number } | undefined;
+  /** A ping was sent since data was last received. */
+  #asked = true;
+  #isPaused = false;
+
+  constructor(socket: Duplex, caller: Caller | undefined, account: Account) {
+    this.socket = socket;
+    this.caller = caller;
+    this.account = account;
+    this.answers = new AnswerRoom(account);
+  }
+
+  /** True if no call was open for a while. Closing such a connection hardly affects its client. */
+  get isUnused(): boolean {
+    return !this.#isDismissed && this.#unusedChecks >= limits.unusedChecksMin;
+  }
+
+  opened(session: Http2Session): void {
+    this.#session = session;
+  }
+
+  /**
+   * Counts the start of a call or request. Returns true if the connection must stay open until it
+   * ends. Calls after `dismiss` are rejected, so the connection does not wait for them.
+   */
+  begin(isUnrepeatable: boolean): boolean {
+    this.#calls += 1;
+    if (this.#calls % limits.connectionCallsPerTurn === 0) this.#pause();
+    this.#openCalls += 1;
+    this.#unusedChecks = 0;
+    const isAwaited = isUnrepeatable && !this.#isDismissed;
+    if (isAwaited) this.#awaited += 1;
+    return isAwaited;
+  }
+
+  /**
+   * Sends GOAWAY as soon as no call is open that must be answered. An earlier GOAWAY would break
+   * the client: Node's client then refuses to send pings, and grpc-js treats that as a lost
+   * connection and drops its calls.
+   */
+  dismiss(): void {
+    this.#isDismissed = true;
+    if (this.#awaited > 0) return;
+    if (this.#session === undefined) this.socket.destroy();
+    else this.#session.close();
+  }
+
+  /** Counts a chunk of a request. */
+  received(bytes: number): void {
+    this.#data += bytes;
+    this.#chunks += 1;
+  }
+
+  /**
+   * `isAwaited`: the result of `begin`. `isReset`: reset by the client. Returns true if too many
+   * calls were reset.
+   */
+  end(isAwaited: boolean, isReset: boolean): boolean {
+    this.#openCalls -= 1;
+    if (isAwaited) {
+      this.#awaited -= 1;
+      if (this.#isDismissed) this.dismiss();
+    }
+    if (!isReset) return false;
+    this.#resets += 1;
+    return this.#resets > limits.resetsBurstMax;
+  }
+
+  destroy(): void {
+    this.#session?.destroy();
+    this.socket.destroy();
+  }
+
+  /** Called at a fixed interval. Returns the reason if the connection must be closed. */
+  check(): string | undefined {
+    this.#resume();
+    this.#unusedChecks = this.#openCalls === 0 ? this.#unusedChecks + 1 : 0;
+    this.#resets = Math.max(0, this.#resets - limits.resetsPerCheck);
+    const last = this.#last;
+    const traffic = this.#traffic();
+    this.#last = traffic;
+    // Received data that is not read yet counts as waste until it is read. The limit exceeds a
+    // window.
+    const waste = this.#waste + wasteOf(last, traffic) - limits.wasteBytesPerCheck;
+    this.#waste = Math.max(0, waste);
+    if (this.#waste > limits.wasteBytesMax)
+      return "the client sends too many frames without content";
+    this.#isSilent = last.read === traffic.read;
+    this.#stillChecks = last.written === traffic.written ? this.#stillChecks + 1 : 0;
+    if (this.#stillChecks >= limits.stillChecksMin) this.answers.force();
+    return undefined;
+  }
+
+  /**
+   * Sends one ping when a client stops sending. Without an answer the connection is gone: after
+   * HTTP/2 has closed a session, it reads nothing more, and the socket would stay open.
+   */
+  isGone(nowMs: number): boolean {
+    if (!this.#isSilent) {
+      this.#asked = false;
+      this.#pinged = undefined;
+    } else if (this.#pinged !== undefined) {
+      return nowMs - this.#pinged.atMs > limits.keepaliveTimeoutMs;
+    } else if (!this.#asked) {
+      this.#ping(nowMs);
+    }
+    return false;
+  }
+
+  /**
+   * Stops reading until the next turn of the event loop; calls that are already read still begin.
+   * Node would read 2 MiB of each socket in one turn. That is enough for all calls that a connection
+   * may have, and timers, heartbeats and other clients would wait for seconds.
+   */
+  #pause(): void {
+    this.#handle()?.readStop?.();
+    this.#isPaused = true;
+    setImmediate(() => this.#resume());
+  }
+
+  /**
+   * While a write is pending, HTTP/2 has stopped reading too, and restarts it after the write. An
+   * earlier restart would buffer without limit for a client that does not read.
+   */
+  #resume(): void {
+    const handle = this.#handle();
+    if (!this.#isPaused || (handle?.writeQueueSize ?? 0) > 0) return;
+    this.#isPaused = false;
+    handle?.readStart?.();
+  }
+
+  #handle(): Handle | undefined {
+    return (this.socket as { readonly _handle?: Handle | null })._handle ?? undefined;
+  }
+
+  #traffic(): Traffic {
+    const { bytesRead: read = 0, bytesWritten: written = 0 } = this.socket as Counters;
+    return { read, written, data: this.#data, chunks: this.#chunks, calls: this.#calls };
+  }
+
+  #ping(nowMs: number): void {
+    this.#asked = true;
+    const session = this.#session;
+    if (session === undefined || session.destroyed) return;
+    const asked = { atMs: nowMs };
+    this.#pinged = asked;
+    const answered = (): void => {
+      if (this.#pinged === asked) this.#pinged = undefined;
+      // The answer to the ping must not count as activity, or another ping would follow.
+      this.#last = this.#traffic();
+    };
+    if (!session.ping(answered)) this.#pinged = undefined;
+  }
+}
+
+function wasteOf(from: Traffic, to: Traffic): number {
+  return (
+    to.read -
+    from.read -
+    (to.data - from.data) -
+    FRAME_ALLOWANCE_BYTES * (to.chunks - from.chunks) -
+    CALL_ALLOWANCE_BYTES * (to.calls - from.calls) -
+    ACKNOWLEDGED_SHARE * (to.written - from.written)
+  );
+}
+
+/**
+ * Whether a call changes something. If such a call is cut off, its client does not know the
+ * outcome.
+ */
+export function isUnrepeatable(path: string): boolean {
+  return UNREPEATABLE.has(path);
+}
+
+const UNREPEATABLE: ReadonlySet<string> = new Set([
+  ...[LOG_METHODS.Produce, LOG_METHODS.ProduceStream, LOG_METHODS.ProduceGroups].map(pathOf),
+  ...[LOG_METHODS.ProduceBatches, LOG_METHODS.CreateProducer].map(pathOf),
+  ...[LOG_METHODS.ProduceAll, LOG_METHODS.Work, LOG_METHODS.WorkStream].map(pathOf),
+  ...Object.values(CLUSTER_METHODS).map(pathOf),
+]);
+
+function pathOf({ path }: { readonly path: string }): string {
+  return path;
+}

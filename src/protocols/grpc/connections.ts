@@ -1,0 +1,318 @@
+import { constants } from "node:http2";
+import type {
+  Http2Server,
+  Http2Session,
+  IncomingHttpHeaders,
+  OutgoingHttpHeaders,
+  ServerHttp2Stream,
+  ServerStreamResponseOptions,
+} from "node:http2";
+import type { Duplex } from "node:stream";
+import { ServerCredentials } from "@grpc/grpc-js";
+import type { ConnectionInjector, Server } from "@grpc/grpc-js";
+import { assert, reportLimit, silentObserver, systemClock, withFields } from "#base";
+import type { Clock, Observer } from "#base";
+import { isGrpc } from "#protocols/http";
+import type { StreamEvent, StreamReceiver } from "#protocols/http";
+import { processMeter } from "#server/service";
+import type { Gate, Meter } from "#server/service";
+import { GrpcConnection } from "./connection.ts";
+import * as limits from "./limits.ts";
+import { attachCall, OpenCall } from "./open-call.ts";
+
+export interface GrpcConnectionsOptions {
+  readonly gate?: Gate | undefined;
+  readonly observer?: Observer | undefined;
+  readonly clock?: Clock | undefined;
+  /** Counts the memory held for callers. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+  /** Answers requests that are not gRPC. Default: grpc-js rejects them. */
+  readonly http?: StreamReceiver | undefined;
+}
+
+/**
+ * A private field of grpc-js. If a later version does not have it, a test fails. Connections then
+ * have no budgets, and a gate rejects every call because it does not know the caller.
+ */
+interface Internals {
+  readonly http2Servers?: ReadonlyMap<Http2Server, unknown>;
+}
+
+/**
+ * The connections of a gRPC server with their callers and budgets. grpc-js exposes neither sessions
+ * nor streams, so they are observed at its HTTP/2 server. This class's listener for streams calls
+ * that of grpc-js, which runs the interceptors of the same call synchronously.
+ */
+export class GrpcConnections {
+  readonly #gate: Gate | undefined;
+  readonly #observer: Observer;
+  readonly #clock: Clock;
+  readonly #meter: Meter;
+  readonly #http: StreamReceiver | undefined;
+  readonly #connections = new Set<GrpcConnection>();
+  readonly #bySession = new WeakMap<Http2Session, GrpcConnection>();
+  #accepting: GrpcConnection | undefined;
+  #beginning: OpenCall | undefined;
+  /** The time of the last log line about a refused call. */
+  #refusedAtMs = -Infinity;
+  #injector: ConnectionInjector | undefined;
+  #cancelTimer: (() => void) | undefined;
+  #closed = false;
+
+  constructor(options: GrpcConnectionsOptions) {
+    this.#gate = options.gate;
+    this.#observer = options.observer ?? silentObserver;
+    this.#clock = options.clock ?? systemClock;
+    this.#meter = options.meter ?? processMeter();
+    this.#http = options.http;
+  }
+
+  /** The call whose interceptors are running. */
+  get beginning(): OpenCall | undefined {
+    return this.#beginning;
+  }
+
+  /**
+   * Serves the connections of `accept` with this server. Call it once. Every grpc-js server must
+   * get its connections through this class: without its guard, one request can end the process.
+   */
+  serve(server: Server): void {
+    this.#injector = server.createConnectionInjector(ServerCredentials.createInsecure());
+    const { http2Servers: servers } = server as unknown as Internals;
+    for (const http2 of servers?.keys() ?? []) {
+      http2.on("session", (session) => {
+        if (this.#accepting === undefined) return;
+        this.#accepting.opened(session);
+        this.#bySession.set(session, this.#accepting);
+      });
+      this.#wrapStreamListener(http2);
+    }
+    this.#wait();
+  }
+
+  /** Passes a socket, plain or decrypted, to grpc-js. Call `serve` first. */
+  accept(socket: Duplex): void {
+    assert(this.#injector !== undefined, "serve() must be called before accept()");
+    const caller = this.#gate?.callerOf(socket);
+    const account = this.#meter.open((reason) => {
+      reportLimit(this.#observer, "call_memory", caller?.subject);
+      this.#refuse(connection, reason);
+    }, caller?.subject);
+    const connection = new GrpcConnection(socket, caller, account);
+    this.#connections.add(connection);
+    socket.once("close", () => {
+      this.#connections.delete(connection);
+      account.close();
+    });
+    this.#accepting = connection;
+    try {
+      this.#injector.injectConnection(socket);
+    } finally {
+      this.#accepting = undefined;
+    }
+  }
+
+  /** Closes the oldest unused connection, to free its place. */
+  closeUnused(): void {
+    for (const connection of this.#connections) {
+      if (!connection.isUnused) continue;
+      connection.dismiss();
+      return;
+    }
+  }
+
+  /**
+   * Closes each connection once its calls that change something are answered. Resolves when all are
+   * closed.
+   */
+  async dismiss(): Promise<void> {
+    const connections = [...this.#connections];
+    const closed = connections.map(({ socket }) => new Promise((end) => socket.once("close", end)));
+    for (const connection of connections) connection.dismiss();
+    await Promise.all(closed);
+  }
+
+  /** Closes every connection at once. */
+  cut(): void {
+    for (const { socket } of this.#connections) socket.destroy();
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#cancelTimer?.();
+  }
+
+  /**
+   * Wraps the stream listener of grpc-js. grpc-js answers an unknown method at once, even on a
+   * stream that the client has reset, and with text that a header must not contain. It then throws
+   * from an event handler, which would end the process.
+   */
+  #wrapStreamListener(http2: Http2Server): void {
+    const library = http2.listeners("stream") as StreamListener[];
+    http2.removeAllListeners("stream");
+    const guard: StreamListener = (stream, headers, flags, rawHeaders) => {
+      stream.on("error", ignore);
+      if (this.#http !== undefined && !isGrpc(headers)) {
+        this.#receive(this.#http, stream, headers, flags, rawHeaders);
+        return;
+      }
+      if (!this.#begin(stream, headers, rawHeaders)) return;
+      refuseCompression(stream, headers);
+      limitDeadline(headers);
+      try {
+        for (const listener of library) listener.call(http2, stream, headers, flags, rawHeaders);
+      } catch (error) {
+        const { code = "" } = error as NodeJS.ErrnoException;
+        if (!LIBRARY_FAILURES.test(code)) throw error;
+        stream.close(constants.NGHTTP2_PROTOCOL_ERROR);
+      }
+    };
+    http2.on("stream", guard);
+  }
+
+  /** Passes a request of the HTTP API to its receiver. */
+  #receive(receive: StreamReceiver, ...event: StreamEvent): void {
+    const [stream, headers] = event;
+    const connection = this.#connectionOf(stream);
+    if (connection === undefined || stream.destroyed || stream.closed) return;
+    const isRepeatable = ["GET", "HEAD", "OPTIONS"].includes(headers[":method"] ?? "");
+    const isAwaited = connection.begin(!isRepeatable);
+    stream.on("close", () => this.#ended(connection, isAwaited, stream.rstCode !== 0));
+    receive(connection, ...event);
+  }
+
+  #connectionOf({ session }: ServerHttp2Stream): GrpcConnection | undefined {
+    return session === undefined ? undefined : this.#bySession.get(session);
+  }
+
+  /** Returns false if the call has already ended, or is refused. */
+  #begin(
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    rawHeaders: readonly string[],
+  ): boolean {
+    const connection = this.#connectionOf(stream);
+    const isOver = stream.destroyed || stream.closed;
+    this.#beginning = undefined;
+    if (connection === undefined) return !isOver;
+    const path = headers[":path"] ?? "";
+    const call = new OpenCall(connection, stream, path, rawHeaders);
+    this.#beginning = call;
+    if (isOver) {
+      this.#end(call);
+      return false;
+    }
+    attachCall(headers, call);
+    stream.on("data", (chunk: Buffer) => call.received(chunk));
+    // `close` is emitted once, and `once` would create two more functions for each call.
+    stream.on("close", () => this.#end(call));
+    if (!call.isRefused) return true;
+    this.#logRefused(connection);
+    // REFUSED_STREAM guarantees that nothing was processed, so the client may retry (RFC 9113,
+    // section 8.7).
+    stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    return false;
+  }
+
+  #end(call: OpenCall): void {
+    const { connection, stream, isAwaited, isRefused } = call;
+    call.end();
+    this.#ended(connection, isAwaited, stream.rstCode !== 0 && !isRefused);
+  }
+
+  #ended(connection: GrpcConnection, isAwaited: boolean, isReset: boolean): void {
+    if (!connection.end(isAwaited, isReset) || connection.account.isClosed) return;
+    connection.account.close();
+    this.#refuse(connection, "the client reset too many calls");
+  }
+
+  /** Refused calls never reach an interceptor, so metrics and access log do not contain them. */
+  #logRefused({ account, caller }: GrpcConnection): void {
+    if (!account.isClosed) reportLimit(this.#observer, "calls", caller?.subject);
+    const nowMs = this.#clock.monotonic();
+    if (account.isClosed || nowMs - this.#refusedAtMs < limits.callsRefusedLogIntervalMs) return;
+    this.#refusedAtMs = nowMs;
+    const reason = "not enough memory for further calls on this connection";
+    this.#observer.log("warn", "calls.refused", { reason, subject: caller?.subject });
+  }
+
+  #check(): void {
+    const nowMs = this.#clock.monotonic();
+    for (const connection of this.#connections) {
+      const reason = connection.check();
+      if (reason !== undefined && !connection.account.isClosed) {
+        connection.account.close();
+        this.#refuse(connection, reason);
+      } else if (connection.isGone(nowMs)) connection.destroy();
+    }
+  }
+
+  /** Closes the connection. Its account must be closed already. */
+  #refuse(connection: GrpcConnection, reason: string): void {
+    if (connection.socket.destroyed) return;
+    this.#observer.count("connections_cut_total");
+    this.#observer.log("warn", "connection.cut", { reason, subject: connection.caller?.subject });
+    // This may run within a callback of the session, which still uses what `destroy` would free.
+    setImmediate(() => connection.destroy());
+  }
+
+  #wait(): void {
+    if (this.#closed) return;
+    this.#cancelTimer = this.#clock.after(limits.connectionCheckIntervalMs, () => {
+      this.#check();
+      this.#wait();
+    });
+  }
+}
+
+type StreamListener = (this: Http2Server, ...event: StreamEvent) => void;
+
+/**
+ * Makes grpc-js reject compressed messages. It would decompress a message as soon as it is
+ * received: two kilobytes become two megabytes that no limit counts. grpc-js answers an unknown
+ * encoding with `UNIMPLEMENTED`, so the header is replaced by one. Compressed record batches are
+ * still accepted.
+ */
+function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  stream.respond = respondWithEncodings;
+  const { "grpc-encoding": encoding = "identity" } = headers;
+  if (encoding !== "identity")
+    headers["grpc-encoding"] = "any: compress the record batch, not the message";
+}
+
+/** grpc-js advertises encodings that are rejected here, and clients would use them. */
+function respondWithEncodings(
+  this: ServerHttp2Stream,
+  headers?: OutgoingHttpHeaders,
+  options?: ServerStreamResponseOptions,
+): void {
+  const plain = Object.getPrototypeOf(this) as ServerHttp2Stream;
+  plain.respond.call(
+    this,
+    withFields(headers ?? {}, { "grpc-accept-encoding": "identity" }),
+    options,
+  );
+}
+
+const MS_BY_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1 };
+
+/**
+ * Removes a deadline that exceeds the range of a timer. grpc-js counts milliseconds in 32 bits, so
+ * a deadline of 25 to 49 days would pass at once. The client still ends the call at its deadline.
+ */
+function limitDeadline(headers: IncomingHttpHeaders): void {
+  const { "grpc-timeout": timeout } = headers;
+  if (typeof timeout !== "string") return;
+  const [, count = "", unit = ""] = /^(\d+)([HMSm])$/.exec(timeout) ?? [];
+  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > limits.timerMsMax) delete headers["grpc-timeout"];
+}
+
+function ignore(): void {
+  // grpc-js has its own listener.
+}
+
+/**
+ * Errors of HTTP/2 for a closed stream or a header with invalid characters, which the client
+ * caused.
+ */
+const LIBRARY_FAILURES = /^ERR_(HTTP2_|INVALID_CHAR$|INVALID_HTTP_TOKEN$)/;

@@ -1,0 +1,150 @@
+import type { ServerWritableStream } from "@grpc/grpc-js";
+import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
+import type { ConsumeRequest } from "#protocols/api";
+import {
+  AnswerPlace,
+  awaitFreshness,
+  checkOffsets,
+  needsFreshness,
+  tailsOf,
+} from "#server/service";
+import type {
+  PartitionTails,
+  ReadRequest,
+  RecordFormat,
+  TailFormat,
+  Tails,
+  TailSink,
+  TailStream,
+} from "#server/service";
+import { lazySignalOf, signalOf } from "./calls.ts";
+import type { StatusOf } from "./calls.ts";
+import * as limits from "./limits.ts";
+import { openCallOf, subjectOf } from "./open-call.ts";
+
+type Call = ServerWritableStream<Buffer, Buffer>;
+
+interface StreamOptions {
+  readonly format: TailFormat;
+  readonly statusOf: StatusOf;
+}
+
+/** Records as `ConsumeResponse`s. */
+export const CONSUME_RESPONSES: RecordFormat = Object.freeze({
+  kind: "records",
+  encode: encodeConsumeResponseAt,
+});
+
+/** Implements ConsumeStream and ConsumeBatches: records from an offset on, including new ones. */
+export function consumeStream(all: Tails, call: Call, options: StreamOptions): void {
+  const { format } = options;
+  const sink = new CallSink(call, options);
+  try {
+    const decoded = decodeConsumeRequest(call.request);
+    const tails = tailsOf(all, decoded, openCallOf(call)?.access, lazySignalOf(call));
+    const request = tails instanceof Promise ? undefined : checkOffsets(tails.log, decoded);
+    if (tails instanceof Promise || request === undefined || needsFreshness(tails, request)) {
+      void followLater(tails, call, format, decoded, sink);
+    } else {
+      sink.follow(tails, format, request);
+    }
+  } catch (caught) {
+    sink.fail(caught);
+  }
+}
+
+async function followLater(
+  found: PartitionTails | Promise<PartitionTails>,
+  call: Call,
+  format: TailFormat,
+  decoded: ConsumeRequest,
+  sink: CallSink,
+): Promise<void> {
+  try {
+    const tails = await found;
+    const request = checkOffsets(tails.log, decoded);
+    if (needsFreshness(tails, request)) {
+      await awaitFreshness(tails, request, signalOf(call), subjectOf(call));
+    }
+    if (!call.cancelled) sink.follow(tails, format, request);
+  } catch (caught) {
+    if (!call.cancelled) sink.fail(caught);
+  }
+}
+
+/** Answers up to this size are not counted: most are sent at once. */
+const SHORT_BYTES_MAX = 16 * 1024;
+
+/** Writes a stream of the log to a call. It must be small, because there may be ten thousand. */
+class CallSink implements TailSink {
+  readonly #call: Call;
+  readonly #options: StreamOptions;
+  #stream: TailStream | undefined;
+  /** Bytes written since the call's buffer was last empty. */
+  #bytes = 0;
+  #listens = false;
+  #place: AnswerPlace | undefined;
+
+  constructor(call: Call, options: StreamOptions) {
+    this.#call = call;
+    this.#options = options;
+  }
+
+  follow(tails: PartitionTails, format: TailFormat, request: ReadRequest): void {
+    const { offset, maxRecords, maxBytes } = request;
+    const subject = subjectOf(this.#call);
+    const stream = tails.follow(this, { subject, format, offset, maxRecords, maxBytes });
+    this.#stream = stream;
+    this.#call.on("cancelled", () => {
+      stream.close();
+      this.#place?.release();
+    });
+  }
+
+  hasRoom(): boolean {
+    if (this.#place === undefined) {
+      const open = openCallOf(this.#call);
+      if (open === undefined) return true;
+      this.#place = new AnswerPlace(open.connection.answers, () => this.#stream?.resume());
+    }
+    return this.#place.reserve();
+  }
+
+  releaseRoom(): void {
+    this.#place?.release();
+  }
+
+  write(chunk: Buffer): boolean {
+    // The call's buffer limits the number of messages, not their bytes.
+    if (this.#call.writableLength === 0) this.#bytes = 0;
+    this.#bytes += chunk.length;
+    const isFull = this.#bytes >= limits.streamBufferBytesMax;
+    const isShort = this.#bytes <= SHORT_BYTES_MAX;
+    const room = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
+    this.#place?.release();
+    if (isFull) return false;
+    if (!room && !this.#listens) {
+      this.#listens = true;
+      this.#call.on("drain", () => this.#stream?.resume());
+    }
+    return room;
+  }
+
+  end(): void {
+    this.#call.end();
+  }
+
+  fail(caught: unknown): void {
+    this.#call.emit("error", this.#options.statusOf(caught, this.#call));
+  }
+
+  #writeCounted(chunk: Buffer, isFull: boolean): boolean {
+    const open = openCallOf(this.#call);
+    const { length } = chunk;
+    open?.holdAnswer(length);
+    return this.#call.write(chunk, () => {
+      open?.holdAnswer(-length);
+      if (isFull) this.#stream?.resume();
+    });
+  }
+}

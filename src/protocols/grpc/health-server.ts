@@ -1,0 +1,153 @@
+import { createServer } from "node:http";
+import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
+import type { Duplex } from "node:stream";
+import { Server } from "@grpc/grpc-js";
+import { ProglogError } from "#base";
+import type { Observer } from "#base";
+import { HttpConnections, OriginCheck } from "#protocols/http";
+import type { OpenRequest, OriginOptions, Readiness } from "#protocols/http";
+import { Meter } from "#server/service";
+import { GrpcConnections } from "./connections.ts";
+import { Health } from "./health.ts";
+import * as limits from "./limits.ts";
+
+/**
+ * The services of a health check. `startup`: the log is open. `readiness`: the server can take
+ * requests. `liveness`: the process runs. The empty name is readiness.
+ */
+const STARTUP = "startup";
+const READINESS: readonly string[] = ["", "readiness"];
+const LIVENESS = "liveness";
+
+const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+
+export interface HealthServerOptions {
+  /** For `/readyz`. */
+  readonly readiness: () => Readiness;
+  /** For `/metrics`, which is 404 without it. */
+  readonly metrics?: (() => string | Promise<string>) | undefined;
+  /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the own address. */
+  readonly origins?: OriginOptions | undefined;
+  /** Idle connections are closed after this time. Default: `limits.handshakeTimeoutMs`. */
+  readonly silenceMsMax?: number | undefined;
+  /** Receives an event for each connection that is closed because it exceeds a limit. */
+  readonly observer?: Observer | undefined;
+}
+
+/**
+ * Health checks and metrics for clients without a certificate, such as kubelets: `grpc.health.v1`,
+ * and `GET` of `/healthz`, `/readyz` and `/metrics`. It gives no access to the log.
+ */
+export class HealthServer {
+  /** Receives sockets through its event `connection`. */
+  readonly http: HttpServer;
+  readonly #options: HealthServerOptions;
+  readonly #grpc: Server;
+  readonly #originCheck: OriginCheck;
+  readonly #connections: GrpcConnections;
+  readonly #health = new Health(false, [STARTUP, ...READINESS, LIVENESS]);
+
+  constructor(options: HealthServerOptions) {
+    const { silenceMsMax = limits.handshakeTimeoutMs, observer } = options;
+    this.#options = options;
+    this.#originCheck = new OriginCheck(
+      options.origins ?? { allowedOrigins: [], allowedHosts: [] },
+    );
+    this.#health.setServing(true, [LIVENESS]);
+    this.#grpc = new Server({
+      "grpc.max_receive_message_length": limits.healthMessageBytesMax,
+      "grpc.max_concurrent_streams": limits.healthStreamsMax,
+      // The number of connections is small, so dead ones must not block a kubelet.
+      "grpc.keepalive_time_ms": silenceMsMax,
+      "grpc.keepalive_timeout_ms": silenceMsMax,
+      "grpc.enable_channelz": 0,
+    });
+    this.#health.addToServer(this.#grpc);
+    // A separate meter: the memory held for callers of other ports must not make a probe fail,
+    // because a healthy server would then be restarted.
+    const meter = new Meter({
+      bytesMax: limits.healthBytesMax,
+      callsBytesMax: limits.healthBytesMax,
+    });
+    this.#connections = new GrpcConnections({ observer, meter });
+    this.#connections.serve(this.#grpc);
+    const requestsAheadMax = limits.healthStreamsMax;
+    const connections = new HttpConnections({ requestsAheadMax, observer, meter });
+    this.http = createServer(
+      {
+        headersTimeout: silenceMsMax,
+        requestTimeout: silenceMsMax,
+        keepAliveTimeout: silenceMsMax,
+        connectionsCheckingInterval: silenceMsMax,
+      },
+      (request, response) => {
+        // Request bodies are ignored.
+        request.resume();
+        const isRead = request.method === "GET" || request.method === "HEAD";
+        const path = request.url?.split("?")[0] ?? "";
+        connections.take(request, response, (open) => {
+          void this.#answer(isRead ? path : "", request, response, open);
+        });
+      },
+    );
+  }
+
+  /** Accepts a connection whose first bytes are HTTP/2's preface. */
+  accept(socket: Duplex): void {
+    this.#connections.accept(socket);
+  }
+
+  /** The log is open and the ports are listening. */
+  setStarted(): void {
+    this.#health.setServing(true, [STARTUP]);
+  }
+
+  setReady(isReady: boolean): void {
+    this.#health.setServing(isReady, READINESS);
+  }
+
+  /** Closes all connections at once. */
+  close(): void {
+    this.#health.close();
+    this.#connections.close();
+    this.#grpc.forceShutdown();
+    this.http.closeAllConnections();
+  }
+
+  async #answer(
+    path: string,
+    request: IncomingMessage,
+    response: ServerResponse,
+    open: OpenRequest,
+  ): Promise<void> {
+    response.setHeader("cache-control", "no-store");
+    response.setHeader("content-type", "application/json");
+    const { readiness, metrics } = this.#options;
+    const end = (status: number, body: string): void => {
+      response.statusCode = status;
+      open.holdAnswer(body.length);
+      response.end(body);
+    };
+    try {
+      const purpose = path === "/metrics" ? "other" : "health-check";
+      this.#originCheck.admit(request, purpose, open.socket);
+    } catch (error) {
+      end(403, JSON.stringify({ status: ProglogError.from(error).message }));
+      return;
+    }
+    try {
+      if (path === "/healthz") end(200, '{"status":"ok"}');
+      else if (path === "/readyz") {
+        const answer = readiness();
+        const body = answer.ready ? { status: "ready" } : { status: answer.reason };
+        end(answer.ready ? 200 : 503, JSON.stringify(body));
+      } else if (path === "/metrics" && metrics !== undefined) {
+        const text = await metrics();
+        response.setHeader("content-type", PROMETHEUS_TYPE);
+        end(200, text);
+      } else end(404, '{"status":"only GET of /healthz, /readyz and /metrics is answered here"}');
+    } catch (error) {
+      end(500, JSON.stringify({ status: ProglogError.from(error).message }));
+    }
+  }
+}

@@ -1,0 +1,77 @@
+import { status } from "@grpc/grpc-js";
+import type {
+  sendUnaryData,
+  Server,
+  ServerUnaryCall,
+  ServerWritableStream,
+  ServiceDefinition,
+} from "@grpc/grpc-js";
+import { HEALTH_METHODS, LOG_SERVICE } from "#protocols/api";
+import type { HealthRequest, HealthStatus } from "#protocols/api";
+
+type CheckCall = ServerUnaryCall<HealthRequest, HealthStatus>;
+type WatchCall = ServerWritableStream<HealthRequest, HealthStatus>;
+
+/** The empty name is the whole server. */
+const SERVICES = ["", LOG_SERVICE];
+
+const UNKNOWN = Object.freeze({ service: "?" });
+
+/** Implements `grpc.health.v1.Health`. */
+export class Health {
+  readonly #watchers = new Set<WatchCall>();
+  readonly #statuses = new Map<string, HealthStatus>();
+
+  #isClosed = false;
+
+  /** `names`: all services that can be checked. */
+  constructor(serving: boolean, names: readonly string[] = SERVICES) {
+    this.setServing(serving, names);
+  }
+
+  /** Default: all services. */
+  setServing(serving: boolean, names: readonly string[] = [...this.#statuses.keys()]): void {
+    for (const name of names) this.#statuses.set(name, serving ? "SERVING" : "NOT_SERVING");
+    for (const call of this.#watchers) this.#sendStatus(call);
+  }
+
+  /** Ends all watches. */
+  close(): void {
+    this.#isClosed = true;
+    for (const call of this.#watchers) call.end();
+    this.#watchers.clear();
+  }
+
+  addToServer(server: Pick<Server, "addService">): void {
+    // The definitions lack the codecs that only a client needs.
+    server.addService(HEALTH_METHODS as unknown as ServiceDefinition, {
+      Check: (call: CheckCall, answer: sendUnaryData<HealthStatus>) => this.#check(call, answer),
+      Watch: (call: WatchCall) => this.#watch(call),
+      List: (_call: unknown, answer: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
+        answer(null, this.#statuses),
+    });
+  }
+
+  #check({ request: { service } }: CheckCall, answer: sendUnaryData<HealthStatus>): void {
+    const known = this.#statuses.get(service);
+    if (known !== undefined) answer(null, known);
+    else
+      answer({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
+  }
+
+  #watch(call: WatchCall): void {
+    // Clients without permissions can watch, for any length of time. Unknown names are not stored.
+    if (!this.#statuses.has(call.request.service)) call.request = UNKNOWN;
+    this.#sendStatus(call);
+    if (this.#isClosed) {
+      call.end();
+      return;
+    }
+    this.#watchers.add(call);
+    call.on("cancelled", () => this.#watchers.delete(call));
+  }
+
+  #sendStatus(call: WatchCall): void {
+    call.write(this.#statuses.get(call.request.service) ?? "SERVICE_UNKNOWN");
+  }
+}

@@ -1,0 +1,55 @@
+import { status as grpcStatus } from "@grpc/grpc-js";
+import type { ServerInterceptingCallInterface } from "@grpc/grpc-js";
+import { LOG_METHODS, toServiceError } from "#protocols/api";
+import { ProglogError, withFields } from "#base";
+import * as limits from "./limits.ts";
+
+type Call = ServerInterceptingCallInterface;
+type Status = Parameters<Call["sendStatus"]>[0];
+
+/** The error text of grpc-js for a message that exceeds the limit. */
+const REFUSED = /^Received message larger than max \((\d+) vs/;
+
+const { Produce, ProduceStream, ProduceGroups, ProduceBatches } = LOG_METHODS;
+const RECORDS: ReadonlySet<string> = new Set([
+  Produce.path,
+  ProduceStream.path,
+  ProduceGroups.path,
+]);
+
+/**
+ * Returns the same error for a message that is too long to be received as for a received message
+ * that is too large. grpc-js sends this status in its own call object, which only the first
+ * interceptor gets; later ones do not see the status. `onRefused` is called with it.
+ */
+export function explainRefusals(
+  call: Call,
+  path: string,
+  onRefused?: (status: Status) => void,
+): void {
+  if (!RECORDS.has(path) && path !== ProduceBatches.path) return;
+  const send = call.sendStatus.bind(call);
+  call.sendStatus = (status) => {
+    const bytes = REFUSED.exec(status.details)?.[1];
+    if (bytes === undefined) {
+      send(status);
+      return;
+    }
+    const refusal = withFields(toServiceError(tooLarge(path, bytes)), {
+      code: grpcStatus.INVALID_ARGUMENT,
+    });
+    onRefused?.(refusal);
+    send(refusal);
+  };
+}
+
+function tooLarge(path: string, bytes: string): ProglogError {
+  const isRecord = RECORDS.has(path);
+  const bytesMax = isRecord ? limits.recordBytesMax : limits.batchBytesMax;
+  return new ProglogError(
+    isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
+    `the message has ${bytes} bytes; a ${isRecord ? "record" : "batch"} may have at most ${bytesMax}`,
+    // In a stream, earlier messages may have been appended.
+    { details: { bytes, bytesMax: String(bytesMax) }, notAppended: path === Produce.path },
+  );
+}

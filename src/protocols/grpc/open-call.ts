@@ -1,0 +1,152 @@
+import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
+import type { Socket } from "node:net";
+import { LOG_METHODS } from "#protocols/api";
+import { headersCost, Holding } from "#server/service";
+import type { CallAccess } from "#server/service";
+import { isUnrepeatable } from "./connection.ts";
+import type { GrpcConnection } from "./connection.ts";
+
+/**
+ * The heap memory of the objects of HTTP/2, grpc-js and this server for one call, without headers.
+ * Measured with typical headers: 5.7 KB, and 4.5 KB outside of the heap.
+ */
+const CALL_BYTES = 3_700;
+
+/** A gRPC call from its headers to the end of its stream, and the memory held for it. */
+export class OpenCall extends Holding {
+  readonly connection: GrpcConnection;
+  readonly stream: ServerHttp2Stream;
+  /** The connection must stay open until the end of this call. */
+  readonly isAwaited: boolean;
+  /** Checks the topics and groups that its messages name; undefined without access control. */
+  access: CallAccess | undefined;
+  readonly #requests: RequestMeter;
+
+  constructor(
+    connection: GrpcConnection,
+    stream: ServerHttp2Stream,
+    path: string,
+    rawHeaders: readonly string[],
+  ) {
+    super(connection.account, CALL_BYTES + headersCost(rawHeaders));
+    this.connection = connection;
+    this.stream = stream;
+    this.isAwaited = connection.begin(isUnrepeatable(path));
+    this.#requests = new RequestMeter(path);
+  }
+
+  /** Counts a chunk of a request. */
+  received(chunk: Buffer): void {
+    this.connection.received(chunk.length);
+    this.hold(this.#requests.take(chunk));
+  }
+}
+
+interface Call {
+  getHost(): string;
+}
+
+/**
+ * Attaches the call to its headers, so that `openCallOf` finds it. grpc-js gives handlers neither
+ * the stream nor the session, and an address is not unique: a client may use the same local port
+ * for connections to two ports of this server. Handlers can read the header `:authority`, which is
+ * not used otherwise.
+ */
+export function attachCall(headers: IncomingHttpHeaders, call: OpenCall): void {
+  headers[":authority"] = call as unknown as string;
+}
+
+/**
+ * Undefined if a later version of grpc-js no longer passes the header. The call is then not
+ * counted.
+ */
+export function openCallOf(call: Call): OpenCall | undefined {
+  const attached = call.getHost() as unknown;
+  return attached instanceof OpenCall ? attached : undefined;
+}
+
+/** The name of the call's client; empty without a gate. */
+export function subjectOf(call: Call): string {
+  return openCallOf(call)?.connection.caller?.subject ?? "";
+}
+
+/** Runs `make` when the call's connection has room for the answer. */
+export async function inRoomOf<T>(
+  call: Call,
+  signal: () => AbortSignal,
+  make: () => Promise<T>,
+): Promise<T> {
+  const open = openCallOf(call);
+  return open === undefined ? make() : open.connection.answers.run(signal, make);
+}
+
+/** The local port of the call's connection. */
+export function localPortOf(call: Call): number | undefined {
+  return (openCallOf(call)?.connection.socket as Partial<Socket> | undefined)?.localPort;
+}
+
+/**
+ * The prefix of each message: one byte for compression, and the length in four bytes, big-endian.
+ */
+const PREFIX_BYTES = 5;
+
+/** Methods with a stream of requests, whose messages are processed one by one. */
+const FED: ReadonlySet<string> = new Set(
+  Object.values(LOG_METHODS)
+    .filter(({ requestStream }) => requestStream)
+    .map(({ path }) => path),
+);
+
+/**
+ * A short request to the reflection service has a long answer, which grpc-js keeps until it is
+ * sent. So each byte of such a request counts this many times. Measured: 1.5 KB for 13 bytes.
+ */
+const REFLECTION = "/grpc.reflection.";
+const REFLECTION_WEIGHT = 128;
+
+/**
+ * The memory of one call's requests, in bytes. For a call with one request, this is everything
+ * received until the call ends. For a stream of requests, it is the message that is not complete
+ * yet.
+ */
+export class RequestMeter {
+  held = 0;
+  readonly #isFed: boolean;
+  readonly #weight: number;
+  /** Received bytes of the current prefix. */
+  #prefixBytes = 0;
+  /** The length of the current message, and how many of its bytes are missing. */
+  #length = 0;
+  #missing = 0;
+
+  constructor(path: string) {
+    this.#isFed = FED.has(path);
+    this.#weight = path.startsWith(REFLECTION) ? REFLECTION_WEIGHT : 1;
+  }
+
+  /** Counts a chunk. Returns the change of `held`. */
+  take(chunk: Buffer): number {
+    const before = this.held;
+    if (this.#isFed) this.#read(chunk);
+    else this.held += this.#weight * chunk.length;
+    return this.held - before;
+  }
+
+  #read(chunk: Buffer): void {
+    let at = 0;
+    while (at < chunk.length) {
+      if (this.#prefixBytes < PREFIX_BYTES) {
+        const byte = chunk[at++] as number;
+        this.#length = this.#prefixBytes === 0 ? 0 : this.#length * 256 + byte;
+        this.#missing = this.#length;
+        this.#prefixBytes += 1;
+      } else {
+        const taken = Math.min(this.#missing, chunk.length - at);
+        this.#missing -= taken;
+        at += taken;
+      }
+      if (this.#prefixBytes === PREFIX_BYTES && this.#missing === 0) this.#prefixBytes = 0;
+    }
+    this.held = this.#prefixBytes === 0 ? 0 : this.#length - this.#missing;
+  }
+}

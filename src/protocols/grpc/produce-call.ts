@@ -1,0 +1,184 @@
+import type { ServerDuplexStream } from "@grpc/grpc-js";
+import { ProglogError, Quota } from "#base";
+import { CallOrigin } from "./calls.ts";
+import type { StatusOf, SubjectAt } from "./calls.ts";
+import * as limits from "./limits.ts";
+import { openCallOf } from "./open-call.ts";
+import type { AppendCaller, ReadStream } from "./produce.ts";
+
+export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
+
+/** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
+export class InFlightBytes {
+  readonly #bytes = new Quota(limits.serverInFlightBytesMax);
+  /** The streams that are not read, by subject. */
+  readonly #held = new Map<string, Set<ProduceCall>>();
+
+  isFullFor(subject: string): boolean {
+    return !this.#bytes.admits(subject, 1);
+  }
+
+  add(subject: string, bytes: number): void {
+    this.#bytes.add(subject, bytes);
+  }
+
+  release(subject: string, bytes: number): void {
+    this.#bytes.add(subject, -bytes);
+    if (this.#held.size === 0) return;
+    for (const [waiting, calls] of [...this.#held]) {
+      if (this.isFullFor(waiting)) continue;
+      this.#held.delete(waiting);
+      for (const call of calls) call.readOrHold();
+    }
+  }
+
+  hold(subject: string, call: ProduceCall): void {
+    this.#held.set(subject, (this.#held.get(subject) ?? new Set<ProduceCall>()).add(call));
+  }
+
+  forget(subject: string, call: ProduceCall): void {
+    this.#held.get(subject)?.delete(call);
+  }
+}
+
+export interface ProduceCallOptions {
+  readonly inFlight: InFlightBytes;
+  readonly statusOf: StatusOf;
+  readonly subjectAt: SubjectAt;
+}
+
+/** The side of a stream that decides about the order of the answers, and about failures. */
+interface Receiver {
+  /** Tells the log which appends belong together, so that none is appended after a failed one. */
+  readonly stream?: ReadStream;
+  readonly onMessage: (message: Buffer) => void;
+  /** The client has ended its side of the stream. */
+  readonly onEnd: () => void;
+  readonly onClose: () => void;
+}
+
+/**
+ * The flow control and the end of a stream of appends. Reading pauses while too many messages are
+ * unanswered, or while the client does not read its answers.
+ */
+export class ProduceCall {
+  readonly caller: AppendCaller;
+  readonly #subject: string;
+  readonly #call: DuplexCall;
+  readonly #options: ProduceCallOptions;
+  readonly #receiver: Receiver;
+  #unanswered = 0;
+  #unansweredBytes = 0;
+  #isReading = true;
+  #peerReads = true;
+  /** `draining`: no more messages are read, and the received ones are still answered. */
+  #state: "open" | "draining" | "closed" = "open";
+
+  constructor(call: DuplexCall, options: ProduceCallOptions, receiver: Receiver) {
+    this.#call = call;
+    this.#options = options;
+    this.#receiver = receiver;
+    const origin = new CallOrigin(call, options.subjectAt);
+    this.#subject = origin.subject;
+    this.caller = { stream: receiver.stream, origin, access: openCallOf(call)?.access };
+    call.on("data", (message: Buffer) => {
+      if (this.isOpen) receiver.onMessage(message);
+    });
+    call.on("end", () => {
+      this.stopReading();
+      receiver.onEnd();
+    });
+    call.on("drain", () => {
+      this.#peerReads = true;
+      this.readOrHold();
+    });
+    call.on("cancelled", () => this.#close());
+    this.readOrHold();
+  }
+
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
+  get isClosed(): boolean {
+    return this.#state === "closed";
+  }
+
+  get isReading(): boolean {
+    return this.isOpen && this.#isReading;
+  }
+
+  get unanswered(): number {
+    return this.#unanswered;
+  }
+
+  /** Counts a message until `answer` for this stream, and until `release` for the server. */
+  count(bytes: number): void {
+    this.#unanswered += 1;
+    this.#unansweredBytes += bytes;
+    this.#options.inFlight.add(this.#subject, bytes);
+  }
+
+  /** The appends of a message have an outcome. Its answer may have to wait for earlier ones. */
+  release(bytes: number): void {
+    this.#options.inFlight.release(this.#subject, bytes);
+  }
+
+  /** Makes a message the next one to be read. Reading must have paused. */
+  putBack(message: Buffer): void {
+    this.#call.unshift(message);
+  }
+
+  /** Sends the answer to `count` messages of so many bytes. */
+  answer(bytes: number, answer: Buffer, count = 1): void {
+    this.#unanswered -= count;
+    this.#unansweredBytes -= bytes;
+    if (!this.#call.write(answer)) this.#peerReads = false;
+  }
+
+  /** Reads messages while there is memory for them. */
+  readOrHold(): void {
+    if (!this.isOpen) return;
+    const { inFlight } = this.#options;
+    const isHeld = inFlight.isFullFor(this.#subject);
+    if (isHeld) inFlight.hold(this.#subject, this);
+    // Reading resumes only after half of the limit is answered, so that it does not stop and start
+    // for each message.
+    const share = this.#isReading ? 1 : 0.5;
+    const hasRoom =
+      this.#unanswered < share * limits.streamInFlightMax &&
+      this.#unansweredBytes < share * limits.streamInFlightBytesMax &&
+      (this.caller.stream?.inflatedBytes ?? 0) < share * limits.streamInflatedBytesMax;
+    const isReading = hasRoom && this.#peerReads && !isHeld;
+    if (isReading === this.#isReading) return;
+    this.#isReading = isReading;
+    if (isReading) this.#call.resume();
+    else this.#call.pause();
+  }
+
+  stopReading(): void {
+    if (!this.isOpen) return;
+    this.#state = "draining";
+    this.#call.pause();
+  }
+
+  /** Ends the stream. `notAppended`: no message after the last answer is in the log. */
+  end(error: ProglogError | undefined, notAppended: boolean): void {
+    if (this.isClosed) return;
+    this.#close();
+    if (error === undefined) {
+      this.#call.end();
+      return;
+    }
+    const { code, message, details, cause } = error;
+    const reported = new ProglogError(code, message, { details, notAppended, cause });
+    this.#call.emit("error", this.#options.statusOf(reported, this.#call));
+  }
+
+  #close(): void {
+    if (this.isClosed) return;
+    this.#state = "closed";
+    this.#options.inFlight.forget(this.#subject, this);
+    this.#receiver.onClose();
+  }
+}

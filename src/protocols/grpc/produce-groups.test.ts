@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { collect, LogServer, produceRequest, take } from "../../../test/support/log-server.ts";
+import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { decodeProduceGroupResult, encodeProduceGroup } from "#protocols/api";
+import * as limits from "../api/limits.ts";
+import { ProglogError } from "#base";
+
+const group = (id: number, ...values: string[]): Buffer =>
+  encodeProduceGroup({ id, parts: values.map((value) => produceRequest(value)) });
+
+/** The error code of each request, or "" if it succeeded. */
+const codesOf = (message: Buffer | undefined): string[] =>
+  decodeProduceGroupResult(message ?? Buffer.alloc(0)).parts.map((part) =>
+    part instanceof ProglogError ? part.code : "",
+  );
+
+test("each request of a group has its own result, at its place", async () => {
+  await using server = await LogServer.start(new MemoryCommitLog());
+  const stream = server.client().bidirectional("ProduceGroups");
+  const parts = [produceRequest("a"), produceRequest("b", { log: "other" }), Buffer.of(1, 2, 3)];
+  stream.write(encodeProduceGroup({ id: 7, parts }));
+  const [message] = await take(stream, 1);
+  assert.equal(decodeProduceGroupResult(message as Buffer).id, 7);
+  assert.deepEqual(codesOf(message), ["", "UNKNOWN_LOG", "INVALID_ARGUMENT"]);
+  stream.write(encodeProduceGroup({ id: 8, parts: [] }));
+  assert.deepEqual(codesOf((await take(stream, 1))[0]), []);
+  stream.end();
+  assert.equal((await collect(stream)).error, undefined);
+});
+
+test("a server that shuts down answers what it has received, and says that nothing else was appended", async () => {
+  const log = new MemoryCommitLog({ autoCommit: false });
+  await using server = await LogServer.start(log);
+  const stream = server.client().bidirectional("ProduceGroups");
+  const answers = collect(stream);
+  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  stream.write(group(1, "a"));
+  await proposed;
+  const closing = server.grpc.drain();
+  log.commit();
+  const { messages, error } = await answers;
+  assert.deepEqual(messages.map(codesOf), [[""]]);
+  assert.deepEqual([error?.code, error?.notAppended], ["UNAVAILABLE", true]);
+  await closing;
+});
+
+test("a group that is malformed or has too many requests ends the stream and appends nothing", async () => {
+  const log = new MemoryCommitLog();
+  await using server = await LogServer.start(log);
+  const tooMany = encodeProduceGroup({
+    id: 1,
+    parts: Array.from({ length: limits.produceGroupMax + 1 }, () => produceRequest("a")),
+  });
+  for (const message of [tooMany, Buffer.from("garbage")]) {
+    const stream = server.client().bidirectional("ProduceGroups");
+    stream.write(message);
+    const { messages, error } = await collect(stream);
+    assert.equal(messages.length, 0);
+    assert.deepEqual([error?.code, error?.notAppended], ["INVALID_ARGUMENT", true]);
+  }
+  assert.equal(log.highWatermark, 0);
+});

@@ -1,0 +1,84 @@
+import { decodeProduceGroup, encodeProduceGroupResult } from "#protocols/api";
+import type { Group, ProduceResult } from "#protocols/api";
+import { ProglogError } from "#base";
+import { appendRecords, failureOf } from "#server/service";
+import type { Topics } from "#server/service";
+import { openCallOf } from "./open-call.ts";
+import { ProduceCall } from "./produce-call.ts";
+import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
+import { recordAppendOf } from "./produce.ts";
+
+export interface ProduceGroupsOptions extends ProduceCallOptions {
+  readonly topics: Topics;
+  readonly onClose: (stream: ProduceGroups) => void;
+}
+
+/**
+ * One stream of groups of appends. Every request is a separate append: it has no order relative to
+ * the others, and its failure does not end the stream. A group is answered when all of its requests
+ * are.
+ *
+ * The stream ends only after every received group is answered. So when the stream ends, the client
+ * knows that nothing else was appended.
+ */
+export class ProduceGroups {
+  readonly #grpcCall: DuplexCall;
+  readonly #call: ProduceCall;
+  readonly #options: ProduceGroupsOptions;
+  /** Why the server has stopped reading groups; undefined if the client has ended the stream. */
+  #error: ProglogError | undefined;
+
+  constructor(call: DuplexCall, options: ProduceGroupsOptions) {
+    this.#grpcCall = call;
+    this.#options = options;
+    this.#call = new ProduceCall(call, options, {
+      onMessage: (message) => this.#receive(message),
+      onEnd: () => this.#endIfAnswered(),
+      onClose: () => options.onClose(this),
+    });
+  }
+
+  /** Stops reading groups. Received groups are still answered. */
+  stop(error: ProglogError): void {
+    if (!this.#call.isOpen) return;
+    this.#error = error;
+    this.#call.stopReading();
+    this.#endIfAnswered();
+  }
+
+  #receive(message: Buffer): void {
+    let group;
+    try {
+      group = decodeProduceGroup(message);
+    } catch (caught) {
+      this.stop(failureOf(caught));
+      return;
+    }
+    const { id, parts } = group;
+    openCallOf(this.#grpcCall)?.access?.beginRequest();
+    this.#call.count(message.length);
+    const { topics, statusOf } = this.#options;
+    const { access, origin } = this.#call.caller;
+    const appends = parts.map((request) => recordAppendOf(request, access, topics));
+    void appendRecords(topics, appends, origin).then((outcomes) => {
+      const results = outcomes.map((outcome) =>
+        outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
+      );
+      this.#answer(message.length, { id, parts: results });
+    });
+    this.#call.readOrHold();
+  }
+
+  #answer(bytes: number, result: Group<ProduceResult>): void {
+    this.#call.release(bytes);
+    if (this.#call.isClosed) return;
+    this.#call.answer(bytes, encodeProduceGroupResult(result));
+    if (this.#call.isOpen) this.#call.readOrHold();
+    else this.#endIfAnswered();
+  }
+
+  #endIfAnswered(): void {
+    // No other groups were read, so nothing else was appended.
+    if (this.#call.unanswered === 0) this.#call.end(this.#error, true);
+  }
+}

@@ -1,0 +1,180 @@
+import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "#protocols/api";
+import type { AppendAnswer, ProglogError } from "#base";
+import { failureOf, refusalOf } from "#server/service";
+import { ProduceCall } from "./produce-call.ts";
+import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
+import type { AppendMethod } from "./produce.ts";
+
+export interface ProduceStreamOptions extends ProduceCallOptions {
+  readonly appends: AppendMethod;
+  readonly onClose: (stream: ProduceStream) => void;
+}
+
+/** One request of a stream, from its arrival to its answer. */
+interface Slot {
+  readonly bytes: number;
+  answer: AppendAnswer | undefined;
+  error: ProglogError | undefined;
+  next: Slot | undefined;
+}
+
+/**
+ * One stream of appends. Requests are proposed as they arrive, and answered in order.
+ *
+ * After a failure no further request is proposed. The stream ends only when all proposed requests
+ * have an outcome, because only then is it known whether anything after the last answer is in the
+ * log. It ends with the error of the first unanswered request. `notAppended` is set if that request
+ * and all later ones were rejected.
+ *
+ * Requests that share a message are treated exactly like those that do not.
+ */
+export class ProduceStream {
+  readonly #call: ProduceCall;
+  readonly #appends: AppendMethod;
+  /** The unanswered requests, in order. */
+  #first: Slot | undefined;
+  #last: Slot | undefined;
+  #unsettled = 0;
+  #hasAnswered = false;
+  /** The client has sent several requests in a message, so it can read several answers in one. */
+  #joinsAnswers = false;
+  #willAnswer = false;
+
+  constructor(call: DuplexCall, options: ProduceStreamOptions) {
+    this.#appends = options.appends;
+    this.#call = new ProduceCall(call, options, {
+      stream: { inflatedBytes: 0 },
+      onMessage: (message) => this.#split(message),
+      onEnd: () => this.#answer(),
+      onClose: () => {
+        this.#first = undefined;
+        this.#last = undefined;
+        options.onClose(this);
+      },
+    });
+  }
+
+  /** Stops proposing requests. Proposed ones are still answered. */
+  stop(error: ProglogError): void {
+    if (this.#call.isOpen) this.#refuse(error, 0);
+  }
+
+  #split(message: Buffer): void {
+    let requests: Buffer[] | undefined;
+    try {
+      if (this.#appends.hasSeveral === true) requests = splitProduceBatchRequest(message);
+    } catch (caught) {
+      this.#refuse(refusalOf(caught), message.length);
+      return;
+    }
+    if (requests === undefined) {
+      this.#receive(message);
+      return;
+    }
+    this.#joinsAnswers = true;
+    for (const request of requests) {
+      this.#receive(request);
+      if (this.#call.isReading) continue;
+      // The stream is at a limit. What follows a request is a message of the same kind.
+      const rest = message.subarray(request.byteOffset + request.length - message.byteOffset);
+      if (this.#call.isOpen && rest.length > 0) this.#call.putBack(rest);
+      return;
+    }
+  }
+
+  #receive(request: Buffer): void {
+    let proposed: Promise<AppendAnswer>;
+    try {
+      proposed = this.#appends.propose(request, this.#call.caller);
+    } catch (caught) {
+      this.#refuse(failureOf(caught), request.length);
+      return;
+    }
+    const slot = this.#enter(request.length);
+    this.#unsettled += 1;
+    proposed.then(
+      (answer) => {
+        slot.answer = answer;
+        this.#settle(slot);
+      },
+      (caught: unknown) => {
+        slot.error = failureOf(caught);
+        this.#call.stopReading();
+        this.#settle(slot);
+      },
+    );
+    this.#call.readOrHold();
+  }
+
+  #enter(bytes: number): Slot {
+    const slot: Slot = { bytes, answer: undefined, error: undefined, next: undefined };
+    if (this.#last === undefined) this.#first = slot;
+    else this.#last.next = slot;
+    this.#last = slot;
+    this.#call.count(bytes);
+    return slot;
+  }
+
+  /** Adds a request that was never proposed at its place in the order. */
+  #refuse(error: ProglogError, bytes: number): void {
+    this.#enter(bytes).error = error;
+    this.#call.release(bytes);
+    this.#call.stopReading();
+    this.#answer();
+  }
+
+  #settle(slot: Slot): void {
+    this.#unsettled -= 1;
+    this.#call.release(slot.bytes);
+    if (slot !== this.#first && this.#unsettled > 0) return;
+    if (this.#joinsAnswers) this.#answerSoon();
+    else this.#answer();
+  }
+
+  /** Answers after all requests of the same commit have their outcome. */
+  #answerSoon(): void {
+    if (this.#willAnswer) return;
+    this.#willAnswer = true;
+    process.nextTick(() => {
+      this.#willAnswer = false;
+      this.#answer();
+    });
+  }
+
+  /** Sends the answers that are next in order. Ends the stream if all requests have an outcome. */
+  #answer(): void {
+    if (this.#call.isClosed) return;
+    const joined: Buffer[] = [];
+    let joinedBytes = 0;
+    while (this.#first?.answer !== undefined) {
+      const { answer, bytes, next } = this.#first;
+      // An answered slot in the old generation would keep all later ones alive.
+      this.#first.next = undefined;
+      this.#first = next;
+      if (next === undefined) this.#last = undefined;
+      if (this.#joinsAnswers) {
+        joined.push(this.#appends.encode(answer));
+        joinedBytes += bytes;
+      } else {
+        this.#send(bytes, this.#appends.encode(answer), 1);
+      }
+    }
+    if (joined.length > 0) this.#send(joinedBytes, encodeSeveral(joined), joined.length);
+    if (this.#call.isOpen) this.#call.readOrHold();
+    else if (this.#unsettled === 0) this.#end();
+  }
+
+  #send(requestBytes: number, message: Buffer, count: number): void {
+    const isOffer = this.#appends.hasSeveral === true && !this.#hasAnswered;
+    this.#hasAnswered = true;
+    this.#call.answer(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
+  }
+
+  #end(): void {
+    let notAppended = true;
+    for (let slot = this.#first; slot !== undefined; slot = slot.next) {
+      if (slot.error?.notAppended !== true) notAppended = false;
+    }
+    this.#call.end(this.#first?.error, notAppended);
+  }
+}

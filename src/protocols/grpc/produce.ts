@@ -1,0 +1,119 @@
+import {
+  decodeProduceBatchRequest,
+  decodeProduceRequest,
+  encodeProduceBatchResponse,
+  encodeProduceResponse,
+} from "#protocols/api";
+import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
+import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
+import { appendRecord, refusalOf, targetOf } from "#server/service";
+import type { Access, RecordAppend, Topics } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** A stream of appends, with the state of its reader. */
+export interface ReadStream extends AppendStream {
+  /** The decompressed size of its unanswered compressed batches, as their gzip trailers claim. */
+  inflatedBytes: number;
+}
+
+/** The context of an append from its call. */
+export interface AppendCaller extends Pick<AppendOptions, "span" | "origin"> {
+  readonly stream?: ReadStream | undefined;
+  readonly access?: Access;
+}
+
+/** One kind of append request: how to decode and propose it, and how to encode its answer. */
+export interface AppendMethod {
+  /**
+   * Rejects or throws with `notAppended` if the request is invalid. There is no signal, because a
+   * proposed append continues when its caller disconnects.
+   */
+  propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
+  encode(answer: AppendAnswer): Buffer;
+  /** Whether a message of a stream can have `several` requests or answers. */
+  readonly hasSeveral?: boolean;
+}
+
+export function recordAppends(topics: Topics): AppendMethod {
+  return {
+    propose: (request, { stream, span, origin, access }) => {
+      const append = recordAppendOf(request, access, topics);
+      if (append instanceof ProglogError) throw append;
+      const { record, to, expectedOffset, stamp } = append;
+      return appendRecord(topics, record, { to, expectedOffset, stamp, stream, span, origin });
+    },
+    encode: encodeProduceResponse,
+  };
+}
+
+/** The append that a ProduceRequest asks for, or the reason to refuse it. */
+export function recordAppendOf(
+  request: Uint8Array,
+  access: Access,
+  topics: Topics,
+): RecordAppend | ProglogError {
+  try {
+    const decoded = decodeProduceRequest(request);
+    const { record, expectedOffset, stamp } = decoded;
+    return { record, to: targetOf(decoded, access, topics), expectedOffset, stamp };
+  } catch (caught) {
+    return refusalOf(caught);
+  }
+}
+
+export function batchAppends(topics: Topics): AppendMethod {
+  return {
+    propose: (request, { stream, span, origin, access }) => {
+      const { decoded, to } = refusing(() => {
+        const decoded = decodeProduceBatchRequest(request);
+        checkBatchSize(decoded.batch);
+        return { decoded, to: targetOf(decoded, access, topics) };
+      });
+      const { batch, expectedOffset } = decoded;
+      // This is a view of a buffer that grpc-js made for this message only, so the log may take
+      // ownership.
+      const answer = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
+      if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return answer;
+      return countingInflated(batch, stream, answer);
+    },
+    encode: encodeProduceBatchResponse,
+    hasSeveral: true,
+  };
+}
+
+/**
+ * Counts the batch while it is decompressed. Reading pauses at a limit; otherwise the log would
+ * reject batches.
+ */
+async function countingInflated(
+  batch: Uint8Array,
+  stream: ReadStream,
+  answer: Promise<AppendAnswer>,
+): Promise<AppendAnswer> {
+  const bytes = Math.min(claimedInflatedBytes(batch), limits.inflatedBatchBytesMax);
+  stream.inflatedBytes += bytes;
+  try {
+    return await answer;
+  } finally {
+    stream.inflatedBytes -= bytes;
+  }
+}
+
+function checkBatchSize(batch: Uint8Array): void {
+  if (batch.length <= limits.batchBytesMax) return;
+  throw new ProglogError(
+    "BATCH_TOO_LARGE",
+    `the batch has ${batch.length} bytes; at most ${limits.batchBytesMax} are allowed`,
+    {
+      details: { bytes: String(batch.length), bytesMax: String(limits.batchBytesMax) },
+    },
+  );
+}
+
+function refusing<T>(check: () => T): T {
+  try {
+    return check();
+  } catch (caught) {
+    throw refusalOf(caught);
+  }
+}

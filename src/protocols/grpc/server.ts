@@ -1,0 +1,221 @@
+import type { Http2Server } from "node:http2";
+import type { Duplex } from "node:stream";
+import { Server } from "@grpc/grpc-js";
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
+import { ProglogError, silentObserver } from "#base";
+import type { CallObserver, Observer, ServerStatus } from "#base";
+import type { StreamReceiver } from "#protocols/http";
+import { serversFrom, WorkCalls } from "#server/service";
+import type {
+  BackupControl,
+  ClusterControl,
+  Gate,
+  Meter,
+  ExternalPort,
+  Tails,
+  WorkControl,
+} from "#server/service";
+import { authorizing } from "./authorization.ts";
+import { BackupService } from "./backup-service.ts";
+import { ClusterService } from "./cluster-service.ts";
+import { coalescing } from "./coalescing-call.ts";
+import { GrpcConnections } from "./connections.ts";
+import { Health } from "./health.ts";
+import * as limits from "./limits.ts";
+import { LogService } from "./log-service.ts";
+import { localPortOf, openCallOf } from "./open-call.ts";
+import { addReflection } from "./reflection.ts";
+import { watching } from "./watched-call.ts";
+
+export interface GrpcServerOptions {
+  /** Shared with the HTTP gateway of the same log. */
+  readonly tails: Tails;
+  /** Receives internal errors of calls, and closed connections. */
+  readonly observer?: Observer;
+  /** Receives every call, including rejected ones. Default: none. */
+  readonly calls?: CallObserver | undefined;
+  /** The name of this server in the log's list of servers. */
+  readonly name?: string | undefined;
+  /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
+  readonly control?: ClusterControl | undefined;
+  /** The answer to `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
+  readonly status?: (() => Promise<ServerStatus>) | undefined;
+  /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
+  readonly backups?: BackupControl | undefined;
+  /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
+  readonly work?: WorkControl | undefined;
+  /** Checks permissions. Default: every caller may call everything. */
+  readonly gate?: Gate | undefined;
+  /** The port for clients outside the network. Default: all clients are inside. */
+  readonly external?: ExternalPort | undefined;
+  /** Counts the memory held for callers. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+  /** Answers requests that are not gRPC, on the same connections. Default: they get status 415. */
+  readonly http?: StreamReceiver | undefined;
+}
+
+/**
+ * All gRPC services of one log. It does not listen itself: the server's port passes connections to
+ * `accept`, plain or already decrypted.
+ */
+export class GrpcServer implements AsyncDisposable {
+  readonly #server: Server;
+  readonly #methods = new Set<string>();
+  readonly #tails: Tails;
+  readonly #service: LogService;
+  readonly #cluster: ClusterService | undefined;
+  readonly #backups: BackupService | undefined;
+  readonly #health = new Health(true);
+  readonly #connections: GrpcConnections;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: GrpcServerOptions) {
+    const { gate, observer, meter, http, name = "" } = options;
+    this.#tails = options.tails;
+    this.#connections = new GrpcConnections({ gate, observer, meter, http });
+    this.#service = new LogService(options.tails, {
+      observer: observer ?? silentObserver,
+      subjectAt: (call) => openCallOf(call)?.connection.caller?.subject ?? "",
+      name,
+      work: new WorkCalls(options),
+      serversAt: (call) =>
+        serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
+    });
+    this.#server = new Server({
+      "grpc.max_receive_message_length": limits.grpcMessageBytesMax,
+      "grpc.max_concurrent_streams": limits.connectionStreamsMax,
+      "grpc.keepalive_time_ms": limits.keepaliveIntervalMs,
+      "grpc.keepalive_timeout_ms": limits.keepaliveTimeoutMs,
+      // Channelz costs two objects per call and is not used.
+      "grpc.enable_channelz": 0,
+      interceptors: [
+        ...(options.calls === undefined ? [] : [watching(options.calls)]),
+        coalescing(this.#connections),
+        // The last interceptor before the handlers, so that the others also see its rejections.
+        ...(gate === undefined ? [] : [authorizing(gate, this.#connections)]),
+      ],
+    });
+    const services = this.#services();
+    services.addService(LOG_METHODS, { ...this.#service.handlers() });
+    if (options.control !== undefined) {
+      const events = observer ?? silentObserver;
+      const { control, status, tails } = options;
+      this.#cluster = new ClusterService({ topics: tails.topics, control, status }, events);
+      services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
+    }
+    if (options.backups !== undefined) {
+      this.#backups = new BackupService(options.backups, observer ?? silentObserver);
+      services.addService(BACKUP_METHODS, this.#backups.handlers());
+    }
+    this.#health.addToServer(services);
+    addReflection(services);
+    this.#connections.serve(this.#server);
+    widenWindows(this.#server);
+  }
+
+  /** The paths of all methods. */
+  get methods(): readonly string[] {
+    return [...this.#methods];
+  }
+
+  /** Serves a connection whose first bytes are HTTP/2's preface. */
+  accept(socket: Duplex): void {
+    if (this.#closing !== undefined) {
+      // After its shutdown grpc-js would accept the connection and never answer.
+      socket.destroy();
+      return;
+    }
+    this.#connections.accept(socket);
+  }
+
+  /** Closes a connection without calls, so that a new one can take its place. */
+  closeUnused(): void {
+    this.#connections.closeUnused();
+  }
+
+  /** Sets the result of health checks. */
+  setServing(serving: boolean): void {
+    this.#health.setServing(serving);
+  }
+
+  /**
+   * Shuts down: rejects new calls, ends streams that follow the log, and answers open requests.
+   * After `timeoutMs` it closes the remaining connections.
+   */
+  drain(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+    this.#closing ??= this.#drain(timeoutMs);
+    return this.#closing;
+  }
+
+  /** Closes all connections at once. */
+  async close(): Promise<void> {
+    const drained = this.drain(0);
+    this.#cut();
+    await drained;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Adds services to the grpc-js server, and records their methods. */
+  #services(): Pick<Server, "addService"> {
+    return {
+      addService: (definition, handlers) => {
+        for (const { path } of Object.values(definition)) this.#methods.add(path);
+        this.#server.addService(definition, handlers);
+      },
+    };
+  }
+
+  /** Without channelz, `forceShutdown` of grpc-js does not know the sessions. */
+  #cut(): void {
+    this.#connections.cut();
+  }
+
+  async #drain(timeoutMs: number): Promise<void> {
+    const shutdownError = new ProglogError("UNAVAILABLE", "the server is shutting down", {
+      notAppended: true,
+    });
+    this.#health.setServing(false);
+    this.#health.close();
+    this.#service.stop(shutdownError);
+    this.#cluster?.stop(shutdownError);
+    this.#backups?.stop(shutdownError);
+    this.#tails.close(shutdownError);
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(() => {
+        this.#cut();
+        resolve();
+      }, timeoutMs);
+      void this.#connections.dismiss().then(() => {
+        clearTimeout(timer);
+        resolve();
+      });
+    });
+    // All connections are closed; this frees the remaining state of grpc-js.
+    this.#server.forceShutdown();
+    this.#connections.close();
+  }
+}
+
+/**
+ * Sets the flow-control window of each stream and connection to `limits.serverWindowBytes`. HTTP/2
+ * starts with 64 KiB. A producer's batch is larger, so it would wait several times for the server
+ * to read.
+ *
+ * grpc-js has this setting only for clients, so this function uses a private field. It does nothing
+ * if a later version does not have the field. Call it after the servers are created and before the
+ * first connection.
+ */
+export function widenWindows(server: Server): void {
+  const { http2Servers } = server as unknown as Inside;
+  for (const http2 of http2Servers?.keys() ?? []) {
+    http2.updateSettings({ initialWindowSize: limits.serverWindowBytes });
+    http2.on("session", (session) => session.setLocalWindowSize(limits.serverWindowBytes));
+  }
+}
+
+interface Inside {
+  readonly http2Servers?: ReadonlyMap<Http2Server, unknown>;
+}

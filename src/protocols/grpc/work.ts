@@ -1,0 +1,106 @@
+/** The calls of workers: `Work`, and `WorkStream`. */
+import { decodeWorkRequest, encodeWorkResponse } from "#protocols/api";
+import type { ProglogError } from "#base";
+import { failureOf } from "#server/service";
+import type { WorkCalls } from "#server/service";
+import { counted, lazySignalOf } from "./calls.ts";
+import type { StatusOf, UnaryCall } from "./calls.ts";
+import { openCallOf } from "./open-call.ts";
+import type { DuplexCall } from "./produce-call.ts";
+
+export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
+  const open = openCallOf(call);
+  return work.answer(decodeWorkRequest(request), {
+    access: open?.access,
+    signal: lazySignalOf(call),
+    holding: open,
+    room: open?.connection.answers,
+    encode: (response) => counted(call, encodeWorkResponse(response)),
+  });
+}
+
+export interface WorkStreamOptions {
+  readonly work: WorkCalls;
+  readonly statusOf: StatusOf;
+  readonly onClose: (stream: WorkStream) => void;
+}
+
+/**
+ * Calls of `Work`, one after the other. The next request is read when the answer is sent, so a stream
+ * holds as much memory as one call. An error ends the stream.
+ */
+export class WorkStream {
+  readonly #call: DuplexCall;
+  readonly #options: WorkStreamOptions;
+  readonly #signal: () => AbortSignal;
+  #isAnswering = false;
+  /** Set when no further request is read. Without an error, the client has ended the stream. */
+  #ending: { readonly error?: ProglogError } | undefined;
+  #isClosed = false;
+
+  constructor(call: DuplexCall, options: WorkStreamOptions) {
+    this.#call = call;
+    this.#options = options;
+    this.#signal = lazySignalOf(call);
+    call.on("data", (request: Buffer) => {
+      if (this.#ending === undefined) void this.#serve(request);
+    });
+    call.on("end", () => this.#end({}));
+    call.on("cancelled", () => this.#close());
+  }
+
+  /** A request that has begun is still answered. */
+  stop(error: ProglogError): void {
+    this.#end({ error });
+  }
+
+  async #serve(request: Buffer): Promise<void> {
+    const call = this.#call;
+    const open = openCallOf(call);
+    let [heldBytes, answerBytes] = [0, 0];
+    const hold = (bytes: number): void => {
+      heldBytes += bytes;
+      open?.hold(bytes);
+    };
+    this.#isAnswering = true;
+    call.pause();
+    hold(request.length);
+    open?.access?.beginRequest();
+    try {
+      const answer = await this.#options.work.answer(decodeWorkRequest(request), {
+        access: open?.access,
+        signal: this.#signal,
+        holding: { hold },
+        room: open?.connection.answers,
+        encode: (response) => {
+          const bytes = encodeWorkResponse(response);
+          answerBytes = bytes.length;
+          open?.holdAnswer(answerBytes);
+          return bytes;
+        },
+      });
+      if (!this.#isClosed) await new Promise((resolve) => call.write(answer, resolve));
+    } catch (caught) {
+      this.#ending = { error: failureOf(caught) };
+    }
+    open?.hold(-heldBytes);
+    open?.holdAnswer(-answerBytes);
+    this.#isAnswering = false;
+    if (this.#ending === undefined) call.resume();
+    else this.#end(this.#ending);
+  }
+
+  #end(ending: { readonly error?: ProglogError }): void {
+    const { error } = (this.#ending ??= ending);
+    if (this.#isAnswering || this.#isClosed) return;
+    this.#close();
+    if (error === undefined) this.#call.end();
+    else this.#call.emit("error", this.#options.statusOf(error, this.#call));
+  }
+
+  #close(): void {
+    this.#ending ??= {};
+    this.#isClosed = true;
+    this.#options.onClose(this);
+  }
+}

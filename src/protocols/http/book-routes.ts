@@ -1,0 +1,139 @@
+/**
+ * `POST /` and `GET /`: one record, as in the first chapter of Travis Jeffery's "Distributed
+ * Services with Go". The record is the JSON form of the message `Record` in
+ * `proto/log/v1/log.proto`: bytes are base64, and names may be in camel case.
+ */
+import {
+  asObject,
+  asWholeNumber,
+  decodeBase64,
+  describe,
+  encodeBase64,
+  fieldOf,
+  parseJson,
+  readHeaderKey,
+  reportUnknownFields,
+} from "#protocols/api";
+import type { JsonObject } from "#protocols/api";
+import { invalid, type RecordCursor, type RecordHeader, type RecordInput } from "#base";
+import { readRecord, tailsOf } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { JSON_TYPE, readQuery } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+
+const BODY_FIELDS: ReadonlySet<string> = new Set(["record"]);
+/** The book's clients send `offset`, `term` and `type` too, which the log assigns. */
+const RECORD_FIELDS: ReadonlySet<string> = new Set([
+  "value",
+  "key",
+  "headers",
+  "timestamp_ms",
+  "timestampMs",
+  "offset",
+  "term",
+  "type",
+]);
+const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
+
+/**
+ * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores
+ * unknown fields, so they are only named, in `warnings`.
+ */
+export async function produceOne(context: GatewayContext, exchange: Exchange): Promise<void> {
+  readQuery(exchange.search, []);
+  const body = await exchange.readBody("RECORD_TOO_LARGE");
+  const warnings: string[] = [];
+  const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax), warnings);
+  exchange.proposed = true;
+  const { signal, origin, call } = exchange;
+  const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
+  if (warnings.length > 0) exchange.json(200, { offset: baseOffset, warnings });
+  else exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
+}
+
+/** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
+export async function consumeOne(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const inQuery = readQuery(exchange.search, ["offset"]).get("offset");
+  const body = await exchange.readBody("RECORD_TOO_LARGE");
+  if (inQuery !== undefined && body.length > 0) {
+    throw invalid("the offset is given in the query and in the body: give it once");
+  }
+  if (inQuery === undefined && body.length === 0) {
+    throw invalid('the offset is missing: send the body {"offset":0}, or request /?offset=0');
+  }
+  const offset = asWholeNumber(
+    inQuery ??
+      fieldOf(asObject(parseJson(body, context.limits.jsonDepthMax), "the body"), "offset"),
+    "offset",
+  );
+  const { span } = exchange.call;
+  const json = await readRecord(
+    await tailsOf(context.tails, { log: "" }, undefined, () => exchange.signal),
+    offset,
+    () => exchange.signal,
+    encodeBookRecord,
+    { subject: exchange.subject, span },
+  );
+  exchange.throwIfRevoked();
+  exchange.answer(200, JSON_TYPE, json);
+}
+
+function readBookRecord(json: unknown, warnings: string[]): RecordInput {
+  const body = asObject(json, "the body");
+  const record = asObject(fieldOf(body, "record"), '"record"');
+  reportUnknownFields(body, BODY_FIELDS, "the body", warnings);
+  reportUnknownFields(record, RECORD_FIELDS, '"record"', warnings);
+  // An empty record may be `{}`. A record that has other fields but no value probably has a
+  // misspelled name.
+  if (Object.keys(record).length === 0) return { value: new Uint8Array() };
+  const value = readBytes(record, "value", "");
+  if (value === undefined)
+    throw invalid('"value" is missing: it must be the record\'s bytes as base64');
+  const timestamp = fieldOf(record, "timestamp_ms") ?? fieldOf(record, "timestampMs");
+  return {
+    value,
+    key: readBytes(record, "key", ""),
+    headers: readHeaders(fieldOf(record, "headers"), warnings),
+    timestampMs: timestamp === undefined ? undefined : asWholeNumber(timestamp, "timestamp_ms"),
+  };
+}
+
+/** Undefined if the field is absent. */
+function readBytes(object: JsonObject, name: string, place: string): Uint8Array | null | undefined {
+  const text = fieldOf(object, name);
+  if (text === undefined || text === null) return text;
+  if (typeof text === "string") return decodeBase64(text, `${place}"${name}"`);
+  throw invalid(`${place}"${name}" must be bytes as base64, not ${describe(text)}`);
+}
+
+function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {
+  if (value === undefined || value === null) return undefined;
+  if (!Array.isArray(value)) throw invalid(`"headers" must be a list, not ${describe(value)}`);
+  return value.map((entry: unknown, index) => {
+    const place = `headers[${index}]`;
+    const header = asObject(entry, place);
+    reportUnknownFields(header, HEADER_FIELDS, place, warnings);
+    const bytes = readBytes(header, "value", `${place}: `);
+    return {
+      key: readHeaderKey(header, place),
+      value: bytes === undefined ? new Uint8Array() : bytes,
+    };
+  });
+}
+
+function encodeBookRecord(cursor: RecordCursor): string {
+  const key = cursor.key();
+  const headers = cursor.headerCount === 0 ? undefined : cursor.headers();
+  const record = {
+    value: encodeBytes(cursor.value()),
+    offset: cursor.offset,
+    // JSON omits undefined fields.
+    key: key === null ? undefined : encodeBytes(key),
+    headers: headers?.map((each) => ({ key: each.key, value: encodeBytes(each.value) })),
+  };
+  return `${JSON.stringify({ record })}\n`;
+}
+
+function encodeBytes(bytes: Uint8Array | null): string | null {
+  return bytes === null ? null : encodeBase64(bytes);
+}

@@ -1,0 +1,126 @@
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { reportLimit, silentObserver } from "#base";
+import type { Observer } from "#base";
+import { AnswerRoom, headersCost, Holding, processMeter } from "#server/service";
+import type { Account, Gate, Meter } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** The objects of Node and of this server for one request and its response. */
+const REQUEST_BYTES = 8 * 1024;
+
+export interface HttpConnectionsOptions {
+  /**
+   * Requests that a connection may send before earlier ones are answered. Default:
+   * `limits.httpRequestsAheadMax`.
+   */
+  readonly requestsAheadMax?: number | undefined;
+  readonly observer?: Observer | undefined;
+  /** Knows the subject for which a connection counts. */
+  readonly gate?: Gate | undefined;
+  /** Counts the memory held for callers. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+}
+
+/** A request, and the memory held for it until its response is closed. */
+export class OpenRequest extends Holding {
+  readonly answers: AnswerRoom;
+  /** The connection, which identifies the client. */
+  readonly socket: Duplex;
+
+  constructor(
+    account: Account,
+    answers: AnswerRoom,
+    request: IncomingMessage,
+    socket: Duplex = request.socket,
+  ) {
+    super(account, REQUEST_BYTES + headersCost(request.rawHeaders) + (request.url ?? "").length);
+    this.answers = answers;
+    this.socket = socket;
+  }
+}
+
+interface Connection {
+  readonly account: Account;
+  readonly answers: AnswerRoom;
+  /** The response to the newest request. */
+  last: ServerResponse | undefined;
+  waiting: number;
+}
+
+/**
+ * The connections of an HTTP server: the memory held for each, and the order of its requests.
+ * Pipelined requests are processed one after the other, as HTTP requires for requests that change
+ * something (RFC 9112, section 9.3.2). Node would start all of them at once, keep each answer until
+ * the earlier ones are sent, and report a disconnected client only to the first.
+ */
+export class HttpConnections {
+  readonly #requestsAheadMax: number;
+  readonly #observer: Observer;
+  readonly #meter: Meter;
+  readonly #gate: Gate | undefined;
+  readonly #bySocket = new WeakMap<Socket, Connection>();
+
+  constructor(options: HttpConnectionsOptions) {
+    this.#requestsAheadMax = options.requestsAheadMax ?? limits.httpRequestsAheadMax;
+    this.#observer = options.observer ?? silentObserver;
+    this.#gate = options.gate;
+    this.#meter = options.meter ?? processMeter();
+  }
+
+  /**
+   * Starts a request when the earlier ones are answered; never if the connection is closed before.
+   * If there is no memory for the request, `open.isRefused` is set. A pipelined request without
+   * memory closes the connection, because it could only be answered in its order.
+   */
+  take(
+    request: IncomingMessage,
+    response: ServerResponse,
+    begin: (open: OpenRequest) => void,
+  ): void {
+    const { socket } = request;
+    // One read of the socket may contain more requests after the one for which it was closed.
+    if (socket.destroyed) return;
+    const connection = this.#bySocket.get(socket) ?? this.#open(socket);
+    const { account, answers, last } = connection;
+    connection.last = response;
+    const open = new OpenRequest(account, answers, request);
+    // The headers may have exceeded the limit.
+    if (account.isClosed) return;
+    response.once("close", () => open.end());
+    // Node assigns the connection to one response at a time. It answers some invalid requests
+    // itself, without an event.
+    if (response.socket !== null || last === undefined || last.closed) {
+      begin(open);
+    } else if (open.isRefused || connection.waiting === this.#requestsAheadMax) {
+      account.close();
+      this.#cut(socket, "the client sends too many requests before it reads the answers");
+    } else {
+      connection.waiting += 1;
+      last.once("close", () => {
+        connection.waiting -= 1;
+        if (response.socket !== null) begin(open);
+      });
+    }
+  }
+
+  #open(socket: Socket): Connection {
+    const subject = this.#gate?.callerOf(socket).subject;
+    const account = this.#meter.open((reason) => {
+      reportLimit(this.#observer, "call_memory", subject);
+      this.#cut(socket, reason);
+    }, subject);
+    socket.once("close", () => account.close());
+    const connection = { account, answers: new AnswerRoom(account), last: undefined, waiting: 0 };
+    this.#bySocket.set(socket, connection);
+    return connection;
+  }
+
+  #cut(socket: Socket, reason: string): void {
+    if (socket.destroyed) return;
+    this.#observer.count("connections_cut_total");
+    this.#observer.log("warn", "connection.cut", { reason });
+    socket.destroy();
+  }
+}

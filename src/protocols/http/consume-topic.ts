@@ -1,0 +1,166 @@
+/** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
+import { asWholeNumber, quote } from "#protocols/api";
+import { invalid, offsetOutOfRange, withFields } from "#base";
+import { endOfRead, inPartition, isBehind } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { readFlag } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { tellOfHeldBack } from "./held-back.ts";
+import * as limits from "./limits.ts";
+import { offsetAt, readPosition, startIn } from "./position.ts";
+import type { Position } from "./position.ts";
+import type { StreamKind } from "./record-formats.ts";
+import { checkRoomInIds, LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
+import { partitionsIn, readTopic } from "./topics.ts";
+
+/** The parameters that a read of one partition has too. */
+export interface TopicRead {
+  readonly query: Query;
+  readonly kind: StreamKind;
+  readonly follow: boolean;
+  /** 0: no limit. */
+  readonly limit: number;
+  readonly lastEventId: string | string[] | undefined;
+}
+
+/** The same position in each partition, or an offset for each. */
+type Start = Position | readonly number[];
+
+/**
+ * `offset`, `min_offset` and event ids have one offset for each partition, joined by dots. A list can
+ * be shorter, because partitions may have been added since: these begin at their start.
+ */
+export async function consumeTopic(
+  context: GatewayContext,
+  exchange: Exchange,
+  { query, kind, follow, limit, lastEventId }: TopicRead,
+): Promise<void> {
+  const hasIds = (readFlag(query, "event_ids") ?? true) && kind === "sse";
+  const start = readStart(query);
+  const resumeAt = lastEventId ? readOffsets(String(lastEventId), "Last-Event-ID") : undefined;
+  const minOffsets = readMinOffsets(query);
+  const lists = [start, resumeAt, minOffsets];
+  const countMin = Math.max(1, ...lists.map((list) => (isOffsets(list) ? list.length : 0)));
+  const partitions = await partitionsIn(context, query, exchange, countMin);
+  if (hasIds) checkRoomInIds(partitions.length);
+  const topic = readTopic(query);
+  for (const log of partitions) {
+    const minOffset = minOffsets[log.partition];
+    if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
+    await context.tails.of(log).waitFor(minOffset, exchange.signal, exchange.subject);
+  }
+  const endOf = (log: PartitionReader): number =>
+    endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
+  const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange.signal);
+  let maxRecords = limit;
+  // For a client that resumes, the end of the log at its first request is unknown.
+  if (limit > 0 && resumeAt !== undefined && start !== "end") {
+    const first = await offsetsAt(partitions, start, endOf, exchange.signal);
+    for (const [at, offset] of offsets.entries()) {
+      maxRecords -= Math.max(0, offset - (first[at] as number));
+    }
+    if (maxRecords <= 0) {
+      exchange.empty(204);
+      return;
+    }
+  }
+  const ahead = (log: PartitionReader): number => endOf(log) - (offsets[log.partition] as number);
+  const hasRecords = (): boolean => partitions.some((log) => ahead(log) > 0);
+  if (!follow && (!hasRecords() || partitions.some((log) => ahead(log) < 0))) {
+    await context.topics.readBarrier(exchange.signal);
+  }
+  for (const log of partitions) {
+    const offset = offsets[log.partition] as number;
+    if (offset >= log.lowestOffset && (follow || offset <= log.highWatermark)) continue;
+    throw inPartition(offsetOutOfRange(offset, log), log.partition);
+  }
+  if (exchange.response.destroyed) return;
+  exchange.throwIfRevoked();
+  if (!follow && start !== "end") {
+    const ranges = partitions.map((log, at) => ({
+      log,
+      from: offsets[at] as number,
+      to: endOf(log),
+    }));
+    tellOfHeldBack(context, exchange, ranges, maxRecords);
+  }
+
+  const isHead = exchange.request.method === "HEAD";
+  if (isHead || (!follow && !hasRecords())) {
+    exchange.startStream(STREAM_TYPES[kind]);
+    if (kind === "sse" && !isHead) exchange.response.end(`id: ${LAST_OF_ALL}\n\n`);
+    else exchange.response.end();
+    return;
+  }
+  const endOffsets = follow ? undefined : partitions.map(endOf);
+  const { subject } = exchange;
+  const read = { subject, partitions, offsets, endOffsets, maxRecords };
+  sendStream(context, exchange, kind, (stream) => {
+    stream.followTopic(context.tails, read, hasIds);
+    if (hasIds && resumeAt === undefined && start === "end") stream.tellPlace(offsets.join("."));
+    stream.endsWith(LAST_OF_ALL);
+  });
+}
+
+/** `begin` can refuse the read, so the headers follow it. The gateway ends the listed streams when it closes. */
+export function sendStream(
+  context: GatewayContext,
+  exchange: Exchange,
+  kind: StreamKind,
+  begin: (stream: RecordStream) => void,
+): void {
+  const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
+    context.streams.delete(closed);
+  });
+  begin(stream);
+  context.streams.add(stream);
+  exchange.follows(stream);
+  exchange.startStream(STREAM_TYPES[kind]);
+}
+
+function isOffsets(start: Start | undefined): start is readonly number[] {
+  return Array.isArray(start);
+}
+
+function readStart(query: Query): Start {
+  const { name, text } = startIn(query);
+  const isList = name === "offset" || /^[\d.]+$/.test(text);
+  return isList ? readOffsets(text, name) : readPosition(text, name);
+}
+
+/** −1 stands for a partition of which the client needs no record. */
+function readMinOffsets(query: Query): readonly number[] {
+  const text = query.get("min_offset");
+  if (text === undefined) return [];
+  return split(text, "min_offset").map((part) =>
+    part === "-1" ? -1 : asWholeNumber(part, "min_offset"),
+  );
+}
+
+function readOffsets(text: string, name: string): readonly number[] {
+  return split(text, name).map((part) => asWholeNumber(part, name));
+}
+
+function split(text: string, name: string): string[] {
+  const parts = text.split(".");
+  if (parts.length <= limits.topicPartitionsMax && parts.every((part) => /^-?\d+$/.test(part))) {
+    return parts;
+  }
+  throw invalid(
+    `with partition=all, "${name}" must be one offset for each partition, joined by dots as in 7.0.12, not ${quote(text)}`,
+  );
+}
+
+/** One search at a time, so that a request holds the memory of one read. */
+async function offsetsAt(
+  partitions: readonly PartitionReader[],
+  start: Start,
+  endOf: (log: PartitionReader) => number,
+  signal: AbortSignal,
+): Promise<number[]> {
+  if (isOffsets(start)) return partitions.map((log) => start[log.partition] ?? log.lowestOffset);
+  const offsets: number[] = [];
+  for (const log of partitions) offsets.push(await offsetAt(log, start, endOf(log), signal));
+  return offsets;
+}

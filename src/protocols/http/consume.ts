@@ -1,0 +1,131 @@
+import { asWholeNumber } from "#protocols/api";
+import { invalid, offsetOutOfRange, withFields } from "#base";
+import { endOfRead, isBehind } from "#server/service";
+import type { PartitionReader, PartitionTails } from "#server/service";
+import { consumeTopic, sendStream } from "./consume-topic.ts";
+import type { GatewayContext } from "./context.ts";
+import { readFlag, readQuery } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { tellOfHeldBack } from "./held-back.ts";
+import { offsetAt, readPosition, startIn } from "./position.ts";
+import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
+import type { StreamKind } from "./record-formats.ts";
+import { namesAllPartitions, readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+
+const PARAMETERS = [
+  "offset",
+  "from",
+  "limit",
+  "follow",
+  "min_offset",
+  "event_ids",
+  ...TOPIC_PARAMETERS,
+];
+
+/**
+ * `GET /v1/records?offset=&from=&limit=&follow=&min_offset=`: records from an offset on, as NDJSON,
+ * or as server-sent events if the client accepts them. By default NDJSON ends at the last committed
+ * record, and events continue with new records, because an `EventSource` reconnects when a stream
+ * ends. With `min_offset`, the server first waits until it has that record.
+ */
+export async function consumeRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const { headers, method } = exchange.request;
+  const kind: StreamKind = headers.accept?.includes(STREAM_TYPES.sse) === true ? "sse" : "ndjson";
+  const query = readQuery(exchange.search, PARAMETERS);
+  const follow = readFlag(query, "follow") ?? kind === "sse";
+  const limit = readLimit(query);
+  const lastEventId = kind === "sse" ? headers["last-event-id"] : undefined;
+  if (lastEventId === LAST_OF_ALL) {
+    exchange.empty(204);
+    return;
+  }
+  if (namesAllPartitions(query)) {
+    await consumeTopic(context, exchange, { query, kind, follow, limit, lastEventId });
+    return;
+  }
+  if (query.has("event_ids")) throw invalid('"event_ids" needs partition=all');
+  const tails = await tailsIn(context, query, exchange);
+  const { log } = tails;
+  const resumeAt = readLastEventId(lastEventId);
+  const minOffset = readMinOffset(query);
+  const freshness = withFields(readTopic(query), { minOffset });
+  if (minOffset !== undefined && isBehind(log, freshness)) {
+    await tails.waitFor(minOffset, exchange.signal, exchange.subject);
+  }
+  // For a client that resumes, the end of the log at its first request is unknown.
+  const isFromEnd = query.get("from") === "end";
+  const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
+  const start = needsStart ? await readStart(log, query, endOfRead(log, freshness), exchange) : 0;
+  const offset = resumeAt ?? start;
+  const left = needsStart && limit > 0 ? Math.min(limit, start + limit - offset) : limit;
+  if (limit > 0 && left <= 0) {
+    // An `EventSource` that has received all records reconnects until it gets this status.
+    exchange.empty(204);
+    return;
+  }
+  if (!follow) await checkNotBeyondEnd(tails, offset, exchange);
+  const endOffset = follow ? Infinity : endOfRead(log, freshness);
+  if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
+  if (exchange.response.destroyed) return;
+  exchange.throwIfRevoked();
+  if (!follow && !isFromEnd) {
+    tellOfHeldBack(context, exchange, [{ log, from: offset, to: endOffset }], left);
+  }
+
+  if (method === "HEAD" || offset >= endOffset) {
+    exchange.startStream(STREAM_TYPES[kind]);
+    exchange.response.end();
+    return;
+  }
+  sendStream(context, exchange, kind, (stream) => {
+    stream.follow(tails, { subject: exchange.subject, offset, maxRecords: left, endOffset });
+    if (resumeAt === undefined && isFromEnd) stream.tellPlace(String(offset - 1));
+    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
+      stream.endsWith(LAST_OF_ALL);
+  });
+}
+
+function readMinOffset(query: Query): number | undefined {
+  const text = query.get("min_offset");
+  return text === undefined ? undefined : asWholeNumber(text, "min_offset");
+}
+
+/** 0: no limit. */
+function readLimit(query: Query): number {
+  const text = query.get("limit");
+  if (text === undefined) return 0;
+  const limit = asWholeNumber(text, "limit");
+  if (limit === 0) throw invalid('"limit" must be at least 1');
+  return limit;
+}
+
+/**
+ * The offset after the last event that the client received. The id -1 means before the first
+ * record.
+ */
+function readLastEventId(header: string | string[] | undefined): number | undefined {
+  if (header === undefined || header === "") return undefined;
+  if (header === "-1") return 0;
+  return asWholeNumber(header, "Last-Event-ID", Number.MAX_SAFE_INTEGER - 1) + 1;
+}
+
+async function readStart(
+  log: PartitionReader,
+  query: Query,
+  end: number,
+  exchange: Exchange,
+): Promise<number> {
+  const { name, text } = startIn(query);
+  if (name === "offset") return asWholeNumber(text, name);
+  return offsetAt(log, readPosition(text, name), end, exchange.signal);
+}
+
+/** Catches up if there is nothing to read: this server may be behind. */
+async function checkNotBeyondEnd(
+  { log, all }: PartitionTails,
+  offset: number,
+  exchange: Exchange,
+): Promise<void> {
+  if (offset >= log.stableOffset) await all.topics.readBarrier(exchange.signal);
+  if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);
+}

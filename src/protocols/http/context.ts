@@ -1,0 +1,67 @@
+import type { Clock, ProglogError, ServerStatus } from "#base";
+import type { ClusterControl, ExternalPort, Tails, Topics, WorkCalls } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** Whether this server can take requests; the reason is for operators. */
+export type Readiness = { readonly ready: true } | { readonly ready: false; reason: string };
+
+/** A stream that the gateway ends when it closes. */
+export interface OpenStream {
+  stop(error: ProglogError): void;
+}
+
+/** The dependencies of the gateway's handlers. */
+export interface GatewayContext {
+  readonly topics: Topics;
+  readonly tails: Tails;
+  readonly clock: Clock;
+  readonly limits: HttpLimits;
+  readonly streams: Set<OpenStream>;
+  readonly readiness: () => Readiness;
+  /** In the text format of Prometheus. */
+  readonly metrics: (() => string | Promise<string>) | undefined;
+  readonly status: (() => Promise<ServerStatus>) | undefined;
+  readonly external: ExternalPort | undefined;
+  /** Undefined if the log belongs to no cluster. */
+  readonly control: ClusterControl | undefined;
+  readonly work: WorkCalls;
+}
+
+/**
+ * The limits of the HTTP gateway. Tests and operators can change them; the defaults are in
+ * `limits.ts`.
+ */
+export interface HttpLimits {
+  readonly bodyBytesMax: number;
+  readonly headerBytesMax: number;
+  readonly jsonDepthMax: number;
+  /** Records in one `POST /v1/records`. */
+  readonly recordsMax: number;
+  /** Pipelined requests of one connection. */
+  readonly requestsAheadMax: number;
+  /** Bytes written to one stream and not yet sent. */
+  readonly streamBufferBytesMax: number;
+  readonly headersTimeoutMs: number;
+  readonly requestTimeoutMs: number;
+  readonly idleTimeoutMs: number;
+  readonly timeoutsCheckIntervalMs: number;
+  readonly lingerMs: number;
+  readonly lingerBytesMax: number;
+  readonly heartbeatMs: number;
+}
+
+export const HTTP_LIMITS: HttpLimits = Object.freeze({
+  bodyBytesMax: limits.httpBodyBytesMax,
+  headerBytesMax: limits.httpHeaderBytesMax,
+  jsonDepthMax: limits.jsonDepthMax,
+  recordsMax: limits.httpRecordsMax,
+  requestsAheadMax: limits.httpRequestsAheadMax,
+  streamBufferBytesMax: limits.streamBufferBytesMax,
+  headersTimeoutMs: limits.httpHeadersTimeoutMs,
+  requestTimeoutMs: limits.httpRequestTimeoutMs,
+  idleTimeoutMs: limits.httpIdleTimeoutMs,
+  timeoutsCheckIntervalMs: limits.httpTimeoutsCheckIntervalMs,
+  lingerMs: limits.httpLingerMs,
+  lingerBytesMax: limits.httpLingerBytesMax,
+  heartbeatMs: limits.sseHeartbeatMs,
+});

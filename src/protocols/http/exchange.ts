@@ -1,0 +1,368 @@
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
+import type { Http2ServerRequest } from "node:http2";
+import type { Socket } from "node:net";
+import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "#protocols/api";
+import { formatAddress, invalid, ProglogError } from "#base";
+import type {
+  AppendOrigin,
+  CallFacts,
+  CallKind,
+  CallObserver,
+  ObservedCall,
+  Observer,
+} from "#base";
+import { failureOf } from "#server/service";
+import type { CallAccess } from "#server/service";
+import { declaredLength } from "./body.ts";
+import type { BodyReader, TooLarge } from "./body.ts";
+import type { OpenRequest } from "./connections.ts";
+import type { HttpLimits, OpenStream } from "./context.ts";
+import * as limits from "./limits.ts";
+import { parseTarget } from "./origin.ts";
+import type { Headers } from "./origin.ts";
+
+export const JSON_TYPE = "application/json";
+
+/**
+ * An answer with status 401 must name an authentication scheme (RFC 9110, section 11.6.1). Clients
+ * authenticate with certificates, for which no scheme is registered.
+ */
+const CHALLENGE = 'ClientCertificate realm="proglog"';
+
+/** The state shared by all exchanges of a gateway. */
+export interface ExchangeHost {
+  readonly limits: HttpLimits;
+  readonly bodies: BodyReader;
+  readonly observer: Observer;
+  readonly calls: CallObserver;
+  kindOf(method: string, path: string): CallKind;
+  /** The server is shutting down: each connection closes after its current answer. */
+  readonly closing: boolean;
+}
+
+/** One request and its answer. */
+export class Exchange {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly path: string;
+  /** The query string, without the `?`. */
+  readonly search: string;
+  /**
+   * The log was asked to append, so only the log can tell whether it did. Before that, every
+   * failure of a POST carries `proglog-not-appended`.
+   */
+  proposed = false;
+  /** The caller of the append; undefined without a gate. */
+  origin: AppendOrigin | undefined;
+  /** What the caller may use; undefined without a gate. */
+  access: CallAccess | undefined;
+  /** Headers of every answer. */
+  headers: Headers = {};
+  /** Telemetry of this request. */
+  readonly call: ObservedCall;
+  /** The memory held for this request. */
+  readonly open: OpenRequest;
+  readonly #host: ExchangeHost;
+  #error: string | undefined;
+  /** The client waits for `100 Continue` before it sends its body. */
+  #awaitsContinue: boolean;
+  #bodyRefused = false;
+  /** Set if the answer is a stream. */
+  #stream: OpenStream | undefined;
+  /** Set if the caller's permission was revoked. */
+  #revoked: ProglogError | undefined;
+
+  constructor(
+    host: ExchangeHost,
+    request: IncomingMessage,
+    response: ServerResponse,
+    open: OpenRequest,
+    awaitsContinue: boolean,
+  ) {
+    this.#host = host;
+    this.open = open;
+    this.request = request;
+    this.response = response;
+    this.#awaitsContinue = awaitsContinue;
+    const { path, search } = parseTarget(request.url ?? "");
+    this.path = path;
+    this.search = search;
+    const facts = new RequestFacts(request);
+    this.call = host.calls.begin(host.kindOf(request.method ?? "", this.path), facts);
+    response.once("close", () => this.#ended());
+  }
+
+  /** The name of the caller; empty without a gate. */
+  get subject(): string {
+    return this.origin?.subject ?? "";
+  }
+
+  /** Aborted when the client disconnects. */
+  get signal(): AbortSignal {
+    return signalOf(this.request.socket);
+  }
+
+  /**
+   * Reads the whole body into memory. If it is too long, throws an error with the code of
+   * `tooLarge`.
+   */
+  async readBody(tooLarge: TooLarge): Promise<Buffer> {
+    const { bodies } = this.#host;
+    try {
+      bodies.check(this.request, tooLarge);
+      if (this.#awaitsContinue) {
+        this.#awaitsContinue = false;
+        this.response.writeContinue();
+      }
+      const body = await bodies.read(this.request, tooLarge, this.open);
+      this.throwIfRevoked();
+      this.call.received(body.length);
+      return body;
+    } catch (error) {
+      this.#bodyRefused = true;
+      throw error;
+    }
+  }
+
+  json(status: number, value: unknown, headers?: Headers): void {
+    this.answer(status, JSON_TYPE, `${JSON.stringify(value)}\n`, headers);
+  }
+
+  answer(status: number, contentType: string, text: string | Buffer, headers?: Headers): void {
+    const { response } = this;
+    if (response.destroyed) return;
+    const length = Buffer.byteLength(text);
+    this.call.sent(length);
+    this.open.holdAnswer(length);
+    const own = {
+      "content-type": contentType,
+      "content-length": length,
+      "x-content-type-options": "nosniff",
+    };
+    response.writeHead(status, this.#completed(own, headers));
+    if (this.#receivesBody) linger(this.request, response, text, this.#host.limits);
+    else response.end(text);
+  }
+
+  /** Sends an answer without a body. */
+  empty(status: number, headers?: Headers): void {
+    this.response.writeHead(status, this.#completed({}, headers));
+    this.response.end();
+  }
+
+  /** Adds the headers of every answer and those of the caller. */
+  #completed(own: OutgoingHttpHeaders, headers: Headers | undefined): OutgoingHttpHeaders {
+    Object.assign(own, this.headers, headers);
+    if (this.#lastOfConnection) own.connection = "close";
+    return own;
+  }
+
+  /** Starts an answer of unknown length. The caller writes the rest to the response. */
+  startStream(contentType: string): void {
+    // Node reports a disconnected client only after the request was read to its end.
+    this.request.resume();
+    this.response.writeHead(200, {
+      "content-type": contentType,
+      "cache-control": "no-store",
+      // Tells proxies such as nginx not to buffer the stream.
+      "x-accel-buffering": "no",
+      ...this.headers,
+    });
+    this.response.flushHeaders();
+  }
+
+  /** Registers the stream that continues this answer, so that `revoke` can end it. */
+  follows(stream: OpenStream): void {
+    this.#stream = stream;
+  }
+
+  /** Call it after each wait that a client can prolong, before the request is carried out. */
+  throwIfRevoked(): void {
+    if (this.#revoked !== undefined) throw this.#revoked;
+  }
+
+  /** Ends a stream. Closes the connection if the client does not read the end in time. */
+  revoke(error: ProglogError): void {
+    this.#revoked = error;
+    if (this.#stream === undefined) return;
+    this.#stream.stop(error);
+    const timer = setTimeout(() => this.response.destroy(), limits.revokedLingerMs);
+    this.response.once("close", () => clearTimeout(timer));
+  }
+
+  fail(caught: unknown, headers?: Headers): void {
+    const failure = this.access?.shown(failureOf(caught)) ?? failureOf(caught);
+    const { code } = failure;
+    const status = WIRE_STATUS[code].http;
+    this.#error = failure.message;
+    if (status === 500) {
+      this.#host.observer.log("error", "http.request-failed", {
+        method: this.request.method,
+        path: this.path.slice(0, 100),
+        code,
+        reason: failure.message,
+      });
+    }
+    if (this.response.headersSent) {
+      this.response.destroy();
+      return;
+    }
+    const nothing = failure.notAppended || (!this.proposed && this.request.method === "POST");
+    const own: Record<string, string> = {};
+    if (nothing) own[NOT_APPENDED_HEADER] = "1";
+    if (status === 401) own["www-authenticate"] = CHALLENGE;
+    this.json(status, errorBody(failure), Object.assign(own, headers));
+  }
+
+  #ended(): void {
+    const { writableFinished, statusCode } = this.response;
+    // 499 is nginx's status for a client that disconnected before the answer.
+    this.call.end(writableFinished ? String(statusCode) : "499", this.#error);
+  }
+
+  get #lastOfConnection(): boolean {
+    // HTTP/2 has no such header: its connections end with GOAWAY.
+    if (this.request.httpVersionMajor > 1) return false;
+    return this.#host.closing || this.#receivesBody;
+  }
+
+  /**
+   * True if the rest of the body may be too long to read before the next request. That is the case
+   * if the body was rejected, or if no handler reads it and its length is unknown or above the
+   * limit, or if the client waits for `100 Continue`.
+   */
+  get #receivesBody(): boolean {
+    if (this.#bodyRefused) return true;
+    if (this.request.complete) return false;
+    const length = declaredLength(this.request);
+    if (length === 0) return false;
+    return this.#awaitsContinue || length === undefined || length > this.#host.limits.bodyBytesMax;
+  }
+}
+
+const signals = new WeakMap<Socket, AbortSignal>();
+
+/**
+ * One signal per connection: one per request would cost as much as the rest of an append. Over
+ * HTTP/1.1, a client cancels a request by closing the connection.
+ */
+function signalOf(socket: Socket): AbortSignal {
+  const known = signals.get(socket);
+  if (known !== undefined) return known;
+  const controller = new AbortController();
+  const abort = (): void => {
+    controller.abort(new ProglogError("CANCELLED", "the client has disconnected"));
+  };
+  if (socket.destroyed) abort();
+  else socket.once("close", abort);
+  signals.set(socket, controller.signal);
+  return controller.signal;
+}
+
+/** The JSON form of an error, in an answer and within a stream. */
+export function errorBody(failure: ProglogError): unknown {
+  // Messages of foreign errors may contain internal details.
+  const foreign = failure.code === "INTERNAL" && failure.cause !== undefined;
+  const message = foreign ? "internal error" : messageOf(failure);
+  return { error: { code: failure.code, message, details: failure.details } };
+}
+
+export type Query = ReadonlyMap<string, string>;
+
+const NOTHING: Query = new Map();
+
+/** The query parameters. Throws `INVALID_ARGUMENT` for unknown and repeated ones. */
+export function readQuery(search: string, known: readonly string[]): Query {
+  if (search === "") return NOTHING;
+  const query = new Map<string, string>();
+  for (const [name, value] of new URLSearchParams(search)) {
+    if (!known.includes(name)) {
+      const names = known.length === 0 ? "none" : known.join(", ");
+      throw invalid(`unknown query parameter ${quote(name)}; parameters of this path: ${names}`);
+    }
+    if (query.has(name)) throw invalid(`the query parameter "${name}" is given twice`);
+    query.set(name, value);
+  }
+  return query;
+}
+
+/**
+ * True for `true`, `1` and an empty value, false for `false` and `0`, undefined if the parameter is
+ * absent.
+ */
+export function readFlag(query: Query, name: string): boolean | undefined {
+  const text = query.get(name);
+  switch (text) {
+    case undefined:
+      return undefined;
+    case "":
+    case "1":
+    case "true":
+      return true;
+    case "0":
+    case "false":
+      return false;
+    default:
+      throw invalid(`"${name}" must be true or false, not ${quote(text)}`);
+  }
+}
+
+/**
+ * Answers a client that is still sending its body.
+ *
+ * Over HTTP/2 the answer is complete at once. If the rest of the body is too long, the stream is
+ * then closed without an error (RFC 9113, section 8.1).
+ *
+ * Over HTTP/1.1 the connection is closed after the answer. Closing it at once would reset the
+ * connection, and the reset may arrive before the answer. So the complete answer is sent first, and
+ * received data is discarded for a short time.
+ */
+function linger(
+  request: IncomingMessage,
+  response: ServerResponse,
+  text: string | Buffer,
+  limits: HttpLimits,
+): void {
+  const isStream = request.httpVersionMajor > 1;
+  if (isStream) response.end(text);
+  else {
+    response.write(text);
+    response.flushHeaders();
+  }
+  let bytes = 0;
+  const close = (): void => {
+    clearTimeout(timer);
+    if (isStream) (request as unknown as Http2ServerRequest).stream.close();
+    else response.end();
+  };
+  const timer = setTimeout(close, limits.lingerMs);
+  request.on("data", (chunk: Buffer) => {
+    bytes += chunk.length;
+    if (bytes > limits.lingerBytesMax) close();
+  });
+  request.once("end", close);
+  response.once("close", () => clearTimeout(timer));
+  request.resume();
+}
+
+/** The client's address and headers. */
+class RequestFacts implements CallFacts {
+  readonly #request: IncomingMessage;
+  readonly #peer: string;
+
+  constructor(request: IncomingMessage) {
+    this.#request = request;
+    // A closed socket no longer has its address.
+    const { remoteAddress = "", remotePort = 0 } = request.socket;
+    this.#peer = formatAddress(remoteAddress, remotePort);
+  }
+
+  peer(): string {
+    return this.#peer;
+  }
+
+  header(name: string): string | undefined {
+    const value = this.#request.headers[name];
+    return Array.isArray(value) ? value[0] : value;
+  }
+}

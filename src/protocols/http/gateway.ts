@@ -1,0 +1,294 @@
+import { createServer } from "node:http";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import { quote } from "#protocols/api";
+import {
+  ProglogError,
+  reportLimit,
+  silentCallObserver,
+  silentObserver,
+  systemClock,
+  withFields,
+} from "#base";
+import type { CallObserver, Clock, Observer, ServerStatus } from "#base";
+import { permissionOfRoute, WorkCalls } from "#server/service";
+import type {
+  ClusterControl,
+  Gate,
+  Meter,
+  ExternalPort,
+  Tails,
+  WorkControl,
+} from "#server/service";
+import { BodyReader } from "./body.ts";
+import { HttpConnections } from "./connections.ts";
+import type { OpenRequest } from "./connections.ts";
+import { CONSOLE_PATH, ConsoleFiles, isConsolePath, isPlainVisit, isRead } from "./console.ts";
+import { HTTP_LIMITS } from "./context.ts";
+import type { GatewayContext, HttpLimits, OpenStream, Readiness } from "./context.ts";
+import { Exchange } from "./exchange.ts";
+import type { ExchangeHost } from "./exchange.ts";
+import { Http2Requests } from "./http2-requests.ts";
+import type { StreamReceiver } from "./http2-requests.ts";
+import * as limits from "./limits.ts";
+import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
+import type { OriginOptions } from "./origin.ts";
+import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
+import { topicIn } from "./topics.ts";
+
+export interface HttpGatewayOptions extends Partial<OriginOptions> {
+  /** Shared with the gRPC server of the same log. */
+  readonly tails: Tails;
+  /** The result of `/readyz`. Default: ready until the gateway closes. */
+  readonly readiness?: () => Readiness;
+  /** The content of `/metrics`. Default: the path returns 404. */
+  readonly metrics?: (() => string | Promise<string>) | undefined;
+  /** The content of `/v1/status`. Default: the path returns 404. */
+  readonly status?: (() => Promise<ServerStatus>) | undefined;
+  /** The port for clients outside the network. Default: all clients are inside. */
+  readonly external?: ExternalPort | undefined;
+  /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
+  readonly control?: ClusterControl | undefined;
+  /** Answers the calls of workers. Default: their path returns 404. */
+  readonly work?: WorkControl | undefined;
+  /** Serves the console, from the package or from a directory. Default: its paths return 404. */
+  readonly console?: boolean | { readonly directory: string } | undefined;
+  readonly observer?: Observer;
+  /** Receives every request. */
+  readonly calls?: CallObserver | undefined;
+  readonly clock?: Clock;
+  readonly limits?: Partial<HttpLimits>;
+  /** Checks permissions. Default: every caller may call everything. */
+  readonly gate?: Gate | undefined;
+  /** Counts the memory held for callers. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+}
+
+export interface HttpGateway {
+  /** Call `listen`, pass sockets with `server.emit("connection", socket)`, or both. */
+  readonly server: Server;
+  /** Answers requests over HTTP/2, on connections that a gRPC server has accepted. */
+  readonly receiveStream: StreamReceiver;
+  /**
+   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
+   * requests. After `timeoutMs` it closes the remaining connections.
+   */
+  close(timeoutMs?: number): Promise<void>;
+}
+
+/** The log over HTTP/1.1 and HTTP/2, with JSON. */
+export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
+  return new Gateway(options);
+}
+
+class Gateway implements HttpGateway, ExchangeHost {
+  readonly server: Server;
+  readonly receiveStream: StreamReceiver;
+  readonly limits: HttpLimits;
+  readonly bodies: BodyReader;
+  readonly observer: Observer;
+  readonly calls: CallObserver;
+  readonly kindOf: ExchangeHost["kindOf"] = kindOf;
+  readonly #originCheck: OriginCheck;
+  readonly #console: ConsoleFiles | undefined;
+  readonly #gate: Gate | undefined;
+  readonly #context: GatewayContext;
+  readonly #streams = new Set<OpenStream>();
+  /** The number of open requests. */
+  #unanswered = 0;
+  readonly #connections: HttpConnections;
+  #closing: Promise<void> | undefined;
+  #onIdle: (() => void) | undefined;
+
+  constructor(options: HttpGatewayOptions) {
+    const { tails, allowedOrigins = [], allowedHosts = [], ownHosts, hasTls } = options;
+    this.limits = Object.assign({}, HTTP_LIMITS, options.limits);
+    this.bodies = new BodyReader(this.limits);
+    this.observer = options.observer ?? silentObserver;
+    this.#connections = new HttpConnections({
+      requestsAheadMax: this.limits.requestsAheadMax,
+      observer: this.observer,
+      gate: options.gate,
+      meter: options.meter,
+    });
+    this.calls = options.calls ?? silentCallObserver;
+    this.#gate = options.gate;
+    this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts, ownHosts, hasTls });
+    const { console: files = false } = options;
+    if (files !== false)
+      this.#console = new ConsoleFiles(files === true ? undefined : files.directory);
+    this.#context = {
+      topics: tails.topics,
+      tails,
+      clock: options.clock ?? systemClock,
+      limits: this.limits,
+      streams: this.#streams,
+      readiness: options.readiness ?? (() => ({ ready: true })),
+      metrics: options.metrics,
+      status: options.status,
+      external: options.external,
+      control: options.control,
+      work: new WorkCalls(options),
+    };
+    this.server = this.#createServer();
+    const streams = new Http2Requests(this.limits, (...request) => this.#begin(...request));
+    this.receiveStream = streams.receive;
+  }
+
+  get closing(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  close(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+    this.#closing ??= this.#close(timeoutMs);
+    return this.#closing;
+  }
+
+  #createServer(): Server {
+    const { headerBytesMax, headersTimeoutMs, requestTimeoutMs, idleTimeoutMs } = this.limits;
+    const server = createServer({
+      maxHeaderSize: headerBytesMax,
+      headersTimeout: headersTimeoutMs,
+      requestTimeout: requestTimeoutMs,
+      keepAliveTimeout: idleTimeoutMs,
+      connectionsCheckingInterval: this.limits.timeoutsCheckIntervalMs,
+      noDelay: true,
+      // The client of a stream sends no data, so TCP keep-alive has to detect that it is gone.
+      keepAlive: true,
+      keepAliveInitialDelay: limits.keepaliveIntervalMs,
+    });
+    server.maxConnections = limits.connectionsMax;
+    server.on("request", (request, response) => this.#receive(request, response, false));
+    server.on("checkContinue", (request, response) => this.#receive(request, response, true));
+    // Node starts its check of timeouts at this event, and this server may never listen.
+    server.emit("listening");
+    return server;
+  }
+
+  #receive(request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): void {
+    this.#connections.take(request, response, (open) => {
+      this.#begin(request, response, open, awaitsContinue);
+    });
+  }
+
+  #begin(
+    request: IncomingMessage,
+    response: ServerResponse,
+    open: OpenRequest,
+    awaitsContinue: boolean,
+  ): void {
+    const exchange = new Exchange(this, request, response, open, awaitsContinue);
+    this.#unanswered += 1;
+    response.once("close", () => {
+      this.#unanswered -= 1;
+      if (this.#unanswered === 0) this.#onIdle?.();
+    });
+    void this.#serve(exchange);
+  }
+
+  async #serve(exchange: Exchange): Promise<void> {
+    const { request, path, open } = exchange;
+    const method = request.method ?? "";
+    try {
+      const isOfConsole =
+        isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
+      // Other sites may link to the console. Its files have no data, and no CORS headers.
+      if (isOfConsole) this.#originCheck.checkHost(request);
+      else
+        exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
+      if (this.closing) throw shutdownError();
+      if (open.isRefused) {
+        reportLimit(this.observer, "calls", this.#gate?.callerOf(open.socket).subject);
+        exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
+        throw new ProglogError(
+          "UNAVAILABLE",
+          "the server has not enough memory for further requests: retry later",
+        );
+      }
+      if (isOfConsole) {
+        await this.#serveConsole(exchange, method);
+        return;
+      }
+      const route = ROUTES.get(path);
+      if (route === undefined) {
+        throw new ProglogError("UNKNOWN_METHOD", `the path ${quote(path)} does not exist`);
+      }
+      const handler = handlerOf(route, method);
+      if (handler !== undefined) {
+        // After the preflight and with the CORS headers, so that the page can read the reason.
+        if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
+        if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
+        await handler(this.#context, exchange);
+      } else if (method === "OPTIONS") {
+        const preflight = isPreflight(request) ? PREFLIGHT_HEADERS : undefined;
+        exchange.empty(204, { allow: methodsOf(route), ...preflight });
+      } else {
+        exchange.json(405, methodError(method, path), { allow: methodsOf(route) });
+      }
+    } catch (caught) {
+      exchange.fail(caught);
+    }
+  }
+
+  async #serveConsole(exchange: Exchange, method: string): Promise<void> {
+    if (this.#console === undefined) {
+      const message = "the console is off: start the server with --console";
+      throw new ProglogError("UNKNOWN_METHOD", message);
+    }
+    if (isRead(exchange.request)) await this.#console.answer(exchange);
+    else exchange.json(405, methodError(method, CONSOLE_PATH), { allow: "GET, HEAD" });
+  }
+
+  /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
+  #enter(gate: Gate, exchange: Exchange, method: string): void {
+    const { response, path } = exchange;
+    const caller = gate.callerOf(exchange.open.socket);
+    const permission = permissionOfRoute(method, path);
+    const access = gate.accessOf(caller, permission, `${method} ${path}`);
+    // The handlers check groups, and the topics of a list.
+    const refusal =
+      permission?.scope === "topic"
+        ? access.refusal(topicIn(exchange.search))
+        : access.refusalAtStart();
+    if (refusal !== undefined) throw refusal;
+    exchange.origin = { subject: caller.subject, deadlineMs: undefined };
+    exchange.access = access;
+    if (permission?.scope === "none") return;
+    response.once(
+      "close",
+      gate.watch(access, (error) => exchange.revoke(error)),
+    );
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { server } = this;
+    // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
+    const closed = new Promise<void>((resolve) => server.close(() => resolve()));
+    for (const stream of this.#streams) stream.stop(shutdownError());
+    this.#context.work.stop(shutdownError());
+    server.closeIdleConnections();
+    await this.#idle(timeoutMs);
+    server.closeAllConnections();
+    await closed;
+  }
+
+  /** Resolves when every request is answered, or after the time limit. */
+  #idle(timeoutMs: number): Promise<void> {
+    if (this.#unanswered === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onIdle = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+}
+
+function shutdownError(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the server is shutting down", { notAppended: true });
+}
+
+function methodError(method: string, path: string): unknown {
+  const message = `${quote(path)} does not support ${method}`;
+  return { error: { code: "UNKNOWN_METHOD", message, details: { method } } };
+}

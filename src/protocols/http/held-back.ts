@@ -1,0 +1,36 @@
+import { heldRange, partitionEnds, withFields } from "#base";
+import type { PartitionReader } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import type { Exchange } from "./exchange.ts";
+import * as limits from "./limits.ts";
+import { HELD_BACK_HEADER } from "./origin.ts";
+
+/** The records of one partition that an answer has, unless its limit comes first. */
+export interface AnsweredRange {
+  readonly log: PartitionReader;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** If committed records lie behind the end of a read, the answer says so. `limit` 0: none. */
+export function tellOfHeldBack(
+  { topics }: GatewayContext,
+  exchange: Exchange,
+  ranges: readonly AnsweredRange[],
+  limit: number,
+): void {
+  const held = ranges.flatMap(({ log, from, to }) =>
+    heldRange(log.partition, partitionEnds(log), Math.max(from, to)),
+  );
+  if (held.length === 0) return;
+  const count = ranges.reduce(
+    (sum, { log, from, to }) => sum + topics.countRecords(log, from, to),
+    0,
+  );
+  if (limit > 0 && count >= limit) return;
+  const text = held
+    .slice(0, limits.heldRangesMax)
+    .map(({ partition, from, to }) => `${partition}:${from}-${to}`)
+    .join();
+  exchange.headers = withFields(exchange.headers, { [HELD_BACK_HEADER]: text });
+}

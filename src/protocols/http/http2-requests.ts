@@ -1,0 +1,138 @@
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { constants, createServer, Http2ServerRequest } from "node:http2";
+import type {
+  Http2Server,
+  Http2ServerResponse,
+  IncomingHttpHeaders,
+  ServerHttp2Stream,
+} from "node:http2";
+import type { Duplex } from "node:stream";
+import type { Account, AnswerRoom } from "#server/service";
+import { OpenRequest } from "./connections.ts";
+import type { HttpLimits } from "./context.ts";
+
+/** A connection that the gRPC server has accepted. */
+interface Http2Connection {
+  readonly socket: Duplex;
+  readonly account: Account;
+  readonly answers: AnswerRoom;
+  /** Counts a chunk of a request. */
+  received(bytes: number): void;
+}
+
+/** The arguments of the `stream` event of Node's HTTP/2 server. */
+export type StreamEvent = readonly [
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  flags: number,
+  rawHeaders: readonly string[],
+];
+
+/** Answers a request that is not gRPC, on a connection that a gRPC server has accepted. */
+export type StreamReceiver = (connection: Http2Connection, ...event: StreamEvent) => void;
+
+/**
+ * The same function serves HTTP/1.1. Node's types of the two versions differ, but its compatibility
+ * API has everything that is used here.
+ */
+export type RequestReceiver = (
+  request: IncomingMessage,
+  response: ServerResponse,
+  open: OpenRequest,
+  awaitsContinue: boolean,
+) => void;
+
+/** The connection of each stream that is answered here. */
+const connections = new WeakMap<ServerHttp2Stream, Http2Connection>();
+
+/** Counts the body as received data, so that the connection does not treat it as waste. */
+class CountedRequest extends Http2ServerRequest {
+  override push(chunk: Buffer | null): boolean {
+    if (chunk !== null) connections.get(this.stream)?.received(chunk.length);
+    return super.push(chunk);
+  }
+}
+
+/**
+ * Requests of the HTTP API over HTTP/2. The connections belong to the gRPC server, which passes on
+ * the streams that are not gRPC. Node's compatibility API converts them to the requests and
+ * responses of HTTP/1.1.
+ */
+export class Http2Requests {
+  readonly #server: Http2Server;
+  readonly #limits: HttpLimits;
+  readonly #receive: RequestReceiver;
+
+  constructor(limits: HttpLimits, receive: RequestReceiver) {
+    this.#limits = limits;
+    this.#receive = receive;
+    // This server never listens. Its listener for streams creates the requests.
+    this.#server = createServer({ Http2ServerRequest: CountedRequest });
+    this.#server.on("request", (request, response) => this.#begin(request, response, false));
+    this.#server.on("checkContinue", (request, response) => this.#begin(request, response, true));
+  }
+
+  readonly receive: StreamReceiver = (connection, stream, headers, flags, rawHeaders) => {
+    if (charsOf(rawHeaders) > this.#limits.headerBytesMax) {
+      stream.respond({ ":status": 431 }, { endStream: true });
+      return;
+    }
+    // `:authority` replaces `Host` in HTTP/2 and takes precedence (RFC 9113, section 8.3.1).
+    const { ":authority": authority } = headers;
+    if (authority !== undefined) headers.host = authority;
+    connections.set(stream, connection);
+    this.#server.emit("stream", stream, headers, flags, rawHeaders);
+  };
+
+  #begin(
+    incoming: Http2ServerRequest,
+    response: Http2ServerResponse,
+    awaitsContinue: boolean,
+  ): void {
+    const { stream } = incoming;
+    const connection = connections.get(stream);
+    if (connection === undefined) return;
+    const request = incoming as unknown as IncomingMessage;
+    const { account, answers, socket } = connection;
+    const open = new OpenRequest(account, answers, request, socket);
+    response.once("close", () => open.end());
+    // The headers may have exceeded the limit.
+    if (connection.account.isClosed) return;
+    if (!stream.endAfterHeaders) this.#limitTime(incoming);
+    this.#receive(request, asResponse(response), open, awaitsContinue);
+  }
+
+  /** Applies the time limit for requests, which Node has only for HTTP/1.1. */
+  #limitTime(request: Http2ServerRequest): void {
+    const { stream } = request;
+    const timer = setTimeout(
+      () => stream.close(constants.NGHTTP2_CANCEL),
+      this.#limits.requestTimeoutMs,
+    );
+    timer.unref();
+    const stop = (): void => clearTimeout(timer);
+    request.once("end", stop);
+    stream.once("close", stop);
+  }
+}
+
+/** Adds or replaces properties that Node's compatibility API lacks or defines differently. */
+function asResponse(response: Http2ServerResponse): ServerResponse {
+  const { stream } = response;
+  return Object.defineProperties(response as unknown as ServerResponse, {
+    destroyed: { get: () => stream.destroyed || stream.closed },
+    // Node also finishes the response when the client resets the stream.
+    writableFinished: { get: () => stream.writableFinished && !stream.aborted },
+    // Closing the stream without an error would make a truncated answer look complete.
+    destroy: { value: () => stream.close(constants.NGHTTP2_INTERNAL_ERROR) },
+  });
+}
+
+/** The content types of gRPC and gRPC-Web have the same prefix. */
+export function isGrpc({ "content-type": type }: IncomingHttpHeaders): boolean {
+  return type?.startsWith("application/grpc") === true;
+}
+
+function charsOf(rawHeaders: readonly string[]): number {
+  return rawHeaders.reduce((sum, text) => sum + text.length, 0);
+}

@@ -1,0 +1,122 @@
+import { isUtf8 } from "node:buffer";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#protocols/api";
+import type { JsonObject } from "#protocols/api";
+import { invalid, ProglogError } from "#base";
+import type { Clock } from "#base";
+import * as limits from "./limits.ts";
+
+const OPEN_OBJECT = 0x7b;
+const OPEN_LIST = 0x5b;
+const CLOSE_LIST = 0x5d;
+const COMMA = 0x2c;
+/** Bytes to scan between two checks of the time: about 50 µs. */
+const STRETCH_BYTES = 4 * 1024;
+
+/** Yields to the event loop whenever work has taken `limits.tailTurnMs`. */
+export class SharedLoop {
+  readonly #clock: Pick<Clock, "monotonic">;
+  #endsAtMs: number;
+
+  constructor(clock: Pick<Clock, "monotonic">) {
+    this.#clock = clock;
+    this.#endsAtMs = clock.monotonic() + limits.tailTurnMs;
+  }
+
+  get isOver(): boolean {
+    return this.#clock.monotonic() >= this.#endsAtMs;
+  }
+
+  async next(): Promise<void> {
+    await nextTurn();
+    this.#endsAtMs = this.#clock.monotonic() + limits.tailTurnMs;
+  }
+}
+
+export interface PartsOptions {
+  readonly depthMax: number;
+  /**
+   * The maximum number of entries in one list. A longer list throws `BATCH_TOO_LARGE` as soon as it
+   * is detected.
+   */
+  readonly entriesMax: number;
+  readonly clock: Pick<Clock, "monotonic">;
+}
+
+/**
+ * Parses an untrusted JSON object whose fields may be long lists, and yields to the event loop
+ * meanwhile. Lists that are direct fields become `JsonList`s; everything else is parsed as by
+ * `parseJson`. Throws the errors of `parseJson`, except for the entries of those lists, which are
+ * validated on access.
+ */
+export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Promise<JsonObject> {
+  const name = "the body";
+  if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
+  if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
+  const loop = new SharedLoop(options.clock);
+  const scanner = new JsonScanner(bytes, options.depthMax, name);
+  const lists: number[][] = [];
+  /** The body with `[0]`, `[1]`, … instead of its lists. */
+  const frame: Buffer[] = [];
+  let framedTo = 0;
+  let isObject = false;
+  let places: number[] | undefined;
+  let entryAt = 0;
+  for (let lookAt = STRETCH_BYTES; ;) {
+    const { depth } = scanner;
+    const at = scanner.next();
+    if (at < 0) break;
+    const byte = bytes[at] as number;
+    if (depth === 0) isObject = byte === OPEN_OBJECT;
+    if (places === undefined && isObject && depth === 1 && byte === OPEN_LIST) {
+      places = [];
+      entryAt = at + 1;
+      frame.push(bytes.subarray(framedTo, entryAt), Buffer.from(String(lists.length)));
+    } else if (places !== undefined && depth === 2 && (byte === COMMA || byte === CLOSE_LIST)) {
+      const isEmpty = places.length === 0 && byte === CLOSE_LIST && isBlank(bytes, entryAt, at);
+      if (!isEmpty) places.push(entryAt, at);
+      if (places.length > 2 * options.entriesMax) throw tooMany(options.entriesMax);
+      entryAt = at + 1;
+      scanner.count = 0;
+      if (byte === CLOSE_LIST) {
+        lists.push(places);
+        places = undefined;
+        framedTo = at;
+      }
+    }
+    if (at < lookAt) continue;
+    lookAt = at + STRETCH_BYTES;
+    if (loop.isOver) await loop.next();
+  }
+  if (places !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
+  frame.push(bytes.subarray(framedTo));
+  const object = asObject(parseChecked(Buffer.concat(frame), name), name);
+  // If a name is repeated, the last value is used. The other values must still be valid JSON.
+  const overwritten = new Set(lists.keys());
+  const fields = Object.entries(object).map(([field, value]): [string, unknown] => {
+    if (!Array.isArray(value)) return [field, value];
+    const index = value[0] as number;
+    overwritten.delete(index);
+    return [field, new JsonList(bytes, lists[index] as number[], `"${field}"`)];
+  });
+  for (const at of overwritten) {
+    const list = new JsonList(bytes, lists[at] as number[], "a list");
+    for (let index = 0; index < list.length; index++) {
+      list.at(index);
+      if (loop.isOver) await loop.next();
+    }
+  }
+  return Object.fromEntries(fields);
+}
+
+function isBlank(bytes: Buffer, start: number, end: number): boolean {
+  for (let at = start; at < end; at++) if (!isJsonSpace(bytes[at] as number)) return false;
+  return true;
+}
+
+function tooMany(entriesMax: number): ProglogError {
+  return new ProglogError(
+    "BATCH_TOO_LARGE",
+    `a list of the body has more than ${entriesMax} entries`,
+  );
+}

@@ -1,0 +1,84 @@
+/** Routes for operators and clients: the servers, offsets, health and metrics. */
+import { asWholeNumber } from "#protocols/api";
+import { partitionEnds, ProglogError, topicEpochOf, withFields } from "#base";
+import { offsetsOf, offsetsSince, serversFrom } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { readQuery } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+import { OPENAPI } from "./openapi/document.ts";
+import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+
+const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+const NOT_CACHED = { "cache-control": "no-store" };
+
+export function getServers({ topics, external }: GatewayContext, exchange: Exchange): void {
+  readQuery(exchange.search, []);
+  const { localPort } = exchange.request.socket;
+  const { servers, clusterId, term } = serversFrom(localPort, topics.servers(), external);
+  exchange.json(200, {
+    servers: servers.map((server) => ({
+      id: server.id,
+      rpc_addr: server.rpcAddress,
+      http_addr: server.httpAddress,
+      is_leader: server.isLeader,
+      role: server.role,
+      high_watermark: server.highWatermark ?? null,
+      fsync_relaxed: server.fsyncRelaxed,
+    })),
+    cluster_id: clusterId,
+    term,
+  });
+}
+
+export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
+  const timestamp = query.get("timestamp_ms");
+  const jsonOf = async (log: PartitionReader): Promise<object> => {
+    const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
+    if (timestamp === undefined)
+      return withFields(offsetsOf(log), {
+        visible_end: visibleEnd(),
+        last_erasure: log.lastErasure,
+      });
+    const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
+    const { lowest, next, stable, atTimestamp } = await offsetsSince(
+      log,
+      timestampMs,
+      exchange.signal,
+    );
+    return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };
+  };
+  if (!namesAllPartitions(query)) {
+    const { log } = await tailsIn(context, query, exchange);
+    exchange.json(200, withFields(await jsonOf(log), { topic_epoch: topicEpochOf(log.topicId) }));
+    return;
+  }
+  const logs = await partitionsIn(context, query, exchange);
+  const partitions: object[] = [];
+  for (const log of logs) partitions.push({ partition: log.partition, ...(await jsonOf(log)) });
+  const { topicId } = logs[0] as PartitionReader;
+  exchange.json(200, { partitions, topic_epoch: topicEpochOf(topicId) });
+}
+
+/** Succeeds whenever the process answers. */
+export function getHealth(_context: GatewayContext, exchange: Exchange): void {
+  exchange.json(200, { status: "ok" }, NOT_CACHED);
+}
+
+export function getReadiness({ readiness }: GatewayContext, exchange: Exchange): void {
+  const answer = readiness();
+  if (!answer.ready) throw new ProglogError("UNAVAILABLE", answer.reason);
+  exchange.json(200, { status: "ready" }, NOT_CACHED);
+}
+
+export async function getMetrics({ metrics }: GatewayContext, exchange: Exchange): Promise<void> {
+  if (metrics === undefined) {
+    throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
+  }
+  exchange.answer(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
+}
+
+export function getOpenApi(_context: GatewayContext, exchange: Exchange): void {
+  exchange.json(200, OPENAPI);
+}

@@ -1,0 +1,220 @@
+import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
+import type { TLSSocket } from "node:tls";
+import { NOT_APPENDED_HEADER, quote } from "#protocols/api";
+import { invalid, ProglogError } from "#base";
+
+export interface OriginOptions {
+  /** Web origins that may call the API: exact ones such as `https://console.example`, or `*`. */
+  readonly allowedOrigins: readonly string[];
+  /**
+   * Accepted values of `Host`, without a port, in lower case. Loopback names and the local address
+   * of the connection are always accepted.
+   */
+  readonly allowedHosts: readonly string[] | ((host: string) => boolean);
+  /**
+   * Those of them that certainly mean this server, and not any name that a wildcard accepts. Its own
+   * pages have such a host in their origin. Default: only the hosts that are always accepted.
+   */
+  readonly ownHosts?: ((host: string) => boolean) | undefined;
+  readonly hasTls?: boolean | undefined;
+}
+
+const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "[::1]"]);
+/** `host` or `host:port`; an IPv6 address in brackets. */
+const HOST = /^(\[[0-9a-f:.]+\]|[^\s:/?#@[\]\\]+)(?::\d{1,5})?$/i;
+const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
+const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
+/** In answers about partition 0 of several that no request has named: the number of partitions. */
+export const PARTITIONS_HEADER = "proglog-partitions";
+/** Ranges of the form `partition:from-to`, joined by commas. */
+export const HELD_BACK_HEADER = "proglog-held-back";
+const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BACK_HEADER}`;
+const PREFLIGHT_SECONDS = "600";
+
+/**
+ * Load balancers send health checks with any `Host`, so these accept all names. A search is a POST that
+ * only reads, so it is admitted wherever a GET of the same page is.
+ */
+export type RequestPurpose = "health-check" | "search" | "other";
+
+export type Headers = Readonly<Record<string, string>>;
+
+const NO_HEADERS: Headers = Object.freeze({});
+
+/**
+ * Keeps web pages out of the HTTP API unless their origin is allowed or the server's own; other programs
+ * are not affected. Requests of another origin's page have an `Origin`, or say so in `Sec-Fetch-Site`. A
+ * page whose own domain resolves to this server (DNS rebinding) sends neither with GET, but its
+ * `Host` is wrong.
+ */
+export class OriginCheck {
+  readonly #origins: ReadonlySet<string>;
+  readonly #allowedHosts: (host: string) => boolean;
+  readonly #ownHosts: (host: string) => boolean;
+  readonly #hasTls: boolean;
+
+  constructor({ allowedOrigins, allowedHosts, ownHosts, hasTls = false }: OriginOptions) {
+    this.#ownHosts = ownHosts ?? (() => false);
+    this.#hasTls = hasTls;
+    this.#origins = new Set(allowedOrigins.map((origin) => origin.toLowerCase()));
+    this.#allowedHosts =
+      typeof allowedHosts === "function" ? allowedHosts : (host) => allowedHosts.includes(host);
+  }
+
+  /**
+   * Returns the CORS headers of the answer. Throws `PERMISSION_DENIED` for a request that is not
+   * allowed, and `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have
+   * checked the other one.
+   */
+  admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
+    if (purpose !== "health-check") this.checkHost(request);
+    const { origin } = request.headers;
+    if (origin === undefined) {
+      if (!isOfOtherPage(request, socket)) return NO_HEADERS;
+      throw new ProglogError(
+        "PERMISSION_DENIED",
+        "requests from web pages of other sites are not allowed",
+      );
+    }
+    if (this.#isOwn(request, origin)) return NO_HEADERS;
+    if (purpose === "search" && this.#isOfHost(request, origin)) return NO_HEADERS;
+    const isNamed = this.#origins.has(origin.toLowerCase());
+    if (!isNamed && !this.#origins.has("*")) {
+      const remedy = this.#isOfHost(request, origin)
+        ? "if that is a name of this server, add its host with --http-allow-host"
+        : "add it with --http-allow-origin";
+      const message = `the origin ${quote(origin)} is not allowed: ${remedy}`;
+      throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
+    }
+    return {
+      "access-control-allow-origin": origin,
+      // Cookies and client certificates are allowed only for origins that the operator has named.
+      ...(isNamed ? { "access-control-allow-credentials": "true" } : undefined),
+      "access-control-expose-headers": EXPOSED_HEADERS,
+      vary: "Origin",
+    };
+  }
+
+  /** Throws `PERMISSION_DENIED` for a page that only `*` allows. */
+  requireNamed(request: IncomingMessage): void {
+    const { origin } = request.headers;
+    if (origin === undefined || this.#isOwn(request, origin)) return;
+    if (origin !== "*" && this.#origins.has(origin.toLowerCase())) return;
+    const message = `the origin ${quote(origin)} may not create, change or delete topics, because * does not cover that: name it in --http-allow-origin`;
+    throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
+  }
+
+  /**
+   * Whether this server has served the page. An origin that matches `Host` is not enough: if a wildcard
+   * accepts every host, DNS rebinding can fake that.
+   */
+  #isOwn(request: IncomingMessage, origin: string): boolean {
+    return (
+      this.#isOfHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
+    );
+  }
+
+  /** Whether the page has the origin to which it sends the request. */
+  #isOfHost(request: IncomingMessage, origin: string): boolean {
+    const host = hostOf(request)?.toLowerCase();
+    const site = request.headers["sec-fetch-site"];
+    if (host === undefined || (site !== undefined && site !== "same-origin")) return false;
+    if (origin === `${this.#hasTls ? "https" : "http"}://${host}`) return true;
+    // Behind a proxy that terminates TLS, only the browser knows the scheme.
+    return site !== undefined && origin === `https://${host}`;
+  }
+
+  /** The part of `admit` that is about `Host`. */
+  checkHost(request: IncomingMessage): void {
+    if (countOf(request.rawHeaders, "host") > 1)
+      throw invalid("the request has more than one Host header");
+    const host = hostOf(request);
+    // Only HTTP/1.0 allows a request without `Host`, and browsers do not use HTTP/1.0.
+    if (host === undefined || isAmong(this.#allowedHosts, host, request)) return;
+    const sentence =
+      `the host ${quote(host)} is not a known name of this server, and may belong to a foreign web ` +
+      "page: use the server's address, or allow the name with --http-allow-host";
+    throw new ProglogError("PERMISSION_DENIED", sentence, { details: { host } });
+  }
+}
+
+function hostOf(request: IncomingMessage): string | undefined {
+  return parseTarget(request.url ?? "").authority ?? request.headers.host;
+}
+
+/** Whether `host`, which may have a port, is one of `hosts` or one that is always accepted. */
+function isAmong(
+  hosts: (name: string) => boolean,
+  host: string,
+  request: IncomingMessage,
+): boolean {
+  const name = HOST.exec(host)?.[1]?.toLowerCase().replace(/\.$/, "");
+  if (name === undefined) return false;
+  return LOOPBACK_NAMES.has(name) || hosts(name) || name === addressOf(request);
+}
+
+/**
+ * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
+ * page of the same site, such as one on another port, may embed answers, which it cannot read. With the
+ * user's certificate it may only link here, because it can tell whether an embedded answer was an error.
+ */
+function isOfOtherPage({ headers }: IncomingMessage, socket: Duplex): boolean {
+  const site = headers["sec-fetch-site"];
+  if (site !== "same-site") return site === "cross-site";
+  // In the mode `cors` a browser sends `Origin`, so a proxy has removed it, and decides by itself.
+  const isEmbedded =
+    headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
+  return isEmbedded && (socket as Partial<TLSSocket>).authorized === true;
+}
+
+/** Whether it is a CORS preflight request. */
+export function isPreflight({ headers }: IncomingMessage): boolean {
+  return headers.origin !== undefined && headers["access-control-request-method"] !== undefined;
+}
+
+export const PREFLIGHT_HEADERS: Headers = Object.freeze({
+  "access-control-allow-methods": CORS_METHODS,
+  "access-control-allow-headers": CORS_REQUEST_HEADERS,
+  "access-control-max-age": PREFLIGHT_SECONDS,
+});
+
+/**
+ * The local address of the connection, in the form of a `Host`. An address cannot be a page's
+ * domain name.
+ */
+function addressOf({ socket }: IncomingMessage): string | undefined {
+  const address = socket.localAddress?.replace(/^::ffff:(?=\d+\.)/, "");
+  return address?.includes(":") === true ? `[${address}]` : address;
+}
+
+function countOf(rawHeaders: readonly string[], name: string): number {
+  let count = 0;
+  for (let at = 0; at < rawHeaders.length; at += 2) {
+    const header = rawHeaders[at] as string;
+    if (header.length === name.length && header.toLowerCase() === name) count += 1;
+  }
+  return count;
+}
+
+/** The target of a request (RFC 9112, section 3.2). */
+interface RequestTarget {
+  /** The host of an absolute URL, as proxies send it. It overrides the header `Host`. */
+  readonly authority: string | undefined;
+  /** The path as received, without decoding. */
+  readonly path: string;
+  /** The query string, without the `?`. */
+  readonly search: string;
+}
+
+const ABSOLUTE = /^https?:\/\/([^/?#]*)/i;
+
+export function parseTarget(target: string): RequestTarget {
+  // A fast path: nearly every target is a path.
+  const [start = "", authority] = target.startsWith("/") ? [] : (ABSOLUTE.exec(target) ?? []);
+  const rest = target.slice(start.length);
+  const mark = rest.indexOf("?");
+  const path = mark < 0 ? rest : rest.slice(0, mark);
+  const search = mark < 0 ? "" : rest.slice(mark + 1);
+  return { authority, path: authority !== undefined && path === "" ? "/" : path, search };
+}

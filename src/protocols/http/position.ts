@@ -1,0 +1,48 @@
+import { asWholeNumber, describe } from "#protocols/api";
+import { invalid, parseMoment } from "#base";
+import { offsetsSince } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { Query } from "./exchange.ts";
+
+export type Position = "start" | "end" | number | Date;
+
+/** A date, or a time with a zone, as in RFC 3339. */
+const TIME = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:\d\d))?$/;
+
+/**
+ * Reads a position in a partition, in the words of the command line: `start`, `end`, an offset or a
+ * time. `name` is the field or the parameter.
+ */
+export function readPosition(value: unknown, name: string): Position {
+  if (value === "start" || value === "end") return value;
+  if (typeof value === "number") return asWholeNumber(value, name);
+  const text = typeof value === "string" ? value : "";
+  if (/^\d+$/.test(text)) return asWholeNumber(text, name);
+  const timestampMs = TIME.test(text) ? parseMoment(text) : undefined;
+  if (timestampMs !== undefined) return new Date(timestampMs);
+  throw invalid(
+    `"${name}" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not ${describe(value)}`,
+  );
+}
+
+/** The parameter that says where a read begins. */
+export function startIn(query: Query): { readonly name: "offset" | "from"; readonly text: string } {
+  const offset = query.get("offset");
+  if (offset === undefined) return { name: "from", text: query.get("from") ?? "start" };
+  if (query.has("from")) throw invalid('"offset" and "from" are both given: give one of them');
+  return { name: "offset", text: offset };
+}
+
+/** `end` is the end of a read with the same request. */
+export async function offsetAt(
+  log: PartitionReader,
+  position: Position,
+  end: number,
+  signal: AbortSignal,
+): Promise<number> {
+  if (position === "start") return log.lowestOffset;
+  if (position === "end") return end;
+  if (typeof position === "number") return position;
+  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), signal);
+  return atTimestamp ?? next;
+}

@@ -1,0 +1,312 @@
+import {
+  asObject,
+  asWholeNumber,
+  fieldOf,
+  JsonList,
+  readRecord,
+  readRecordFields,
+  readRecordLine,
+  RECORD_FIELDS,
+  refuseUnknownFields,
+  startOfRecord,
+} from "#protocols/api";
+import type { JsonObject } from "#protocols/api";
+import {
+  assert,
+  BATCH_OVERHEAD_BYTES,
+  BatchBuilder,
+  invalid,
+  partitionCountIn,
+  placementsMax,
+  ProglogError,
+  recordSize,
+} from "#base";
+import type { AppendAnswer, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
+import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { JSON_TYPE, readQuery } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { parseJsonParts, SharedLoop } from "./json-parts.ts";
+import {
+  namesAllPartitions,
+  TARGET_PARAMETERS,
+  targetIn,
+  tellOfOtherPartitions,
+} from "./topics.ts";
+
+/**
+ * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
+ * are records.
+ */
+interface Conditions {
+  readonly expectedOffset: number | undefined;
+  readonly stamp: ProducerStamp | undefined;
+}
+
+interface ProduceRequest extends Conditions {
+  readonly count: number;
+  recordAt(index: number): RecordInput;
+}
+
+const NEWLINE = 0x0a;
+/** The objects of one batch while it is built and appended. An estimate. */
+const BATCH_OBJECTS_BYTES = 512;
+const SEQUENCE_MAX = 2 ** 31 - 1;
+const EPOCH_MAX = 2 ** 15 - 1;
+const NDJSON_TYPE = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines)\s*(;|$)/i;
+const SINGLE: ReadonlySet<string> = new Set([...RECORD_FIELDS, "expected_offset", "producer"]);
+const SEVERAL: ReadonlySet<string> = new Set(["records", "expected_offset", "producer"]);
+const PRODUCER: readonly string[] = ["id", "epoch", "sequence"];
+const NDJSON_PARAMETERS: readonly string[] = [
+  "expected_offset",
+  "producer_id",
+  "producer_epoch",
+  "producer_sequence",
+];
+
+/**
+ * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get
+ * consecutive offsets in their order, and either all of them are appended or none. With
+ * `partition=all`, the answer also has the `partitions` of the records.
+ */
+export async function produceRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
+  const parameters = isNdjson ? NDJSON_PARAMETERS : [];
+  const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
+  const to = targetIn(context, query);
+  const body = await exchange.readBody((start) =>
+    hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
+  );
+  // The encoded batch takes about as much memory again.
+  exchange.open.hold(body.length);
+  const { jsonDepthMax: depthMax, recordsMax } = context.limits;
+  const { clock } = context;
+  const request = isNdjson
+    ? readNdjson(body, query, recordsMax)
+    : readJson(await parseJsonParts(body, { depthMax, entriesMax: recordsMax, clock }));
+  if (request.count === 0) throw invalid("there are no records in the request");
+  if (request.count > recordsMax) {
+    throw new ProglogError("BATCH_TOO_LARGE", `the request has more than ${recordsMax} records`);
+  }
+  if (namesAllPartitions(query)) {
+    await appendByKey(context, exchange, request, to);
+    return;
+  }
+  const answer = await append(context, exchange, request, to);
+  tellOfOtherPartitions(context, query, exchange);
+  const count = request.count === 1 ? 1 : answer.recordCount;
+  const offsets = Array.from({ length: count }, (_, index) => answer.baseOffset + index);
+  const duplicate = answer.duplicate ? ',"duplicate":true' : "";
+  const { topicEpoch } = answer;
+  const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
+  exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+}
+
+/** Matches the conditions of an append before its first other field, and the name of that field. */
+const FIRST_FIELD =
+  /^\s*\{\s*(?:"(?:expected_offset|producer)"\s*:\s*(?:\{[^{}]*\}|[^\s,{}[\]]+)\s*,\s*)*"(\w*)"/;
+/** The conditions are shorter than this. */
+const FIRST_FIELD_BYTES_MAX = 1_024;
+
+/** Whether a body that is too long has only one record, judged by its start. */
+function hasOneRecord(start: Buffer, isNdjson: boolean): boolean {
+  if (isNdjson) return splitLines(start, 2).length === 1;
+  const field = FIRST_FIELD.exec(start.toString("latin1", 0, FIRST_FIELD_BYTES_MAX))?.[1];
+  return field !== undefined && field !== "records";
+}
+
+async function append(
+  { topics, clock }: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget,
+): Promise<AppendAnswer> {
+  const { count, expectedOffset, stamp } = request;
+  const { signal, origin } = exchange;
+  const { span } = exchange.call;
+  if (count === 1) {
+    const record = request.recordAt(0);
+    exchange.proposed = true;
+    return appendRecord(topics, record, { to, expectedOffset, stamp, signal, span, origin });
+  }
+  const builder = new BatchBuilder();
+  const nowMs = clock.now();
+  const loop = new SharedLoop(clock);
+  for (let index = 0; index < count; index++) {
+    if (!builder.add(request.recordAt(index), nowMs)) throw noRoomInBatch();
+    if (loop.isOver) await loop.next();
+  }
+  signal.throwIfAborted();
+  const batch = builder.finish({ stamp });
+  exchange.proposed = true;
+  return topics.appendBatch(batch, { to, expectedOffset, signal, span, origin });
+}
+
+/** `partition=all`: one batch for each partition that gets records, and all of them are appended or none. */
+async function appendByKey(
+  context: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget,
+): Promise<void> {
+  if (request.expectedOffset !== undefined || request.stamp !== undefined) {
+    const name = request.stamp === undefined ? "expected_offset" : "producer";
+    throw invalid(`"${name}" applies to one partition: give its number instead of partition=all`);
+  }
+  const { topics, clock } = context;
+  const loop = new SharedLoop(clock);
+  if (to.create === true && topics.named(to.topic) === undefined) {
+    // A request with an invalid record must not create the topic.
+    for (let index = 0; index < request.count; index++) {
+      request.recordAt(index);
+      if (loop.isOver) await loop.next();
+    }
+    exchange.throwIfRevoked();
+  }
+  let count = await partitionCountFor(topics, to, exchange.signal, exchange.origin);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await placeAndAppend(context, exchange, request, to, count);
+      return;
+    } catch (error) {
+      const corrected = partitionCountIn(error, to.topic);
+      if (corrected === undefined || attempt === placementsMax) throw error;
+      count = corrected;
+      exchange.proposed = false;
+    }
+  }
+}
+
+async function placeAndAppend(
+  { topics, clock }: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget,
+  partitionCount: number,
+): Promise<void> {
+  const { signal, origin } = exchange;
+  const { span } = exchange.call;
+  const loop = new SharedLoop(clock);
+  const partitionOf = partitionerOf(topics, to.topic, partitionCount);
+  const builders = new Map<number, BatchBuilder>();
+  const partitions: number[] = [];
+  /** The position of each record in its batch. */
+  const deltas: number[] = [];
+  const nowMs = clock.now();
+  for (let index = 0; index < request.count; index++) {
+    const record = request.recordAt(index);
+    const partition = partitionOf(record.key);
+    let builder = builders.get(partition);
+    if (builder === undefined) {
+      builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
+      builders.set(partition, builder);
+      exchange.open.hold(BATCH_OBJECTS_BYTES);
+    }
+    partitions.push(partition);
+    deltas.push(builder.count);
+    if (!builder.add(record, nowMs)) throw noRoomInBatch();
+    if (loop.isOver) await loop.next();
+  }
+  signal.throwIfAborted();
+  exchange.throwIfRevoked();
+  const batches = [...builders].map(([partition, builder]) => ({
+    to: { topic: to.topic, partition, create: to.create, partitionCount },
+    batch: builder.finish(),
+  }));
+  exchange.proposed = true;
+  const [first] = batches;
+  assert(first !== undefined, "a request has records");
+  // `default` has one partition, and cannot be a part of `appendAll`.
+  const appended: readonly Pick<AppendAnswer, keyof AppendedBatch>[] =
+    batches.length === 1
+      ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
+      : await topics.appendAll(batches, { signal, span, origin });
+  const bases = new Map(batches.map((each, at) => [each.to.partition, appended[at]?.baseOffset]));
+  exchange.json(200, {
+    offsets: partitions.map((each, at) => (bases.get(each) as number) + (deltas[at] as number)),
+    partitions,
+    topic_epoch: appended[0]?.topicEpoch,
+  });
+}
+
+function noRoomInBatch(): ProglogError {
+  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
+}
+
+/** Reads one record or `{"records":[…]}`, with the conditions in the same object. */
+function readJson(object: JsonObject): ProduceRequest {
+  const records = fieldOf(object, "records");
+  const { expectedOffset, stamp } = readConditions(object);
+  if (records === undefined) {
+    refuseUnknownFields(object, SINGLE, "the record");
+    return {
+      expectedOffset,
+      stamp,
+      count: 1,
+      recordAt: () => readRecordFields(object, "the record"),
+    };
+  }
+  refuseUnknownFields(object, SEVERAL, "the body");
+  if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
+  return {
+    expectedOffset,
+    stamp,
+    count: records.length,
+    recordAt: (index) => readRecord(records.at(index), `records[${index}]`),
+  };
+}
+
+/** Reads one record per line; blank lines are skipped. */
+function readNdjson(body: Buffer, query: Query, recordsMax: number): ProduceRequest {
+  // One line more than allowed is enough to reject the request.
+  const lines = splitLines(body, recordsMax + 1);
+  const stamp = ["producer_id", "producer_epoch", "producer_sequence"].map((name) =>
+    query.get(name),
+  );
+  return {
+    expectedOffset: readExpectedOffset(query.get("expected_offset")),
+    stamp: stamp.every((part) => part === undefined) ? undefined : readStamp(stamp),
+    count: lines.length,
+    recordAt: (index) => {
+      const record = readRecordLine(lines[index] as Buffer, `record ${index}`);
+      assert(record !== undefined, "the line is not blank");
+      return record;
+    },
+  };
+}
+
+function readConditions(object: JsonObject): Conditions {
+  const expectedOffset = readExpectedOffset(fieldOf(object, "expected_offset"));
+  const producer = fieldOf(object, "producer");
+  if (producer === undefined) return { expectedOffset, stamp: undefined };
+  const stamp = asObject(producer, '"producer"');
+  refuseUnknownFields(stamp, new Set(PRODUCER), '"producer"');
+  return { expectedOffset, stamp: readStamp(PRODUCER.map((name) => fieldOf(stamp, name))) };
+}
+
+function readExpectedOffset(value: unknown): number | undefined {
+  return value === undefined ? undefined : asWholeNumber(value, "expected_offset");
+}
+
+/** The values of `PRODUCER`, in that order; all are required. */
+function readStamp([id, epoch, sequence]: readonly unknown[]): ProducerStamp {
+  return {
+    id: asWholeNumber(id, "producer id"),
+    epoch: asWholeNumber(epoch, "producer epoch", EPOCH_MAX),
+    sequence: asWholeNumber(sequence, "producer sequence", SEQUENCE_MAX),
+  };
+}
+
+/** The first lines that are not blank. */
+function splitLines(body: Buffer, linesMax: number): Buffer[] {
+  const lines: Buffer[] = [];
+  for (let at = 0; lines.length < linesMax;) {
+    at = startOfRecord(body, at);
+    if (at === body.length) break;
+    const newline = body.indexOf(NEWLINE, at);
+    const end = newline < 0 ? body.length : newline;
+    lines.push(body.subarray(at, end));
+    at = end;
+  }
+  return lines;
+}

@@ -1,0 +1,64 @@
+/** The encodings of records in streams. Streams share encoded records if they use the same object. */
+import { recordToJson, recordToJsonPieces } from "#protocols/api";
+import type { RecordCursor, TopicPartition } from "#base";
+import type { PartitionReader, RecordFormat } from "#server/service";
+
+export type StreamKind = "ndjson" | "sse";
+
+type Formats = Readonly<Record<StreamKind, RecordFormat>>;
+
+/**
+ * For a stream of one partition. Its records do not name their source, because released programs
+ * compare them, or append them to servers that reject these fields.
+ */
+export const FORMATS: Formats = createFormats(undefined);
+const withSource = new WeakMap<PartitionReader, RecordFormat>();
+
+/** For a stream of a whole topic: lines that name their source. */
+export function lineFormatOf(log: PartitionReader): RecordFormat {
+  let format = withSource.get(log);
+  if (format === undefined) {
+    format = createFormats({ topic: log.topic, partition: log.partition }).ndjson;
+    withSource.set(log, format);
+  }
+  return format;
+}
+
+function createFormats(source: TopicPartition | undefined): Formats {
+  return {
+    // One line per record.
+    ndjson: {
+      kind: "records",
+      encode: (cursor) => Buffer.from(`${encodeRecordJson(cursor, source)}\n`),
+      encodeInPieces: (cursor, bytes) =>
+        framed("", recordToJsonPieces(cursor, bytes, source), "\n"),
+    },
+    // One event per record, as in WHATWG's server-sent events. The id is the offset, so that a client
+    // can resume.
+    sse: {
+      kind: "records",
+      encode: (cursor) =>
+        Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor, source)}\n\n`),
+      encodeInPieces: (cursor, bytes) =>
+        framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes, source), "\n\n"),
+    },
+  };
+}
+
+/** Encodes the record at the cursor as JSON, without a line end. */
+function encodeRecordJson(cursor: RecordCursor, source: TopicPartition | undefined): string {
+  const record = {
+    offset: cursor.offset,
+    timestampMs: cursor.timestampMs,
+    key: cursor.keyStart < 0 ? null : cursor.key(),
+    value: cursor.value(),
+    headers: cursor.headerCount === 0 ? [] : cursor.headers(),
+  };
+  return recordToJson(record, source);
+}
+
+function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
+  if (head !== "") yield Buffer.from(head);
+  for (const piece of pieces) yield Buffer.from(piece);
+  yield Buffer.from(tail);
+}

@@ -1,0 +1,243 @@
+import type { ServerResponse } from "node:http";
+import { invalid, withFields } from "#base";
+import type { ObservedCall, ProglogError } from "#base";
+import { AnswerPlace, TopicStream } from "#server/service";
+import type {
+  PartitionTails,
+  TailOptions,
+  Tails,
+  TailStream,
+  TopicSink,
+  TopicStreamOptions,
+} from "#server/service";
+import type { OpenRequest } from "./connections.ts";
+import type { HttpLimits } from "./context.ts";
+import { errorBody } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+import * as limits from "./limits.ts";
+import { FORMATS, lineFormatOf } from "./record-formats.ts";
+import type { StreamKind } from "./record-formats.ts";
+
+export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
+  ndjson: "application/x-ndjson",
+  sse: "text/event-stream",
+};
+
+/** The id of the last event of a complete stream. */
+export const LAST_OF_ALL = "end";
+
+/**
+ * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are
+ * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
+ * client.
+ */
+export class RecordStream implements TopicSink {
+  readonly #response: ServerResponse;
+  readonly #call: ObservedCall;
+  readonly #kind: StreamKind;
+  readonly #limits: HttpLimits;
+  readonly #onClose: (stream: RecordStream) => void;
+  #tail: TailStream | TopicStream | undefined;
+  /**
+   * For events of a whole topic: the text before the next record. Their ids differ between streams, so
+   * these share only the lines of NDJSON.
+   */
+  #startOfEvent: (() => string) | undefined;
+  #hasPositionIds = false;
+  #pending: Buffer[] = [];
+  #pendingBytes = 0;
+  /** Bytes written to the response and not yet sent. */
+  #unsentBytes = 0;
+  #held = false;
+  #ended = false;
+  #heartbeat: NodeJS.Timeout | undefined;
+  #active = false;
+  /** The last chunk ended within a record, so nothing else can be written. */
+  #isInRecord = false;
+  #lastId: string | undefined;
+  readonly #open: OpenRequest;
+  readonly #place: AnswerPlace;
+
+  constructor(
+    { response, call, open }: Pick<Exchange, "response" | "call" | "open">,
+    kind: StreamKind,
+    limits: HttpLimits,
+    onClose: (stream: RecordStream) => void,
+  ) {
+    this.#response = response;
+    this.#call = call;
+    this.#kind = kind;
+    this.#limits = limits;
+    this.#onClose = onClose;
+    this.#open = open;
+    this.#place = new AnswerPlace(open.answers, () => this.#tail?.resume());
+  }
+
+  /**
+   * Starts the stream. Nothing is written before the next turn of the event loop. Throws the errors
+   * of `PartitionTails.follow`.
+   */
+  follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
+    this.#tail = tails.follow(this, withFields(options, { format: FORMATS[this.#kind] }));
+    this.#watchResponse();
+  }
+
+  /** The same for all partitions of a topic. `hasIds`: each event has the position as its id. */
+  followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
+    this.#hasPositionIds = hasIds;
+    const stream = new TopicStream(tails, this, withFields(options, { formatOf: lineFormatOf }));
+    this.#tail = stream;
+    if (this.#kind === "sse") {
+      this.#startOfEvent = () => (hasIds ? `id: ${stream.position.join(".")}\ndata: ` : "data: ");
+    }
+    this.#watchResponse();
+  }
+
+  onPartitions(count: number, moreBytes: number): void {
+    if (this.#hasPositionIds) checkRoomInIds(count);
+    this.#open.hold(moreBytes);
+  }
+
+  #watchResponse(): void {
+    this.#response.once("close", () => this.#close());
+    if (this.#kind !== "sse") return;
+    this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
+    this.#heartbeat.unref();
+  }
+
+  /**
+   * Sends the position as an event id without data. A client that reconnects before its first
+   * record sends this id, and continues at the same offset although the end of the log has moved.
+   */
+  tellPlace(id: string): void {
+    if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
+  }
+
+  /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
+  skipped(nextOffset: number): boolean {
+    this.tellPlace(String(nextOffset - 1));
+    return !this.#held;
+  }
+
+  /** Sets the id that is sent after the last record. A client that reconnects sends it back. */
+  endsWith(id: string): void {
+    this.#lastId = id;
+  }
+
+  hasRoom(): boolean {
+    return this.#place.reserve();
+  }
+
+  releaseRoom(): void {
+    this.#place.release();
+  }
+
+  write(chunk: Buffer, isPartial = false): boolean {
+    const startOfEvent = this.#startOfEvent;
+    if (startOfEvent !== undefined && !this.#isInRecord) this.#send(Buffer.from(startOfEvent()));
+    this.#send(chunk);
+    if (startOfEvent !== undefined && !isPartial) this.#send(LINE_END);
+    this.#isInRecord = isPartial;
+    this.#place.release();
+    return !this.#held;
+  }
+
+  #send(chunk: Buffer): void {
+    this.#active = true;
+    this.#call.sent(chunk.length);
+    this.#push(chunk);
+  }
+
+  end(): void {
+    if (this.#ended) return;
+    if (this.#kind === "sse" && this.#lastId !== undefined) {
+      this.#push(Buffer.from(`id: ${this.#lastId}\n\n`));
+    }
+    this.#finish();
+  }
+
+  #finish(): void {
+    this.#flush();
+    this.#ended = true;
+    this.#response.end();
+  }
+
+  /**
+   * Ends the stream with an error. The answer has already begun, so the error is its last line or
+   * event. Temporary errors are not sent as an event: an `EventSource` reconnects and resumes by
+   * itself. Within a record, the response is broken off, so that no client takes a part for the whole.
+   */
+  fail(error: ProglogError): void {
+    if (this.#ended) return;
+    if (this.#isInRecord) {
+      this.#ended = true;
+      this.#response.destroy(error);
+      return;
+    }
+    this.#place.release();
+    const json = JSON.stringify(errorBody(error));
+    if (this.#kind === "ndjson") this.#send(Buffer.from(`${json}\n`));
+    else if (!error.retryable) {
+      this.#send(Buffer.from(`event: failure\ndata: ${json}\n\n`));
+    }
+    this.#finish();
+  }
+
+  /** Ends the stream because the server shuts down, or because the permission was revoked. */
+  stop(error: ProglogError): void {
+    this.#tail?.close();
+    this.fail(error);
+  }
+
+  #push(chunk: Buffer): void {
+    if (this.#pending.length === 0) process.nextTick(() => this.#flush());
+    this.#pending.push(chunk);
+    this.#pendingBytes += chunk.length;
+    this.#open.holdAnswer(chunk.length);
+    this.#held = this.#pendingBytes + this.#unsentBytes >= this.#limits.streamBufferBytesMax;
+  }
+
+  #flush(): void {
+    const bytes = this.#pendingBytes;
+    if (bytes === 0 || this.#ended) return;
+    const chunk = this.#pending.length === 1 ? this.#pending[0] : Buffer.concat(this.#pending);
+    this.#pending = [];
+    this.#pendingBytes = 0;
+    this.#unsentBytes += bytes;
+    this.#response.write(chunk, () => this.#sent(bytes));
+  }
+
+  #sent(bytes: number): void {
+    this.#unsentBytes -= bytes;
+    this.#open.holdAnswer(-bytes);
+    if (!this.#held || this.#unsentBytes > this.#limits.streamBufferBytesMax / 2) return;
+    this.#held = false;
+    this.#tail?.resume();
+  }
+
+  #beat(): void {
+    if (!this.#active && !this.#isInRecord && this.#unsentBytes === 0) this.#push(HEARTBEAT);
+    this.#active = false;
+  }
+
+  #close(): void {
+    this.#ended = true;
+    this.#pending = [];
+    this.#place.release();
+    clearInterval(this.#heartbeat);
+    this.#tail?.close();
+    this.#onClose(this);
+  }
+}
+
+/** Throws if event ids cannot have an offset for each of so many partitions. */
+export function checkRoomInIds(partitionsCount: number): void {
+  if (partitionsCount <= limits.eventIdPartitionsMax) return;
+  throw invalid(
+    `the topic has ${partitionsCount} partitions, and an event id has room for the offsets of ${limits.eventIdPartitionsMax}: add event_ids=false or read NDJSON, and resume with "offset"`,
+  );
+}
+
+/** A comment, which `EventSource` ignores. */
+const HEARTBEAT = Buffer.from(":\n\n");
+const LINE_END = Buffer.from("\n");

@@ -1,0 +1,146 @@
+/** The routes of topics that do not follow from a message: they accept or answer more. */
+import {
+  asObject,
+  asWholeNumber,
+  defaultRetentionOf,
+  describe,
+  fieldOf,
+  quote,
+  refuseUnknownFields,
+} from "#protocols/api";
+import type { JsonObject, ListTopicsRequest } from "#protocols/api";
+import {
+  checkPartitionCount,
+  DEFAULT_TOPIC,
+  invalid,
+  isUnlimited,
+  ProglogError,
+  renamedKeys,
+  topicSettingNotices,
+  withNumericRetention,
+} from "#base";
+import type { TopicInfo, TopicSettings } from "#base";
+import { describeTopic, failureOf, listTopics } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { readQuery } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+import { settingsWarnedMax } from "./limits.ts";
+import { call, flagOf, readFields, topicNameIn } from "./methods.ts";
+
+interface TopicSettingsRequest {
+  readonly name: string;
+  readonly partitions: number;
+  readonly settings: TopicSettings;
+}
+
+const OF_CHANGE: readonly string[] = ["partitions", "retention", "settings"];
+const OF_CREATION: readonly string[] = [...OF_CHANGE, "if_missing"];
+const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes"]);
+
+/** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
+export async function getTopics(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const { topics, more } = await listTopics(context.topics, pageIn(exchange), exchange.access);
+  exchange.json(200, { topics: topics.map(topicToJson), more });
+}
+
+function pageIn({ search }: Exchange): ListTopicsRequest {
+  const query = readQuery(search, ["prefix", "after", "limit"]);
+  const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
+  return { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
+}
+
+/** `GET /v1/topics/describe?topic=`: one topic, as in the list. */
+export async function getTopic({ topics }: GatewayContext, exchange: Exchange): Promise<void> {
+  const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
+  exchange.throwIfRevoked();
+  exchange.json(200, topicToJson(topic));
+}
+
+/** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
+export async function createTopic(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const name = topicNameIn(exchange);
+  const body = await readFields(context, exchange, OF_CREATION);
+  const ifMissing = flagOf(fieldOf(body, "if_missing") ?? false, "if_missing");
+  const request = readRequest(name, body);
+  let created = !(ifMissing && name === DEFAULT_TOPIC);
+  try {
+    if (created) await call("CreateTopic", request, context, exchange);
+  } catch (caught) {
+    if (!ifMissing || failureOf(caught).code !== "TOPIC_EXISTS") throw caught;
+    created = false;
+  }
+  exchange.json(200, { topic: name, created, ...warningsOf(request) });
+}
+
+/** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
+export async function changeTopic(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const name = topicNameIn(exchange);
+  const body = await readFields(context, exchange, OF_CHANGE);
+  const request = readRequest(name, body);
+  const retention = defaultRetentionOf(request);
+  if (retention === undefined) await call("SetTopic", request, context, exchange);
+  else await call("SetRetention", retention, context, exchange);
+  exchange.json(200, { changed: name, ...warningsOf(request) });
+}
+
+function warningsOf({ name, settings }: TopicSettingsRequest): { readonly warnings?: string[] } {
+  const warnings = topicSettingNotices(settings, name, settingsWarnedMax);
+  return warnings.length === 0 ? {} : { warnings };
+}
+
+function readRequest(name: string, body: JsonObject): TopicSettingsRequest {
+  const given = fieldOf(body, "partitions");
+  const partitions = given === undefined ? 0 : asWholeNumber(given, "partitions");
+  if (given !== undefined) checkPartitionCount(partitions);
+  return { name, partitions, settings: readSettings(body) };
+}
+
+/** `retention` is a shorter way to write two settings. The leader checks the values. */
+function readSettings(body: JsonObject): TopicSettings {
+  const given = asObject(fieldOf(body, "settings") ?? {}, '"settings"');
+  const settings = Object.entries(given).map(([name, value]): [string, string] => {
+    if (typeof value === "string") return [name, value];
+    throw invalid(`the setting ${quote(name)} must be a string, not ${describe(value)}`);
+  });
+  const retention = asObject(fieldOf(body, "retention") ?? {}, '"retention"');
+  refuseUnknownFields(retention, OF_RETENTION, '"retention"');
+  for (const [unit, limit] of Object.entries(retention)) {
+    const name = `retention.${unit}`;
+    if (Object.hasOwn(given, name)) {
+      throw invalid(`${name} is given in "retention" and in "settings": give it once`);
+    }
+    settings.push([name, limitAsSetting(limit, name)]);
+  }
+  return withNumericRetention(Object.fromEntries(settings));
+}
+
+function limitAsSetting(limit: unknown, name: string): string {
+  if (limit === -1 || isUnlimited(limit)) return "unlimited";
+  try {
+    return String(asWholeNumber(limit, name));
+  } catch (caught) {
+    throw invalid(`${ProglogError.from(caught).message}. For no limit, write "unlimited"`);
+  }
+}
+
+function topicToJson({ name, id, settings, compaction: state, partitions }: TopicInfo): object {
+  return {
+    name,
+    id,
+    settings,
+    compaction: state,
+    partitions: partitions.map(({ lowest, next, stable, sizeBytes, compaction }) => ({
+      lowest,
+      next,
+      stable,
+      size_bytes: sizeBytes,
+      compaction: compaction && snakeCased(compaction),
+    })),
+  };
+}
+
+function snakeCased(answer: object): object {
+  return renamedKeys(answer, (key) =>
+    key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+  );
+}

@@ -1,0 +1,94 @@
+/** The topic in the query of a request. */
+import { asWholeNumber, quote } from "#protocols/api";
+import type { RequestedTopic } from "#protocols/api";
+import { ALL_PARTITIONS, invalid, withFields } from "#base";
+import type { AppendTarget } from "#base";
+import { findPartitions, tailsOf, targetOf } from "#server/service";
+import type { PartitionReader, PartitionTails } from "#server/service";
+import type { GatewayContext } from "./context.ts";
+import { readFlag } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { PARTITIONS_HEADER } from "./origin.ts";
+
+export const TOPIC_PARAMETERS: readonly string[] = [
+  "topic",
+  "partition",
+  "topic_epoch",
+  "topic_epoch_min",
+  "linearizable",
+];
+export const TARGET_PARAMETERS: readonly string[] = ["topic", "partition", "create"];
+
+/** The topic that a request names, for access control; empty: `default`. */
+export function topicIn(search: string): string {
+  return new URLSearchParams(search).get("topic") ?? "";
+}
+
+/** The readers of the partition in the query. The gateway has checked the permission. */
+export async function tailsIn(
+  context: GatewayContext,
+  query: Query,
+  exchange: Exchange,
+): Promise<PartitionTails> {
+  const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
+  tellOfOtherPartitions(context, query, exchange);
+  return tails;
+}
+
+export function namesAllPartitions(query: Query): boolean {
+  return query.get("partition") === ALL_PARTITIONS;
+}
+
+/** All partitions of the topic in the query. Rejects with `UNKNOWN_LOG` if it has fewer than `countMin`. */
+export function partitionsIn(
+  { tails }: GatewayContext,
+  query: Query,
+  exchange: Exchange,
+  countMin: number = 1,
+): Promise<PartitionReader[]> {
+  return findPartitions(
+    tails,
+    withFields(readTopic(query), { partition: countMin - 1 }),
+    exchange.signal,
+  );
+}
+
+/** A request without `partition` uses partition 0. If the topic has others, the answer says so. */
+export function tellOfOtherPartitions(
+  { topics }: GatewayContext,
+  query: Query,
+  exchange: Exchange,
+): void {
+  const topic = query.get("topic");
+  if (topic === undefined || query.has("partition")) return;
+  const count = topics.named(topic)?.partitionCount ?? 1;
+  if (count > 1)
+    exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
+}
+
+/** The partition for an append; with `partition=all`, the first one. */
+export function targetIn({ topics }: GatewayContext, query: Query): AppendTarget {
+  const { log, partition } = readTopic(query);
+  return targetOf({ log, partition, create: readFlag(query, "create") }, undefined, topics);
+}
+
+export function readTopic(query: Query): RequestedTopic & { readonly linearizable: boolean } {
+  const log = query.get("topic") ?? "";
+  const numberIn = (name: string): number | undefined => {
+    const text = query.get(name);
+    if (text === undefined) return undefined;
+    if (log === "") throw invalid(`"${name}" needs "topic"`);
+    return asWholeNumber(text, name);
+  };
+  const partition = query.get("partition") ?? ALL_PARTITIONS;
+  if (partition !== ALL_PARTITIONS && !/^-?\d/.test(partition)) {
+    throw invalid(`"partition" must be a number or ${ALL_PARTITIONS}, not ${quote(partition)}`);
+  }
+  return {
+    log,
+    partition: partition === ALL_PARTITIONS ? undefined : numberIn("partition"),
+    topicEpoch: numberIn("topic_epoch"),
+    topicEpochMin: numberIn("topic_epoch_min"),
+    linearizable: readFlag(query, "linearizable") ?? false,
+  };
+}

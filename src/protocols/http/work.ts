@@ -1,0 +1,216 @@
+/** `POST /v1/work`: the call of a worker as JSON. */
+import {
+  asObject,
+  asWholeNumber,
+  CONSUMER_ORDERS,
+  describe,
+  fieldOf,
+  parseJson,
+  readRecord,
+  recordToJson,
+  refuseUnknownFields,
+  tooManyInWork,
+  WORK_OUTCOMES,
+} from "#protocols/api";
+import type { JsonObject } from "#protocols/api";
+import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
+import type {
+  ConsumerStart,
+  Lease,
+  WorkOutput,
+  WorkRefusal,
+  WorkRequest,
+  WorkResponse,
+  WorkResult,
+  WorkSettings,
+} from "#base";
+import type { GatewayContext } from "./context.ts";
+import { errorBody, JSON_TYPE, readQuery } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import * as limits from "./limits.ts";
+import { readPosition } from "./position.ts";
+import { readTopic } from "./topics.ts";
+
+const OF_BODY: ReadonlySet<string> = new Set([
+  "worker",
+  "request_id",
+  "results",
+  "max_leases",
+  "run_records",
+  "wait_ms",
+  "settings",
+]);
+const OF_SETTINGS: ReadonlySet<string> = new Set([
+  "from",
+  "order",
+  "attempts",
+  "delay_ms_min",
+  "delay_ms_max",
+  "lease_ms",
+]);
+const OF_RESULT: ReadonlySet<string> = new Set([
+  "lease",
+  "offset",
+  "outcome",
+  "delay_ms",
+  "error",
+  "outputs",
+]);
+const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", "partition", "record"]);
+
+/** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
+export async function work(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
+  const body = await exchange.readBody("BATCH_TOO_LARGE");
+  // The decoded outputs take about as much memory again.
+  exchange.open.hold(body.length);
+  const { jsonDepthMax } = context.limits;
+  const request = readRequest(
+    query,
+    parseJson(body, jsonDepthMax, "the body", limits.workMarksMax),
+  );
+  exchange.proposed = true;
+  await context.work.answer(request, {
+    access: exchange.access,
+    signal: () => exchange.signal,
+    holding: exchange.open,
+    room: exchange.open.answers,
+    encode: (response) => exchange.answer(200, JSON_TYPE, responseToJson(response)),
+  });
+}
+
+/** An object of the body with its known fields. `null` is the same as an absent field. */
+class Fields {
+  readonly place: string;
+  readonly #object: JsonObject;
+
+  constructor(value: unknown, known: ReadonlySet<string>, place: string) {
+    this.place = place;
+    this.#object = asObject(value, place);
+    refuseUnknownFields(this.#object, known, place);
+  }
+
+  any(name: string): unknown {
+    return fieldOf(this.#object, name) ?? undefined;
+  }
+
+  number(name: string, max: number = UINT32_MAX): number | undefined {
+    const value = this.any(name);
+    return value === undefined ? undefined : asWholeNumber(value, name, max, this.place);
+  }
+
+  text(name: string): string | undefined {
+    const value = this.any(name);
+    if (value === undefined || typeof value === "string") return value;
+    return this.refuse(name, "a string");
+  }
+
+  list(name: string): readonly unknown[] | undefined {
+    const value = this.any(name);
+    if (value === undefined || Array.isArray(value)) return value;
+    return this.refuse(name, "a list");
+  }
+
+  oneOf<T extends string>(name: string, choices: readonly T[]): T | undefined {
+    const value = this.any(name);
+    if (value === undefined) return undefined;
+    const found = choices.find((each) => each === value);
+    return found ?? this.refuse(name, `one of ${choices.join(", ")}`);
+  }
+
+  refuse(name: string, expected: string): never {
+    throw invalid(`${this.place}: "${name}" must be ${expected}, not ${describe(this.any(name))}`);
+  }
+}
+
+function readRequest(query: Query, json: unknown): WorkRequest {
+  const group = query.get("group");
+  if (group === undefined) throw invalid('the query parameter "group" is missing');
+  const { log, topicEpoch } = readTopic(query);
+  const body = new Fields(json, OF_BODY, "the body");
+  return {
+    topic: log || DEFAULT_TOPIC,
+    topicEpoch,
+    group,
+    worker: body.text("worker") ?? "",
+    requestId: body.text("request_id") ?? "",
+    results: readResults(body.list("results") ?? []),
+    maxLeases: body.number("max_leases", limits.workLeasesMax) ?? 0,
+    runRecords: body.number("run_records", limits.runRecordsMax) ?? 0,
+    waitMs: body.number("wait_ms", limits.workWaitMsMax) ?? 0,
+    settings: readSettings(new Fields(body.any("settings") ?? {}, OF_SETTINGS, "settings")),
+  };
+}
+
+function readSettings(settings: Fields): WorkSettings {
+  return {
+    from: readStart(settings),
+    order: settings.oneOf("order", CONSUMER_ORDERS),
+    attempts: settings.any("attempts") === "unlimited" ? Infinity : settings.number("attempts"),
+    delayMsMin: settings.number("delay_ms_min", limits.laneDelayMsMax),
+    delayMsMax: settings.number("delay_ms_max", limits.laneDelayMsMax),
+    leaseMs: settings.number("lease_ms"),
+  };
+}
+
+function readStart(settings: Fields): ConsumerStart | undefined {
+  const from = settings.any("from");
+  if (from === undefined) return undefined;
+  if (!Array.isArray(from)) {
+    const position = readPosition(from, "from");
+    return typeof position === "number" ? [position] : position;
+  }
+  if (from.length > limits.topicPartitionsMax) {
+    throw tooManyInWork("offsets to begin at", limits.topicPartitionsMax);
+  }
+  return from.map((offset) => asWholeNumber(offset, "from", undefined, settings.place));
+}
+
+function readResults(list: readonly unknown[]): WorkResult[] {
+  if (list.length > limits.workResultsMax) throw tooManyInWork("results", limits.workResultsMax);
+  let outputCount = 0;
+  return list.map((json, index) => {
+    const result = new Fields(json, OF_RESULT, `results[${index}]`);
+    const outputs = result.list("outputs");
+    outputCount += outputs?.length ?? 0;
+    if (outputCount > limits.workOutputsMax) throw tooManyInWork("outputs", limits.workOutputsMax);
+    return {
+      lease: result.text("lease") ?? result.refuse("lease", "a string"),
+      offset:
+        result.number("offset", Number.MAX_SAFE_INTEGER) ??
+        result.refuse("offset", "the offset of a leased record"),
+      outcome:
+        result.oneOf("outcome", WORK_OUTCOMES) ??
+        result.refuse("outcome", `one of ${WORK_OUTCOMES.join(", ")}`),
+      delayMs: result.number("delay_ms", limits.laneDelayMsMax),
+      error: result.text("error"),
+      outputs: outputs?.map((output, at) => readOutput(output, `${result.place}.outputs[${at}]`)),
+    };
+  });
+}
+
+function readOutput(json: unknown, place: string): WorkOutput {
+  const output = new Fields(json, OF_OUTPUT, place);
+  return {
+    topic: (output.text("topic") ?? output.refuse("topic", "a string")) || DEFAULT_TOPIC,
+    partition: output.number("partition"),
+    record: readRecord(output.any("record"), `${place}.record`),
+  };
+}
+
+function responseToJson(response: WorkResponse): string {
+  const { leases, refused, lagRecords, heldBack, topicEpoch } = response;
+  const held = heldBack?.length ? `,"held_back":${JSON.stringify(heldBack)}` : "";
+  const lists = `"leases":[${leases.map(leaseToJson).join()}],"refused":[${refused.map(refusalToJson).join()}]`;
+  const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
+  return `{${lists},"lag_records":${lagRecords}${held}${epoch}}\n`;
+}
+
+function leaseToJson({ lease, topic, partition, attempt, records }: Lease): string {
+  const start = JSON.stringify({ lease, topic, partition, attempt }).slice(0, -1);
+  return `${start},"records":[${records.map((record) => recordToJson(record)).join()}]}`;
+}
+
+function refusalToJson({ lease, error }: WorkRefusal): string {
+  return JSON.stringify(Object.assign({ lease }, errorBody(error)));
+}

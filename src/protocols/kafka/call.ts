@@ -1,0 +1,197 @@
+import type { Duplex } from "node:stream";
+import { ProglogError } from "#base";
+import type { AppendOrigin, Observer, TopicSettings } from "#base";
+import type { Coordinator, GroupClient } from "#groups/kafka/driver";
+import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "#server/service";
+import type {
+  CallAccess,
+  ClusterControl,
+  Gate,
+  KafkaApiName,
+  PartitionReader,
+  Topics,
+  Transactions,
+} from "#server/service";
+import { brokersOf } from "./brokers.ts";
+import type { Brokers, HostPort } from "./brokers.ts";
+import { KAFKA_ERROR } from "./errors.ts";
+import type { Authentication, Login } from "./login.ts";
+import type { ProducerOrder } from "./producer-order.ts";
+import type { ReadAhead } from "./read-ahead.ts";
+import type { RequestRoom } from "./request-memory.ts";
+import type { Timeouts } from "./timeouts.ts";
+
+/** What the requests need of this server. */
+export interface KafkaServices {
+  readonly topics: Topics;
+  /** For lookups. Changes go through `coordinator.transactions`. */
+  readonly transactions: Transactions;
+  /** The name of this server. */
+  readonly name: string;
+  /** Where Kafka's clients reach a server; undefined if it has no Kafka port. */
+  readonly addressOf: (name: string) => HostPort | undefined;
+  /** Changes topics. */
+  readonly control: ClusterControl;
+  /** Create unknown topics when a client asks for them. */
+  readonly createsTopics: boolean;
+  /** What a topic gets that a Kafka client creates, unless the request says otherwise. */
+  readonly newTopics: { readonly partitions: number; readonly settings: TopicSettings };
+  readonly coordinator: Coordinator;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
+  /** Undefined: clients need not authenticate, except as TLS and the gate require. */
+  readonly authentication: Authentication | undefined;
+  readonly observer: Observer;
+  /** Counts a connection for its subject until it is closed. Returns false if that has too many. */
+  readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
+}
+
+/** What the requests of one connection share. */
+export interface ConnectionState {
+  /** The client's `address:port`. */
+  readonly name: string;
+  /** From 1, in the order in which this server has accepted its connections. */
+  readonly number: number;
+  /** A small object, because transactional ids keep it after the connection has closed. */
+  readonly client: { isConnected: boolean };
+  readonly order: ProducerOrder;
+  readonly timeouts: Timeouts;
+  readonly ahead: ReadAhead;
+  /** The client sends nothing more. */
+  hasEnded: boolean;
+}
+
+/** One request, and the client that sent it. */
+export class KafkaCall {
+  readonly services: KafkaServices;
+  readonly version: number;
+  /** The client, and how it authenticates. */
+  readonly login: Login;
+  readonly api: KafkaApiName;
+  #access: CallAccess | undefined;
+  #topicIds: TopicIds | undefined;
+  #barrier: Promise<void> | undefined;
+  /** The name that the client gives itself. */
+  readonly clientId: string;
+  /** Its address, as Kafka shows it. */
+  readonly clientHost: string;
+  readonly connection: ConnectionState;
+  /** Aborted when the answer must not wait any longer: the connection or the server closes. */
+  readonly ending: AbortSignal;
+  /** The memory of this request. */
+  readonly room: RequestRoom;
+
+  constructor(
+    services: KafkaServices,
+    login: Login,
+    request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
+      readonly api: KafkaApiName;
+      readonly room: RequestRoom;
+    },
+  ) {
+    this.services = services;
+    this.login = login;
+    this.api = request.api;
+    this.version = request.version;
+    this.clientId = request.clientId;
+    this.clientHost = request.clientHost;
+    this.connection = request.connection;
+    this.ending = request.ending;
+    this.room = request.room;
+  }
+
+  get coordinator(): Coordinator {
+    return this.services.coordinator;
+  }
+
+  get topics(): Topics {
+    return this.services.topics;
+  }
+
+  get brokers(): Brokers {
+    return brokersOf(this.topics.servers(), this.services.addressOf);
+  }
+
+  /** The client, as the log has to know it. */
+  get origin(): AppendOrigin {
+    const subject = this.login.caller?.subject ?? "";
+    return { subject, deadlineMs: undefined, connection: this.connection.name };
+  }
+
+  /** The permission of this request, or that of another API; undefined if every client has all. */
+  access(api: KafkaApiName = this.api): CallAccess | undefined {
+    const open = (): CallAccess | undefined =>
+      this.services.gate?.accessOf(this.login.caller, permissionOfKafka(api), `kafka/${api}`);
+    return api === this.api ? (this.#access ??= open()) : open();
+  }
+
+  /** Whether the client may use some topic or group in the way that this request needs. Logs a denial. */
+  get isAllowedSomewhere(): boolean {
+    return this.access()?.refusalAtStart() === undefined;
+  }
+
+  /** Whether the client is an operator of the whole cluster. Logs nothing. */
+  mayUseCluster(operation: "monitor" | "administerCluster"): boolean {
+    return this.access()?.withPermission(OPERATIONS[operation]).allowsSomething ?? true;
+  }
+
+  /** The client, as the coordinator has to know it. */
+  get client(): GroupClient {
+    return { subject: this.login.caller?.subject ?? "", access: this.access() };
+  }
+
+  /** Resolves when this server has each change that was acknowledged before the request. */
+  readBarrier(): Promise<void> {
+    return (this.#barrier ??= this.topics.readBarrier(this.ending));
+  }
+
+  /** The error as this client may see it. */
+  shown(caught: unknown): ProglogError {
+    const error = ProglogError.from(caught);
+    return this.access()?.shown(error) ?? error;
+  }
+
+  /** A partition that this server leads, or the error code for the client. */
+  partition(
+    topic: string,
+    index: number,
+    access: CallAccess | undefined,
+  ): PartitionReader | number {
+    if (access !== undefined && !isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
+    const log = this.topics.partition({ topic, partition: index });
+    if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
+    return this.topics.isLeading ? log : KAFKA_ERROR.notLeader;
+  }
+
+  /** The id of a topic for clients; `NO_TOPIC_ID` if this server does not know the topic. */
+  topicId(name: string): string {
+    const number = this.topics.named(name)?.id;
+    return number === undefined ? NO_TOPIC_ID : this.topicIdOf(number);
+  }
+
+  /** The same for the id that a topic has in the log. */
+  topicIdOf(number: number): string {
+    return this.#ids.of(number);
+  }
+
+  /** The topic with this id; undefined if this server does not know it, or if it is deleted. */
+  topicWithId(id: string): string | undefined {
+    const number = this.#ids.numberIn(id);
+    return number === undefined ? undefined : this.topics.withId(number)?.name;
+  }
+
+  get #ids(): TopicIds {
+    return (this.#topicIds ??= new TopicIds(this.topics.servers().clusterId));
+  }
+}
+
+/** Also logs a denial. */
+export function isAllowed(access: CallAccess, topic: string): boolean {
+  return access.refusal(topic) === undefined;
+}
+
+/** The error code for the epoch that a client knows of a partition; −1 if it knows none. */
+export function epochError(known: number, term: number): number {
+  if (known === -1 || known === term) return KAFKA_ERROR.none;
+  return known < term ? KAFKA_ERROR.fencedLeaderEpoch : KAFKA_ERROR.unknownLeaderEpoch;
+}

@@ -1,0 +1,158 @@
+/** Codecs of messages, built from their tables for one version each. */
+import { assert } from "#base";
+import type { Field, Fields, Scalar } from "./fields.ts";
+import * as limits from "./limits.ts";
+import { EMPTY_VALUES, scalarCodec } from "./scalars.ts";
+import type { Codec } from "./scalars.ts";
+import type { WireReader, WireWriter } from "./wire.ts";
+
+type Struct = Record<string, unknown>;
+
+interface NamedCodec {
+  readonly name: string;
+  /** Undefined if this version does not have the field. */
+  readonly codec: Codec | undefined;
+  readonly absent: unknown;
+}
+
+interface TaggedCodec {
+  readonly name: string;
+  readonly codec: Codec;
+  readonly tag: number;
+}
+
+/** Shared by all messages, and therefore frozen. */
+const NO_ELEMENTS: readonly unknown[] = Object.freeze([]);
+
+export type StructCodec = Required<Codec<Struct>>;
+
+export function structCodec(table: Fields, version: number, flexible: boolean): StructCodec {
+  const fields: NamedCodec[] = [];
+  const tagged: TaggedCodec[] = [];
+  for (const [name, field] of Object.entries(table)) {
+    const { since = 0, until = Infinity, tag } = marksOf(field);
+    const exists = version >= since && version <= until;
+    const codec = exists ? fieldCodec(field, version, flexible) : undefined;
+    if (tag === undefined) fields.push({ name, codec, absent: absentValue(field) });
+    else if (codec !== undefined) tagged.push({ name, codec, tag });
+  }
+  assert(flexible || tagged.length === 0, "only flexible versions have tagged fields");
+  tagged.sort((a, b) => a.tag - b.tag);
+  const bytesMin = fields.reduce((sum, { codec }) => sum + (codec?.bytesMin ?? 0), 0);
+  return {
+    bytesMin: bytesMin + (flexible ? 1 : 0),
+    read(reader) {
+      const struct: Struct = {};
+      for (const { name, codec, absent } of fields) {
+        struct[name] = codec === undefined ? absent : codec.read(reader);
+      }
+      if (flexible) readTagged(reader, tagged, struct);
+      return struct;
+    },
+    write(writer, struct) {
+      for (const { name, codec, absent } of fields) {
+        if (codec === undefined) continue;
+        const value = struct[name];
+        codec.write(writer, value === undefined ? absent : value);
+      }
+      if (flexible) writeTagged(writer, tagged, struct);
+    },
+    *writeInSteps(writer, struct) {
+      for (const { name, codec, absent } of fields) {
+        if (codec === undefined) continue;
+        const value = struct[name] === undefined ? absent : struct[name];
+        if (codec.writeInSteps === undefined) codec.write(writer, value);
+        else yield* codec.writeInSteps(writer, value);
+      }
+      if (flexible) writeTagged(writer, tagged, struct);
+    },
+  };
+}
+
+function readTagged(reader: WireReader, tagged: readonly TaggedCodec[], struct: Struct): void {
+  if (tagged.length === 0) {
+    reader.skipTaggedFields();
+    return;
+  }
+  reader.taggedFields((tag) => {
+    const field = tagged.find((candidate) => candidate.tag === tag);
+    if (field !== undefined) struct[field.name] = field.codec.read(reader);
+    return field !== undefined;
+  });
+}
+
+function writeTagged(writer: WireWriter, tagged: readonly TaggedCodec[], struct: Struct): void {
+  const present = tagged.filter(({ name }) => struct[name] !== undefined);
+  writer.varint(present.length);
+  for (const { name, codec, tag } of present) {
+    writer.taggedField(tag, (field) => codec.write(field, struct[name]));
+  }
+}
+
+function marksOf(field: Field): Exclude<Field, Scalar> {
+  return typeof field === "string" ? { type: field } : field;
+}
+
+function absentValue(field: Field): unknown {
+  const marks = marksOf(field);
+  const { default: value = "type" in marks ? EMPTY_VALUES[marks.type] : NO_ELEMENTS } = marks;
+  return Array.isArray(value) ? NO_ELEMENTS : value;
+}
+
+function fieldCodec(field: Field, version: number, flexible: boolean): Codec {
+  const marks = marksOf(field);
+  const { nullableSince = Infinity } = marks;
+  const nullable = version >= nullableSince;
+  if ("type" in marks) return scalarCodec(marks.type, flexible, nullable);
+  if ("struct" in marks) return structCodec(marks.struct, version, flexible);
+  const { array } = marks;
+  const isScalar = typeof array === "string";
+  const element = isScalar
+    ? scalarCodec(array, flexible, false)
+    : structCodec(array, version, flexible);
+  const isSmall = isScalar && typeof EMPTY_VALUES[array] === "number";
+  return arrayCodec(element, flexible, nullable, isSmall);
+}
+
+/** `isSmall` says that elements need about as much memory as bytes in the message. */
+function arrayCodec(
+  element: Codec,
+  compact: boolean,
+  nullable: boolean,
+  isSmall: boolean,
+): Codec<readonly unknown[] | null> {
+  assert(element.bytesMin > 0, "the size of a message limits the elements of its arrays");
+  return {
+    bytesMin: compact ? 1 : 4,
+    read(reader) {
+      const length = nullable
+        ? reader.nullableArrayLength(compact, element.bytesMin)
+        : reader.arrayLength(compact, element.bytesMin);
+      if (length < 0) return null;
+      if (!isSmall) reader.countElements(length);
+      const elements: unknown[] = [];
+      for (let i = 0; i < length; i++) elements.push(element.read(reader));
+      return elements;
+    },
+    write(writer, value) {
+      const elements = nullable ? value : (value ?? NO_ELEMENTS);
+      writer.arrayLength(elements?.length ?? -1, compact);
+      for (const one of elements ?? []) element.write(writer, one);
+    },
+    *writeInSteps(writer, value) {
+      const elements = nullable ? value : (value ?? NO_ELEMENTS);
+      writer.arrayLength(elements?.length ?? -1, compact);
+      let written = 0;
+      for (const one of elements ?? []) {
+        if (written >= limits.kafkaElementsPerTurn) {
+          written = 0;
+          yield;
+        }
+        // The elements of its own arrays count too: a topic can have a thousand partitions.
+        const before = writer.elements;
+        element.write(writer, one);
+        written += 1 + writer.elements - before;
+      }
+    },
+  };
+}

@@ -1,0 +1,522 @@
+import type { Socket } from "node:net";
+import { assert, Deque, invalid, ProglogError, reportLimit } from "#base";
+import type { CallKind, CallObserver, ObservedCall } from "#base";
+import type { Account } from "#server/service";
+import { KafkaCall } from "./call.ts";
+import type { ConnectionState, KafkaServices } from "./call.ts";
+import { KAFKA_ERROR } from "./errors.ts";
+import { Frames } from "./frames.ts";
+import * as limits from "./limits.ts";
+import { Login } from "./login.ts";
+import {
+  API_VERSIONS,
+  SASL_AUTHENTICATE,
+  decodeRequestHeader,
+  encodeResponseHeader,
+} from "./messages/index.ts";
+import type { RequestHeader } from "./messages/index.ts";
+import { Outbox } from "./outbox.ts";
+import { ProducerOrder } from "./producer-order.ts";
+import { ReadAhead } from "./read-ahead.ts";
+import { HANDLERS, supportedVersions } from "./requests/index.ts";
+import type { Handler, WriteAnswer } from "./requests/index.ts";
+import { RequestRoom } from "./request-memory.ts";
+import type { Room } from "./request-memory.ts";
+import { areTurnsTaken, ownTurn } from "./long-steps.ts";
+import { Timeouts } from "./timeouts.ts";
+import { WireReader, WireWriter } from "./wire.ts";
+
+export interface ConnectionOptions {
+  readonly services: KafkaServices;
+  readonly calls: CallObserver;
+  readonly room: Room;
+  /** See `ConnectionState.number`. */
+  readonly number: number;
+  /** Called once when the server closes the connection because of the client. */
+  readonly onRefused: (reason: string, client: string) => void;
+}
+
+/** A request from its arrival until its answer is in the outbox. */
+interface Exchange {
+  /** Empty once the work has begun. */
+  frame: Buffer;
+  readonly bytes: number;
+  /** Undefined: a message of SASL without a header. */
+  readonly header: RequestHeader | undefined;
+  readonly handler: Handler;
+  readonly room: RequestRoom;
+  /** `waiting`: for earlier requests. `queued`: for room. */
+  state: "waiting" | "queued" | "running" | "done";
+  /** Undefined: the client wants none. */
+  answer: Buffer[] | undefined;
+}
+
+/** The work of a request has begun, or needs room first. */
+type Attempt =
+  | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
+  | { readonly hasRoom: false; readonly workBytes: number };
+
+const NO_BYTES: Buffer = Buffer.alloc(0);
+
+const kinds = new Map<Handler, CallKind>(
+  [...HANDLERS.values()].map((handler) => [
+    handler,
+    { system: "kafka", service: "kafka", method: handler.name, isStream: handler.isWaiting },
+  ]),
+);
+
+/**
+ * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
+ * processed at a time, apart from consecutive Produce requests, which share an fsync.
+ *
+ * The server takes a request from the socket only when it could begin, and when there is room for it
+ * (`request-memory.ts`). It takes none while the client does not read its answers.
+ */
+export class KafkaConnection {
+  readonly #socket: Socket;
+  readonly #options: ConnectionOptions;
+  readonly #login: Login;
+  readonly #account: Account;
+  readonly #frames = new Frames();
+  readonly #exchanges = new Deque<Exchange>();
+  readonly #outbox: Outbox;
+  /** The room of a large request that has not arrived completely. */
+  #arriving: RequestRoom | undefined;
+  /** The bytes of unanswered requests. */
+  #bytes = 0;
+  #timeoutMs: number = limits.kafkaIdleMs;
+  /** The bytes that were received and sent at the last progress, and the time in the way of others since. */
+  #progress = { bytes: 0, stalledMs: 0 };
+  #clientId = "";
+  readonly #clientHost: string;
+  #willProceed = false;
+  readonly #state: ConnectionState;
+  /** Aborted when requests must not wait any longer. */
+  readonly #ending = new AbortController();
+
+  constructor(socket: Socket, options: ConnectionOptions) {
+    this.#socket = socket;
+    this.#options = options;
+    this.#login = new Login(socket, options.services);
+    const { remoteAddress = "", remotePort = 0 } = socket;
+    this.#account = options.room.meter.open((reason) => {
+      reportLimit(options.services.observer, "call_memory", this.#account.subject);
+      this.#refuse(reason);
+    });
+    this.#clientHost = `/${remoteAddress}`;
+    this.#state = {
+      name: `${remoteAddress}:${remotePort}`,
+      number: options.number,
+      client: { isConnected: true },
+      order: new ProducerOrder(),
+      timeouts: new Timeouts(),
+      ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),
+      hasEnded: false,
+    };
+    this.#outbox = new Outbox(socket, () => this.#proceed());
+    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
+    // Requests that have arrived before the client's end are still processed.
+    socket.allowHalfOpen = true;
+    socket.on("end", () => {
+      this.#state.hasEnded = true;
+      this.#proceed();
+    });
+    const unwatch = options.room.whileCrowded(() => this.#giveWay());
+    const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
+    const timer = setTimeout(() => this.#checkLogin(), limits.kafkaLoginTimeoutMs);
+    socket.on("close", () => {
+      this.#state.client.isConnected = false;
+      forget();
+      clearTimeout(timer);
+      unwatch();
+      this.#account.close();
+      this.#ending.abort();
+      this.#leaveRoom();
+    });
+    socket.on("timeout", () => this.#timedOut());
+    socket.setTimeout(this.#timeoutMs);
+    this.#countForSubject();
+  }
+
+  /** From its login on, the connection counts for its subject. */
+  #countForSubject(): void {
+    const { isOpen, caller } = this.#login;
+    if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
+    this.#account.subject = caller.subject;
+    if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
+    this.#refuse("the client has its share of connections");
+  }
+
+  /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
+  drain(timeoutMs: number): void {
+    this.#ending.abort();
+    this.#proceed();
+    const timer = setTimeout(() => this.#socket.destroy(), timeoutMs);
+    this.#socket.on("close", () => clearTimeout(timer));
+  }
+
+  #checkLogin(): void {
+    if (!this.#login.isOpen) this.#refuse("the client did not authenticate in time");
+  }
+
+  #receive(chunk: Buffer): void {
+    if (this.#ending.signal.aborted) return;
+    this.#account.hold(chunk.length);
+    this.#frames.add(chunk);
+    this.#proceed();
+  }
+
+  /** Sends finished answers, starts the next requests, and decides whether to read more. */
+  #proceed(): void {
+    const socket = this.#socket;
+    try {
+      do this.#sendAnswers();
+      while (this.#startLast() || this.#takeNext());
+    } catch (error) {
+      this.#refuse(ProglogError.from(error).message);
+    }
+    if (socket.destroyed) return;
+    if (!this.#mayRead) socket.pause();
+    else if (socket.isPaused()) socket.resume();
+    const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
+    if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
+    if (this.#isFinished) socket.end();
+  }
+
+  /** Proceeds after the requests that end at the same time, so that the answers of one fsync share a write. */
+  #proceedSoon(): void {
+    if (this.#willProceed) return;
+    this.#willProceed = true;
+    process.nextTick(() => {
+      this.#willProceed = false;
+      if (!this.#socket.destroyed) this.#proceed();
+    });
+  }
+
+  get #mayRead(): boolean {
+    // A server that closes drops what it reads, but must see the client's end behind it.
+    if (this.#ending.signal.aborted) return true;
+    if (this.#login.hasFailed) return false;
+    if (this.#arriving !== undefined) return this.#arriving.mayArrive && !this.#frames.hasMessage;
+    return this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
+  }
+
+  /** What is read without room. A client cannot hold room for a request before it has authenticated. */
+  get #aheadBytes(): number {
+    return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
+  }
+
+  /** Whether the server waits for the rest of a request. */
+  get #awaitsRest(): boolean {
+    return this.#arriving?.mayArrive ?? (this.#frames.isPartial && this.#mayTake);
+  }
+
+  get #isFinished(): boolean {
+    if (this.#outbox.isBehind) return false;
+    if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
+    // A producer with acks=0 may close the connection right after its last request.
+    if (!this.#state.hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
+    return !this.#has(({ handler }) => handler.isPipelined);
+  }
+
+  #has(holds: (exchange: Exchange) => boolean): boolean {
+    for (const exchange of this.#exchanges) if (holds(exchange)) return true;
+    return false;
+  }
+
+  get #isOver(): boolean {
+    return this.#socket.destroyed || this.#ending.signal.aborted || this.#login.hasFailed;
+  }
+
+  /** Whether a further request could begin, if it is a Produce request. */
+  get #mayTake(): boolean {
+    if (this.#isOver || this.#outbox.isBehind) return false;
+    const last = this.#exchanges.peekLast();
+    if (last === undefined) return true;
+    const hasBegun = last.state === "running" || last.state === "done";
+    const isFull =
+      this.#exchanges.length >= limits.kafkaRequestsAheadMax ||
+      this.#bytes > limits.kafkaRequestBytesMax;
+    return last.handler.isPipelined && hasBegun && !isFull;
+  }
+
+  /** Takes the next request if it has arrived, and returns true. Asks for the room of a large one. */
+  #takeNext(): boolean {
+    if (!this.#frames.isPartial || !this.#mayTake) return false;
+    const { requestBytesMax } = this.#login;
+    const frame = this.#frames.next(requestBytesMax);
+    if (frame === undefined) {
+      const length = this.#frames.nextLength(requestBytesMax) ?? 0;
+      if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
+      this.#arriving = new RequestRoom(this.#options.room, this.#account);
+      this.#arriving.expect(length, () => this.#proceed());
+      return false;
+    }
+    const { header, handler } = this.#identify(frame);
+    const room = this.#arriving ?? new RequestRoom(this.#options.room, this.#account);
+    const bytes = frame.length;
+    this.#arriving = undefined;
+    this.#bytes += bytes;
+    this.#exchanges.push({
+      frame,
+      bytes,
+      header,
+      handler,
+      room,
+      state: "waiting",
+      answer: undefined,
+    });
+    this.#account.hold(-bytes - Frames.LENGTH_BYTES);
+    room.arrived(bytes);
+    return true;
+  }
+
+  #identify(frame: Buffer): Pick<Exchange, "header" | "handler"> {
+    if (this.#login.isBare) {
+      return { header: undefined, handler: HANDLERS.get(SASL_AUTHENTICATE.key) as Handler };
+    }
+    const header = decodeRequestHeader(new WireReader(frame));
+    const { apiKey, apiVersion, clientId } = header;
+    this.#clientId = clientId ?? "";
+    const handler = HANDLERS.get(apiKey);
+    if (
+      handler !== undefined &&
+      (handler.api.supports(apiVersion) || apiKey === API_VERSIONS.key)
+    ) {
+      return { header, handler };
+    }
+    const what = handler === undefined ? `API ${apiKey}` : handler.name;
+    throw invalid(
+      `the client uses ${what} in version ${apiVersion}, which this server does not have`,
+    );
+  }
+
+  #sendAnswers(): void {
+    for (let first = this.#exchanges.peek(); first?.state === "done";) {
+      this.#exchanges.shift();
+      this.#bytes -= first.bytes;
+      if (first.answer === undefined) first.room.end();
+      else this.#outbox.add(first.answer, first.room);
+      first = this.#exchanges.peek();
+    }
+    this.#outbox.flush();
+  }
+
+  /** Only the last request can be waiting. Returns true if it is started. */
+  #startLast(): boolean {
+    const last = this.#exchanges.peekLast();
+    if (last?.state !== "waiting" || this.#isOver) return false;
+    const { handler, header } = last;
+    if (this.#exchanges.length > 1 && !handler.isPipelined) return false;
+    const refusal = this.#options.services.topics.readRefusal?.();
+    if (refusal !== undefined) {
+      // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
+      // bootstrap server only after a reset. Node cannot reset a connection with TLS.
+      this.#options.onRefused(refusal.message, this.#clientId);
+      if ("encrypted" in this.#socket) this.#socket.destroy();
+      else this.#socket.resetAndDestroy();
+      return false;
+    }
+    if (handler.needsLogin && !this.#login.isOpen) {
+      const remedy = "configure SASL or a client certificate";
+      const message = `the client sent ${handler.name} before it authenticated: ${remedy}`;
+      throw new ProglogError("UNAUTHENTICATED", message);
+    }
+    if (header === undefined || handler.api.supports(header.apiVersion)) {
+      void this.#run(last);
+      return true;
+    }
+    // Clients begin with the newest version that they know, and choose another by this answer.
+    const writer = newFrame();
+    const { apiKey, correlationId } = header;
+    encodeResponseHeader(writer, { apiKey, apiVersion: 0, correlationId });
+    API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
+    finish(last, framed(writer));
+    return true;
+  }
+
+  async #run(exchange: Exchange): Promise<void> {
+    const { handler, header, room } = exchange;
+    exchange.state = "queued";
+    const observed = this.#observe(handler);
+    observed.received(exchange.bytes);
+    try {
+      const answer = await (header === undefined
+        ? this.#authenticate(exchange)
+        : this.#answer(exchange, header));
+      const bytes = finish(exchange, answer);
+      if (answer !== undefined) observed.sent(bytes);
+      observed.end("OK");
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      observed.end(error.code, error.message);
+      // The server may have begun to close while the request waited for room.
+      const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
+      if (!isDropped) this.#refuse(error.message);
+      room.end();
+      return;
+    }
+    if (this.#socket.destroyed) {
+      room.end();
+      return;
+    }
+    if (this.#exchanges.length > 1) this.#proceedSoon();
+    else this.#proceed();
+    this.#countForSubject();
+    // The client needs time to read why.
+    if (this.#login.hasFailed) {
+      setTimeout(() => this.#socket.destroy(), limits.kafkaLoginFailedMs);
+    }
+  }
+
+  async #authenticate(exchange: Exchange): Promise<Buffer[] | undefined> {
+    exchange.state = "running";
+    const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
+    if (errorCode !== KAFKA_ERROR.none) return undefined;
+    // Bytes after their length are a frame.
+    const writer = new WireWriter();
+    writer.bytes(authBytes, false);
+    return writer.finish();
+  }
+
+  async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+    // Decoding a large request is a long step.
+    const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
+    let hasWaited = false;
+    if (isLarge && areTurnsTaken()) {
+      hasWaited = true;
+      await ownTurn();
+    }
+    let begun = this.#tryToBegin(exchange, header);
+    if (!begun.hasRoom) {
+      hasWaited = true;
+      await exchange.room.waitToWork(begun.workBytes);
+      if (isLarge) await ownTurn();
+      begun = this.#tryToBegin(exchange, header);
+      assert(begun.hasRoom, "a request keeps the room that it has waited for");
+    }
+    // The next Produce request may begin only now, so that the batches keep their order.
+    if (hasWaited) this.#proceed();
+    const write = await begun.answer;
+    if (write === undefined) return undefined;
+    const writer = newFrame();
+    encodeResponseHeader(writer, header);
+    for (const steps = write(writer); steps.next().done !== true;) await ownTurn();
+    return framed(writer);
+  }
+
+  /**
+   * Decodes the request and begins its work, or returns the room that it must wait for. Only decoding
+   * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
+   */
+  #tryToBegin(exchange: Exchange, header: RequestHeader): Attempt {
+    if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
+    const { handler, room } = exchange;
+    const reader = new WireReader(exchange.frame);
+    decodeRequestHeader(reader);
+    const request = handler.decode(reader, header.apiVersion);
+    // This turn has had its long step.
+    if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn();
+    const { workBytes } = request;
+    if (!room.tryToWork(workBytes)) return { hasRoom: false, workBytes };
+    exchange.state = "running";
+    exchange.frame = NO_BYTES;
+    const call = new KafkaCall(this.#options.services, this.#login, {
+      api: handler.name,
+      version: header.apiVersion,
+      clientId: header.clientId ?? "",
+      clientHost: this.#clientHost,
+      connection: this.#state,
+      ending: this.#ending.signal,
+      room,
+    });
+    const answer = request.answer(call);
+    if (handler.isHandedOver) room.end();
+    return { hasRoom: true, answer };
+  }
+
+  /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */
+  #giveWay(): void {
+    this.#state.ahead.clear();
+    const first = this.#exchanges.peek()?.room;
+    if (
+      first?.isInTheWay === true &&
+      performance.now() - first.arrivedAtMs >= limits.kafkaGiveWayMs
+    ) {
+      first.giveWay?.();
+    }
+    const bytes = this.#socket.bytesRead + this.#outbox.sentBytes;
+    if (bytes - this.#progress.bytes >= limits.kafkaProgressBytes) {
+      this.#progress = { bytes, stalledMs: 0 };
+    }
+    const isUnread = this.#outbox.isBehind;
+    if (!isUnread && !this.#awaitsRest) {
+      this.#progress.stalledMs = 0;
+      return;
+    }
+    if (!this.#outbox.isInTheWay && this.#arriving?.isInTheWay !== true) return;
+    // Checks are counted, and not the time, so that a pause of the server does not count.
+    this.#progress.stalledMs += limits.kafkaRoomCheckMs;
+    if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
+    const what = isUnread ? "read its answers" : "send the rest of its request";
+    this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
+  }
+
+  /** A request whose work has begun returns its room when that ends. */
+  #leaveRoom(): void {
+    this.#arriving?.end();
+    this.#outbox.close();
+    this.#state.ahead.clear();
+    for (const { room, state } of this.#exchanges) {
+      if (state === "waiting" || state === "done") room.end();
+      else room.cancel();
+    }
+    this.#exchanges.clear();
+  }
+
+  #observe(handler: Handler): ObservedCall {
+    return this.#options.calls.begin(kinds.get(handler) as CallKind, {
+      peer: () => this.#state.name,
+      header: () => undefined,
+    });
+  }
+
+  /** Closes the connection, which is the only way to reject a request that cannot be understood. */
+  #refuse(reason: string): void {
+    if (this.#socket.destroyed) return;
+    this.#options.onRefused(reason, this.#clientId);
+    this.#socket.destroy();
+  }
+
+  #timedOut(): void {
+    // A request for new records may wait, but a client that reads must have taken its answers.
+    const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
+    if (isBusy && this.#socket.writableLength === 0) return;
+    if (this.#awaitsRest) this.#refuse("the rest of a request did not arrive in time");
+    else this.#socket.destroy();
+  }
+}
+
+/** Returns the size of the answer. */
+function finish(exchange: Exchange, answer: Buffer[] | undefined): number {
+  const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+  exchange.frame = NO_BYTES;
+  exchange.answer = answer;
+  exchange.state = "done";
+  exchange.room.answered(bytes);
+  return bytes;
+}
+
+/** A writer with space for the length, which `framed` sets. */
+function newFrame(): WireWriter {
+  const writer = new WireWriter();
+  writer.int32(0);
+  return writer;
+}
+
+function framed(writer: WireWriter): Buffer[] {
+  const length = writer.length - Frames.LENGTH_BYTES;
+  const chunks = writer.finish();
+  (chunks[0] as Buffer).writeInt32BE(length);
+  return chunks;
+}

@@ -1,0 +1,81 @@
+/**
+ * The retention of a topic for which a Kafka client states none. The server's default is copied into the
+ * topic, so that a changed flag deletes nothing. A note marks the copy, because tools remove each setting
+ * of a topic that their own file lacks.
+ */
+import { allowsDeletion, KAFKA_NOTE } from "#base";
+import type { TopicSettings } from "#base";
+
+const RETENTION = ["retention.ms", "retention.bytes"] as const;
+
+/** The settings that a request gives a topic. Null removes one. */
+export type GivenSettings = Readonly<Record<string, string | null>>;
+
+/** The note repeats the value, so it no longer counts when another port changes the setting. */
+function noteOf(name: string): string {
+  return `${KAFKA_NOTE}default.${name}`;
+}
+
+/** Whether the topic has a setting that no client has asked for. */
+export function isInherited(settings: TopicSettings, name: string): boolean {
+  return settings[name] !== undefined && settings[noteOf(name)] === settings[name];
+}
+
+/** The settings that a new topic gets besides those of the request. */
+export function inheritedSettings(
+  defaults: TopicSettings,
+  given: GivenSettings = {},
+): TopicSettings {
+  const inherited = Object.entries(defaults).filter(([name]) => given[name] === undefined);
+  return Object.fromEntries([
+    ...inherited,
+    ...inherited.map(([name, value]) => [noteOf(name), value] as const),
+  ]);
+}
+
+export interface RetentionChange {
+  /** They replace those of the request. */
+  readonly settings: GivenSettings;
+  /** The settings that were reset, and keep their value. */
+  readonly kept: readonly string[];
+}
+
+/**
+ * What a change does to the retention. A limit that is reset gets the default, unless that deletes more
+ * records: then it keeps its value.
+ */
+export function retentionChange(
+  changed: GivenSettings,
+  present: TopicSettings,
+  defaults: TopicSettings,
+): RetentionChange {
+  const policy = changed["cleanup.policy"];
+  // The limits of a topic that is only compacted had no effect, so any limit deletes more.
+  const beginsToDelete =
+    policy !== undefined &&
+    !allowsDeletion(present) &&
+    allowsDeletion(policy === null ? {} : { "cleanup.policy": policy });
+  const settings: Record<string, string | null> = {};
+  const kept: string[] = [];
+  for (const name of RETENTION) {
+    const wasInherited = isInherited(present, name);
+    const followsPolicy = beginsToDelete && policy === null && wasInherited;
+    if (typeof changed[name] === "string") {
+      settings[noteOf(name)] = null;
+    } else if (changed[name] === null || followsPolicy) {
+      const limit = beginsToDelete ? Infinity : limitOf(present[name]);
+      const isKept = limitOf(defaults[name]) < limit;
+      const value = isKept ? present[name] : defaults[name];
+      const next = limit === Infinity ? null : (value ?? null);
+      settings[name] = next;
+      settings[noteOf(name)] = next;
+      if (isKept && present[name] !== undefined && (!wasInherited || beginsToDelete))
+        kept.push(name);
+    }
+  }
+  return { settings, kept };
+}
+
+function limitOf(value = "-1"): number {
+  return Number(value) >= 0 ? Number(value) : Infinity;
+}

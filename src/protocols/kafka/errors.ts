@@ -1,0 +1,153 @@
+import { transactionRefusalOf } from "#base";
+import type { ErrorCode, ProglogError, TransactionRefusal } from "#base";
+
+/** Error codes of the Kafka protocol that this server uses. */
+export const KAFKA_ERROR = {
+  unknown: -1,
+  none: 0,
+  offsetOutOfRange: 1,
+  corruptMessage: 2,
+  unknownTopicOrPartition: 3,
+  leaderNotAvailable: 5,
+  notLeader: 6,
+  requestTimedOut: 7,
+  messageTooLarge: 10,
+  coordinatorLoading: 14,
+  coordinatorNotAvailable: 15,
+  notCoordinator: 16,
+  invalidTopic: 17,
+  invalidRequiredAcks: 21,
+  invalidCommitSize: 28,
+  topicDenied: 29,
+  groupDenied: 30,
+  clusterDenied: 31,
+  unsupportedMechanism: 33,
+  illegalSaslState: 34,
+  unsupportedVersion: 35,
+  topicExists: 36,
+  invalidPartitions: 37,
+  invalidReplicationFactor: 38,
+  invalidReplicaAssignment: 39,
+  invalidConfig: 40,
+  notController: 41,
+  invalidRequest: 42,
+  policyViolation: 44,
+  outOfOrderSequence: 45,
+  duplicateSequence: 46,
+  invalidProducerEpoch: 47,
+  invalidTransactionState: 48,
+  invalidProducerId: 49,
+  invalidTransactionTimeout: 50,
+  concurrentTransactions: 51,
+  transactionalIdDenied: 53,
+  securityDisabled: 54,
+  notAttempted: 55,
+  storageError: 56,
+  authenticationFailed: 58,
+  unknownFetchSession: 70,
+  fencedLeaderEpoch: 74,
+  unknownLeaderEpoch: 75,
+  unsupportedCompression: 76,
+  noReassignment: 85,
+  invalidRecord: 87,
+  unstableOffset: 88,
+  producerFenced: 90,
+  unknownTopicId: 100,
+  unknownTransactionalId: 105,
+  mismatchedEndpointType: 114,
+  unsupportedEndpointType: 115,
+  transactionAbortable: 120,
+  rebootstrapRequired: 129,
+} as const;
+
+/**
+ * The code for an error of a partition; see also `batchErrorOf`. Clients repeat the request after codes
+ * 2, 3, 5, 6, 7 and 56; after `outOfOrderSequence`, a producer raises its epoch and sends the batch
+ * again.
+ */
+const OF_DATA: Partial<Record<ErrorCode, number>> = {
+  RECORD_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
+  BATCH_TOO_LARGE: KAFKA_ERROR.messageTooLarge,
+  INVALID_ARGUMENT: KAFKA_ERROR.invalidRequest,
+  UNSUPPORTED_COMPRESSION: KAFKA_ERROR.unsupportedCompression,
+  UNKNOWN_LOG: KAFKA_ERROR.unknownTopicOrPartition,
+  OFFSET_OUT_OF_RANGE: KAFKA_ERROR.offsetOutOfRange,
+  UNKNOWN_PRODUCER: KAFKA_ERROR.outOfOrderSequence,
+  SEQUENCE_GAP: KAFKA_ERROR.outOfOrderSequence,
+  DUPLICATE_SEQUENCE: KAFKA_ERROR.duplicateSequence,
+  PRODUCER_FENCED: KAFKA_ERROR.invalidProducerEpoch,
+  NOT_LEADER: KAFKA_ERROR.notLeader,
+  UNAVAILABLE: KAFKA_ERROR.requestTimedOut,
+  CANCELLED: KAFKA_ERROR.requestTimedOut,
+  DEADLINE_EXCEEDED: KAFKA_ERROR.requestTimedOut,
+  RESOURCE_EXHAUSTED: KAFKA_ERROR.requestTimedOut,
+  TOO_MANY_IN_FLIGHT: KAFKA_ERROR.requestTimedOut,
+  STORAGE_FAILED: KAFKA_ERROR.storageError,
+  // The Java consumer would ask for ever after `storageError`.
+  DATA_LOSS: KAFKA_ERROR.corruptMessage,
+  PERMISSION_DENIED: KAFKA_ERROR.topicDenied,
+};
+
+export function dataErrorOf({ code }: ProglogError): number {
+  return OF_DATA[code] ?? KAFKA_ERROR.unknown;
+}
+
+const OF_BATCHES: Partial<Record<ErrorCode, number>> = {
+  CORRUPT_BATCH: KAFKA_ERROR.invalidRecord,
+  INVALID_ARGUMENT: KAFKA_ERROR.invalidRecord,
+};
+
+/** The code for a batch that is not appended. */
+export function batchErrorOf(error: ProglogError): number {
+  const refusal = transactionRefusalOf(error);
+  // Not all clients repeat a Produce request after `concurrentTransactions`.
+  if (refusal === "no-room") return KAFKA_ERROR.requestTimedOut;
+  return (refusal && OF_TRANSACTIONS[refusal]) ?? OF_BATCHES[error.code] ?? dataErrorOf(error);
+}
+
+const OF_TRANSACTIONS: Partial<Record<TransactionRefusal, number>> = {
+  "older-servers": KAFKA_ERROR.transactionalIdDenied,
+  "other-owner": KAFKA_ERROR.transactionalIdDenied,
+  "invalid-id": KAFKA_ERROR.invalidRequest,
+  "invalid-timeout": KAFKA_ERROR.invalidTransactionTimeout,
+  "unknown-producer": KAFKA_ERROR.invalidProducerId,
+  fenced: KAFKA_ERROR.invalidProducerEpoch,
+  "invalid-state": KAFKA_ERROR.invalidTransactionState,
+  "invalid-topic": KAFKA_ERROR.invalidTopic,
+  "too-many-partitions": KAFKA_ERROR.invalidRequest,
+  "too-many-offsets": KAFKA_ERROR.invalidCommitSize,
+  "no-room": KAFKA_ERROR.concurrentTransactions,
+};
+
+const OF_COORDINATOR: Partial<Record<ErrorCode, number>> = {
+  NOT_LEADER: KAFKA_ERROR.notCoordinator,
+  UNKNOWN_LOG: KAFKA_ERROR.unknownTopicOrPartition,
+};
+
+/**
+ * The code for an error of a request to the coordinator of transactions. If the outcome is unknown, it is
+ * one after which clients repeat the request.
+ */
+export function coordinatorErrorOf(error: ProglogError): number {
+  const refusal = transactionRefusalOf(error);
+  return (
+    (refusal && OF_TRANSACTIONS[refusal]) ??
+    OF_COORDINATOR[error.code] ??
+    KAFKA_ERROR.coordinatorNotAvailable
+  );
+}
+
+const OF_ADMINISTRATION: Partial<Record<ErrorCode, number>> = {
+  TOPIC_EXISTS: KAFKA_ERROR.topicExists,
+  INVALID_ARGUMENT: KAFKA_ERROR.invalidRequest,
+  RESOURCE_EXHAUSTED: KAFKA_ERROR.policyViolation,
+  NOT_LEADER: KAFKA_ERROR.notController,
+};
+
+/** The code for an error of a change. Some errors of ours are several of Kafka's, and name theirs. */
+export function adminErrorOf(error: ProglogError): number {
+  const { kafka } = error.details;
+  return kafka === undefined
+    ? (OF_ADMINISTRATION[error.code] ?? dataErrorOf(error))
+    : Number(kafka);
+}

@@ -1,0 +1,78 @@
+import { invalid } from "#base";
+
+/**
+ * Splits a stream into messages, each of which follows its length (int32). Memory is used only for
+ * bytes that have arrived, whatever length a client declares.
+ */
+export class Frames {
+  static readonly LENGTH_BYTES = 4;
+  #chunks: Buffer[] = [];
+  #received = 0;
+
+  /** Whether a message has begun and is not complete. */
+  get isPartial(): boolean {
+    return this.#received > 0;
+  }
+
+  /** Whether `next` would return a message, or throw. */
+  get hasMessage(): boolean {
+    if (this.#received < Frames.LENGTH_BYTES) return false;
+    return this.#received >= Frames.LENGTH_BYTES + this.#declaredLength();
+  }
+
+  /** The bytes that have arrived, and that `next` has not returned. */
+  get bytes(): number {
+    return this.#received;
+  }
+
+  add(chunk: Buffer): void {
+    this.#chunks.push(chunk);
+    this.#received += chunk.length;
+  }
+
+  /** Removes the first message; undefined if it is not complete. Throws as `nextLength`. */
+  next(bytesMax: number): Buffer | undefined {
+    const length = this.nextLength(bytesMax);
+    if (length === undefined) return undefined;
+    const end = Frames.LENGTH_BYTES + length;
+    if (this.#received < end) return undefined;
+    const first = this.#chunks[0] as Buffer;
+    // The following bytes are not copied with the message: they would keep all of it in memory.
+    const bytes = first.length >= end ? first : Buffer.concat(this.#chunks, end);
+    this.#drop(end);
+    return bytes.subarray(Frames.LENGTH_BYTES, end);
+  }
+
+  /**
+   * The length that the first message declares; undefined if it has not arrived. Throws `INVALID_ARGUMENT` if it is
+   * negative or above `bytesMax`.
+   */
+  nextLength(bytesMax: number): number | undefined {
+    if (this.#received < Frames.LENGTH_BYTES) return undefined;
+    const length = this.#declaredLength();
+    if (length >= 0 && length <= bytesMax) return length;
+    throw invalid(`a request declares ${length} bytes; at most ${bytesMax} are allowed`);
+  }
+
+  #declaredLength(): number {
+    if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
+      this.#chunks = [Buffer.concat(this.#chunks)];
+    }
+    return (this.#chunks[0] as Buffer).readInt32BE();
+  }
+
+  #drop(bytes: number): void {
+    this.#received -= bytes;
+    let left = bytes;
+    let whole = 0;
+    for (const chunk of this.#chunks) {
+      if (chunk.length > left) {
+        this.#chunks[whole] = chunk.subarray(left);
+        break;
+      }
+      left -= chunk.length;
+      whole += 1;
+    }
+    this.#chunks = this.#chunks.slice(whole);
+  }
+}

@@ -1,0 +1,43 @@
+/**
+ * # protocols/kafka: the port for Kafka's clients
+ *
+ * Kafka's clients produce to the topics of this cluster, and read them. The leader of the Raft group is
+ * the leader of all partitions, so clients send to it everything about records; each server answers
+ * which one it is.
+ *
+ * Messages are described as tables, from which their codecs follow. Each family of requests has a file
+ * of tables in `messages`, and a file of handlers in `requests`.
+ *
+ * Invariants:
+ *
+ * - Record batches go from the socket to the log and back as bytes.
+ * - Every limit is in `limits`. A request that cannot be understood closes its connection, because
+ *   the protocol has no other answer, and others are not affected.
+ * - A batch is acknowledged when it is committed, whatever `acks` says.
+ *
+ * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer
+ * groups (`coordinator`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
+ */
+import type { Socket } from "node:net";
+import * as limits from "./limits.ts";
+
+export { decodeAssignment } from "./assignment.ts";
+export type { HostPort } from "./brokers.ts";
+export type { Authentication } from "./login.ts";
+export { KafkaServer } from "./kafka-server.ts";
+
+/** The protocol for a port of its own. */
+export function kafkaProtocol(accept: (socket: Socket) => void): {
+  readonly name: string;
+  readonly sniff: (bytes: Uint8Array) => "yes" | "no" | "maybe";
+  readonly accept: (socket: Socket) => void;
+} {
+  return { name: "kafka", sniff, accept };
+}
+
+/** Each connection begins with the length of a request. */
+function sniff(bytes: Uint8Array): "yes" | "no" | "maybe" {
+  if (bytes.length < 4) return bytes.length === 0 || bytes[0] === 0 ? "maybe" : "no";
+  const length = new DataView(bytes.buffer, bytes.byteOffset).getInt32(0);
+  return length >= 0 && length <= limits.kafkaRequestBytesMax ? "yes" : "no";
+}

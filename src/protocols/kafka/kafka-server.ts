@@ -1,0 +1,88 @@
+import type { Socket } from "node:net";
+import { assert } from "#base";
+import type { CallObserver } from "#base";
+import type { Coordinator } from "#groups/kafka/driver";
+import type { KafkaServices } from "./call.ts";
+import { KafkaConnection } from "./connection.ts";
+import * as limits from "./limits.ts";
+import { processRoom } from "./request-memory.ts";
+import type { Room } from "./request-memory.ts";
+
+export interface KafkaServerOptions extends Omit<KafkaServices, "coordinator"> {
+  /** Observes all requests, for metrics, traces and the access log. */
+  readonly calls: CallObserver;
+  /** The memory for requests. Default: that of the process. */
+  readonly room?: Room | undefined;
+}
+
+/** Answers Kafka's clients. It does not listen itself: `accept` receives their connections. */
+export class KafkaServer {
+  readonly #options: KafkaServerOptions;
+  readonly #connections = new Map<Socket, KafkaConnection>();
+  readonly #refusals = new Set<string>();
+  #accepted = 0;
+  #isDraining = false;
+  #coordinator: Coordinator | undefined;
+
+  constructor(options: KafkaServerOptions) {
+    this.#options = options;
+  }
+
+  /** Call this before `accept`. */
+  start(coordinator: Coordinator): void {
+    this.#coordinator = coordinator;
+    coordinator.onElected(() => this.#closeOlderConnections());
+  }
+
+  /**
+   * A producer may have abandoned one of them, and continued with another leader. A delayed EndTxn on it
+   * would end the producer's next transaction (KAFKA-17754). Closing them only at such a request would be
+   * too late for kafkajs, which does not repeat it.
+   */
+  #closeOlderConnections(): void {
+    if (!this.#options.transactions.hasIds) return;
+    for (const socket of this.#connections.keys()) socket.destroy();
+  }
+
+  accept(socket: Socket): void {
+    if (this.#isDraining) {
+      socket.destroy();
+      return;
+    }
+    const { calls, room = processRoom() } = this.#options;
+    const coordinator = this.#coordinator;
+    assert(coordinator !== undefined, "the server has started");
+    const services = { ...this.#options, coordinator };
+    const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
+    const number = ++this.#accepted;
+    const connection = new KafkaConnection(socket, { services, calls, room, number, onRefused });
+    this.#connections.set(socket, connection);
+    socket.on("close", () => this.#connections.delete(socket));
+  }
+
+  /** Answers running requests and closes all connections. Close the coordinator first, because members wait in it. */
+  async drain(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+    this.#isDraining = true;
+    const closed = [...this.#connections].map(
+      ([socket, connection]) =>
+        new Promise((resolve) => {
+          socket.on("close", resolve);
+          connection.drain(timeoutMs);
+        }),
+    );
+    await Promise.all(closed);
+  }
+
+  /** Clients connect again at once, so each cause is logged only once. */
+  #refused(reason: string, client: string): void {
+    const { observer } = this.#options;
+    observer.count("kafka_connections_refused_total");
+    const key = `${client} ${reason}`;
+    if (this.#refusals.has(key) || this.#refusals.size >= limits.kafkaRefusalsLoggedMax) return;
+    this.#refusals.add(key);
+    observer.log("warn", "kafka.connection-refused", {
+      reason,
+      client: client.slice(0, limits.errorTextCharsMax),
+    });
+  }
+}

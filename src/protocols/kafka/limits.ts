@@ -1,0 +1,64 @@
+export * from "../../groups/kafka/core/limits.ts";
+export * from "../../server/service/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** A request of Kafka's protocol. Java's clients send up to 1 MiB, others more. */
+export const kafkaRequestBytesMax: number = 32 * MiB;
+/** Requests of a connection without an answer. Beyond it, or beyond the size of one request, the server reads no more. */
+export const kafkaRequestsAheadMax = 64;
+/** Time without any data after which a connection is closed. Java's clients close it after 9 minutes themselves. */
+export const kafkaIdleMs = 660_000;
+/** Time without any data within a request. */
+export const kafkaRequestSilentMs = 30_000;
+/** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
+export const kafkaFetchBytesMax: number = 8 * MiB;
+/** A read from the disk that finds aborted batches counts at least this much towards that limit. */
+export const kafkaAbortedReadBytesMin: number = 256 * KiB;
+/** Further reads of a partition that pass gaps in search of a record. */
+export const kafkaGapReadsMax = 16;
+/** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
+export const kafkaRequestsShare: number = 3 / 16;
+export const kafkaWorkShare: number = 4 / 16;
+export const kafkaAnswersShare: number = 4 / 16;
+export const kafkaReadsShare: number = 2 / 16;
+/** The share of it for batches that are read ahead, which is used only while half of the limit is free. */
+export const kafkaAheadShare: number = 1 / 16;
+/** What is read ahead for one connection. */
+export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
+export const kafkaAheadPartitionsMax = 64;
+/** These batches are checked in this interval, and dropped if the client has not come after so many checks. */
+export const kafkaAheadCheckMs = 250;
+export const kafkaAheadChecksMax = 8;
+/** A connection is read this far without room. A request up to this size needs none to arrive. */
+export const kafkaReadAheadBytes: number = 16 * KiB;
+/** The memory of a request without elements. */
+export const kafkaRequestCostBytes: number = 2 * KiB;
+/** The memory of an element of a request, with its state and its answer; and that of a batch to append. */
+export const kafkaElementBytes = 512;
+export const kafkaAppendBytes: number = 2 * KiB;
+/** While requests wait for room: the interval in which those that hold it are checked. */
+export const kafkaRoomCheckMs = 100;
+/** The age from which a fetch is then answered early. Java's clients wait as long, so it adds no load. */
+export const kafkaGiveWayMs = 500;
+/** A connection that holds room is then closed unless it reads, or sends, this much in these times. */
+export const kafkaProgressBytes: number = 256 * KiB;
+export const kafkaUnreadMs = 20_000;
+export const kafkaUnsentMs = 5_000;
+/** Produce requests share a timer, so one can time out this much late. */
+export const kafkaTimeoutLateMsMax = 100;
+/** The longest time that a request for new records waits. */
+export const kafkaWaitMsMax = 60_000;
+/** Different causes of closed connections that are logged; each is logged once. */
+export const kafkaRefusalsLoggedMax = 100;
+/** The time in which a Kafka client must authenticate, and the size of its requests until then. */
+export const kafkaLoginTimeoutMs = 30_000;
+export const kafkaLoginBytesMax: number = 64 * KiB;
+/** The time until a connection is closed after a wrong password, as in Kafka. */
+export const kafkaLoginFailedMs = 100;
+
+/** Partitions to which idempotent producers write over one connection, with batches in flight or refused. */
+export const kafkaProducersMax = 10_000;
+/** Elements of an answer that are encoded in one turn of the event loop. */
+export const kafkaElementsPerTurn = 1_000;

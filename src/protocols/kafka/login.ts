@@ -1,0 +1,161 @@
+import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
+import { formatAddress, ProglogError } from "#base";
+import type { Observer } from "#base";
+import type { Caller, Gate } from "#server/service";
+import { KAFKA_ERROR } from "./errors.ts";
+import * as limits from "./limits.ts";
+
+/** One exchange of SASL messages. */
+export interface SaslExchange {
+  /** The user that the client claims to be. */
+  readonly claimed: string;
+  /** The answer, and the user after the last message. Rejects with the reason for the log. */
+  next(message: Uint8Array): Promise<{
+    readonly answer: Uint8Array;
+    readonly user?: string | undefined;
+  }>;
+  /** Whether the user still exists with the same password. */
+  isCurrent(): boolean;
+}
+
+/** Identifies clients. Implemented by `auth`, connected by the agent. */
+export interface Authentication {
+  /** The client that the certificate of the connection identifies. */
+  certified(socket: Socket): Caller | undefined;
+  /** The client after it has authenticated as a user. */
+  named(socket: Socket, user: string): Caller;
+  mechanisms(isEncrypted: boolean): readonly string[];
+  begin(mechanism: string): SaslExchange;
+  /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
+
+export interface LoginOptions {
+  readonly gate: Gate | undefined;
+  /** Undefined: clients need not authenticate. */
+  readonly authentication: Authentication | undefined;
+  readonly observer: Observer;
+}
+
+interface HandshakeAnswer {
+  readonly errorCode: number;
+  readonly mechanisms: readonly string[];
+}
+
+interface LoginAnswer {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+  readonly authBytes: Uint8Array;
+}
+
+const NOTHING: Uint8Array = new Uint8Array(0);
+
+/**
+ * Who the client of a connection is, and whether it must still authenticate: SaslHandshake chooses a
+ * mechanism, and SaslAuthenticate carries its messages.
+ */
+export class Login {
+  readonly #socket: Socket;
+  readonly #options: LoginOptions;
+  #caller: Caller | undefined;
+  #exchange: SaslExchange | undefined;
+  #state: "open" | "needed" | "begun" | "failed";
+  /** Since version 0 of SaslHandshake, messages have no header (KIP-152). */
+  #isBare = false;
+
+  constructor(socket: Socket, options: LoginOptions) {
+    this.#socket = socket;
+    this.#options = options;
+    const { gate, authentication } = options;
+    this.#caller = authentication?.certified(socket) ?? gate?.callerOf(socket);
+    const isOpen = authentication?.certified(socket) !== undefined || authentication === undefined;
+    this.#state = isOpen ? "open" : "needed";
+  }
+
+  get caller(): Caller | undefined {
+    return this.#caller;
+  }
+
+  /** Whether the client may send all requests. */
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
+  /** The connection must be closed. */
+  get hasFailed(): boolean {
+    return this.#state === "failed";
+  }
+
+  /** The next message is one of the mechanism, without a header. */
+  get isBare(): boolean {
+    return this.#isBare && this.#state === "begun";
+  }
+
+  get requestBytesMax(): number {
+    return this.isOpen ? limits.kafkaRequestBytesMax : limits.kafkaLoginBytesMax;
+  }
+
+  /** Calls back when the user was removed or has another password. The result unsubscribes. */
+  onRevoked(listener: () => void): () => void {
+    const { authentication } = this.#options;
+    const check = (): void => {
+      if (this.isOpen && this.#exchange?.isCurrent() === false) listener();
+    };
+    return authentication?.onChange(check) ?? ((): void => undefined);
+  }
+
+  choose(mechanism: string, version: number): HandshakeAnswer {
+    const { authentication } = this.#options;
+    if (authentication === undefined || this.#exchange !== undefined) {
+      return { errorCode: KAFKA_ERROR.illegalSaslState, mechanisms: [] };
+    }
+    const mechanisms = authentication.mechanisms(this.#socket instanceof TLSSocket);
+    if (!mechanisms.includes(mechanism)) {
+      return { errorCode: KAFKA_ERROR.unsupportedMechanism, mechanisms };
+    }
+    this.#exchange = authentication.begin(mechanism);
+    this.#state = "begun";
+    this.#isBare = version === 0;
+    return { errorCode: KAFKA_ERROR.none, mechanisms };
+  }
+
+  async authenticate(message: Uint8Array): Promise<LoginAnswer> {
+    const { authentication } = this.#options;
+    if (authentication === undefined || this.#exchange === undefined || this.#state !== "begun") {
+      const errorMessage =
+        authentication === undefined
+          ? "this server has no users with passwords"
+          : "SaslHandshake must come first, and once";
+      return { errorCode: KAFKA_ERROR.illegalSaslState, errorMessage, authBytes: NOTHING };
+    }
+    try {
+      const { answer, user } = await this.#exchange.next(message);
+      if (user !== undefined) {
+        this.#caller = authentication.named(this.#socket, user);
+        this.#state = "open";
+      }
+      return { errorCode: KAFKA_ERROR.none, errorMessage: null, authBytes: answer };
+    } catch (caught) {
+      this.#state = "failed";
+      this.#report(ProglogError.from(caught), this.#exchange.claimed);
+      // The reason would show whether the user exists.
+      const errorMessage = "authentication failed: the user or the password is wrong";
+      const errorCode = KAFKA_ERROR.authenticationFailed;
+      return { errorCode, errorMessage, authBytes: NOTHING };
+    }
+  }
+
+  #report({ code, message }: ProglogError, subject: string): void {
+    const { remoteAddress = "unknown", remotePort = 0 } = this.#socket;
+    const { observer } = this.#options;
+    observer.count("access_denied_total");
+    observer.log("warn", "access.denied", {
+      subject: subject.slice(0, limits.errorTextCharsMax),
+      peer: formatAddress(remoteAddress, remotePort),
+      method: "kafka/SaslAuthenticate",
+      code,
+      reason: message,
+    });
+  }
+}

@@ -1,0 +1,26 @@
+/**
+ * Long steps of requests take turns, one in each turn of the event loop. With `setImmediate` alone, the
+ * steps of hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
+ */
+import { Deque } from "#base";
+
+/** At most one entry for each running request. */
+const waiting = new Deque<() => void>();
+
+/** Resolves in a later turn of the event loop, in which no other long step runs. */
+export function ownTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    waiting.push(resolve);
+    if (waiting.length === 1) setImmediate(next);
+  });
+}
+
+/** Whether long steps wait for their turn. */
+export function areTurnsTaken(): boolean {
+  return waiting.length > 0;
+}
+
+function next(): void {
+  waiting.shift()?.();
+  if (waiting.length > 0) setImmediate(next);
+}

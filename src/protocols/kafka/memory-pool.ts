@@ -1,0 +1,182 @@
+import { assert } from "#base";
+import { Linked, LinkedTurns } from "#server/service";
+import type { Meter } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** The share of a pool that is the reserve. */
+const RESERVE_SHARE = 1 / 3;
+/** The share of the free bytes that one allocation may take of the reserve, or take without need. */
+const FREE_SHARE = 1 / 4;
+/** Waiting allocations have a queue for each power of two. */
+const SIZE_CLASSES = 33;
+
+/** The main part of a pool, or its reserve. */
+interface Part {
+  readonly bytesMax: number;
+  bytes: number;
+}
+
+/**
+ * Memory that requests allocate before they use it, and wait for if it is taken.
+ *
+ * - The main part serves waiting allocations in turns: one of each size class, and in a class one of each
+ *   subject. No allocation passes the one whose turn it is, so a large one cannot starve.
+ * - An allocation that would have to wait may take a quarter of what is left of the reserve. So allocations of one
+ *   size never use it up, and smaller ones are still served at once.
+ * - An allocation that is larger than half of the main part waits until half is free, and may then exceed it.
+ */
+export class Pool {
+  readonly #meter: Pick<Meter, "free">;
+  readonly #onWait: () => void;
+  readonly #main: Part;
+  readonly #reserve: Part;
+  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedTurns<Allocation>());
+  #waiting = 0;
+  /** The size class that the main part serves next. */
+  #turn = 0;
+
+  /** `onWait` is called when an allocation begins to wait. */
+  constructor(bytesMax: number, meter: Pick<Meter, "free">, onWait: () => void) {
+    this.#meter = meter;
+    this.#onWait = onWait;
+    this.#reserve = { bytesMax: Math.floor(RESERVE_SHARE * bytesMax), bytes: 0 };
+    this.#main = { bytesMax: bytesMax - this.#reserve.bytesMax, bytes: 0 };
+  }
+
+  /** Whether allocations wait. */
+  get isCrowded(): boolean {
+    return this.#waiting > 0;
+  }
+
+  /**
+   * What the meter is charged for an allocation. The estimate for one request can exceed the limit of the
+   * meter, which would close the connection although the request runs alone.
+   */
+  chargeFor({ bytes }: Allocation): number {
+    return Math.min(bytes, this.#main.bytesMax);
+  }
+
+  /** Grants an empty allocation its bytes, if it need not wait. */
+  tryTake(allocation: Allocation, bytes: number): boolean {
+    assert(
+      allocation.part === undefined && !allocation.linked,
+      "an allocation waits only while it holds nothing",
+    );
+    if (bytes === 0) return true;
+    if (!this.isCrowded && this.#fitsMain(bytes)) allocation.part = this.#main;
+    else if (this.#fitsReserve(bytes)) allocation.part = this.#reserve;
+    else return false;
+    this.resize(allocation, bytes);
+    return true;
+  }
+
+  /** Call it after `tryTake` has failed. Resolves with false if the allocation is released before its turn. */
+  wait(allocation: Allocation, bytes: number, subject = ""): Promise<boolean> {
+    return new Promise((resolve) => {
+      const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);
+      if (!this.isCrowded) this.#turn = sizeClass;
+      allocation.wanted = { bytes, resolve };
+      this.#queue(sizeClass).of(subject).push(allocation);
+      this.#waiting += 1;
+      this.#onWait();
+    });
+  }
+
+  /** The size to which an allocation may grow now, if it can also do with less. */
+  allowance(allocation: Allocation): number {
+    const part = this.#partOf(allocation);
+    if (part === this.#main && this.isCrowded) return allocation.bytes;
+    const free = Math.min(part.bytesMax - part.bytes, this.#meter.free) + allocation.bytes;
+    return Math.max(allocation.bytes, Math.floor(FREE_SHARE * free));
+  }
+
+  /** Never waits: for growth within `allowance`, and for memory that is in use already. */
+  resize(allocation: Allocation, bytes: number): void {
+    const change = bytes - allocation.bytes;
+    if (change === 0) return;
+    // Memory beyond the allowance must not use up the reserve.
+    const part =
+      allocation.part ??
+      (bytes > this.allowance(allocation) ? this.#main : this.#partOf(allocation));
+    part.bytes += change;
+    allocation.bytes = bytes;
+    allocation.part = bytes === 0 ? undefined : part;
+    if (change < 0) this.admit();
+  }
+
+  /** Returns the bytes of an allocation, or ends its wait. */
+  release(allocation: Allocation): void {
+    if (allocation.wanted === undefined) {
+      this.resize(allocation, 0);
+      return;
+    }
+    this.#endWait(allocation, undefined);
+    this.admit();
+  }
+
+  /** Grants the waiting allocations that fit. */
+  admit(): void {
+    while (this.isCrowded) {
+      const first = this.#queue(this.#turn).peek();
+      if (first !== undefined) {
+        if (!this.#fitsMain(first.wanted?.bytes ?? 0)) break;
+        this.#grant(this.#turn, this.#main);
+      }
+      this.#turn = (this.#turn + 1) % SIZE_CLASSES;
+    }
+    for (let sizeClass = 0; sizeClass < SIZE_CLASSES && this.isCrowded;) {
+      const first = this.#queue(sizeClass).peek();
+      if (first === undefined) sizeClass += 1;
+      else if (this.#fitsReserve(first.wanted?.bytes ?? 0)) this.#grant(sizeClass, this.#reserve);
+      else return;
+    }
+  }
+
+  #endWait(allocation: Allocation, part: Part | undefined): void {
+    const { wanted } = allocation;
+    assert(wanted !== undefined, "the allocation waits");
+    allocation.unlink();
+    allocation.wanted = undefined;
+    this.#waiting -= 1;
+    allocation.part = part;
+    if (part !== undefined) this.resize(allocation, wanted.bytes);
+    wanted.resolve(part !== undefined);
+  }
+
+  #grant(sizeClass: number, part: Part): void {
+    this.#endWait(this.#queue(sizeClass).shift() as Allocation, part);
+  }
+
+  #queue(sizeClass: number): LinkedTurns<Allocation> {
+    return this.#queues[sizeClass] as LinkedTurns<Allocation>;
+  }
+
+  #partOf(allocation: Allocation): Part {
+    if (allocation.part !== undefined) return allocation.part;
+    const [main, reserve] = [this.#main, this.#reserve];
+    const hasMore = main.bytesMax - main.bytes >= reserve.bytesMax - reserve.bytes;
+    return hasMore && !this.isCrowded ? main : reserve;
+  }
+
+  /** The other ports share the meter. Whatever they hold, one allocation at a time is served. */
+  #fitsMain(bytes: number): boolean {
+    const { bytes: taken, bytesMax } = this.#main;
+    const needed = Math.min(bytes, bytesMax / 2);
+    return taken === 0 || (taken + needed <= bytesMax && 2 * needed <= this.#meter.free);
+  }
+
+  #fitsReserve(bytes: number): boolean {
+    const { bytes: taken, bytesMax } = this.#reserve;
+    if (bytes > FREE_SHARE * (bytesMax - taken)) return false;
+    return bytes <= Math.max(limits.answersBytesMin, FREE_SHARE * this.#meter.free);
+  }
+}
+
+/** Bytes of a pool. Only the pool changes the fields. */
+export class Allocation extends Linked {
+  bytes = 0;
+  /** Undefined while it has no bytes. */
+  part: Part | undefined;
+  /** Defined while it waits. */
+  wanted: { readonly bytes: number; readonly resolve: (isGranted: boolean) => void } | undefined;
+}

@@ -1,0 +1,98 @@
+import type { Writable } from "node:stream";
+import { Deque } from "#base";
+import * as limits from "./limits.ts";
+import type { RequestRoom } from "./request-memory.ts";
+
+interface Answer {
+  readonly chunks: Buffer[];
+  /** The first chunk that the socket does not have. */
+  next: number;
+  readonly room: RequestRoom;
+}
+
+/**
+ * The answers of a connection until they are sent. The socket gets `limits.kafkaProgressBytes` at a time:
+ * it reports only the end of a write, so a client that reads a large one slowly would seem not to read.
+ */
+export class Outbox {
+  readonly #socket: Writable;
+  readonly #onEmpty: () => void;
+  /** Answers of which the socket does not have all bytes. */
+  readonly #queued = new Deque<Answer>();
+  /** The rooms of all answers that are not sent, in their order. */
+  readonly #unsent = new Deque<RequestRoom>();
+  /** The bytes that the operating system has taken. */
+  sentBytes = 0;
+  #wasBehind = false;
+
+  /** `onEmpty` is called when `isBehind` has become false. */
+  constructor(socket: Writable, onEmpty: () => void) {
+    this.#socket = socket;
+    this.#onEmpty = onEmpty;
+  }
+
+  /** Whether the operating system has not taken all answers. */
+  get isBehind(): boolean {
+    return this.#queued.length > 0 || this.#socket.writableLength > 0;
+  }
+
+  /** Whether other requests wait for room that unsent answers hold. */
+  get isInTheWay(): boolean {
+    for (const room of this.#unsent) if (room.isInTheWay) return true;
+    return false;
+  }
+
+  /** Call `flush` afterwards. The room ends when the answer is sent. */
+  add(chunks: Buffer[], room: RequestRoom): void {
+    this.#queued.push({ chunks, next: 0, room });
+    this.#unsent.push(room);
+  }
+
+  flush(): void {
+    const socket = this.#socket;
+    if (this.#queued.length === 0 || !socket.writable) return;
+    socket.cork();
+    let left = limits.kafkaProgressBytes - socket.writableLength;
+    let bytes = 0;
+    for (let first = this.#queued.peek(); first && left > 0; first = this.#queued.peek()) {
+      const piece = takePiece(first, left);
+      const isLast = first.next === first.chunks.length;
+      left -= piece.length;
+      bytes += piece.length;
+      if (isLast) this.#queued.shift();
+      if (isLast || left === 0) {
+        socket.write(piece, this.#sent.bind(this, bytes, isLast));
+        bytes = 0;
+      } else {
+        socket.write(piece);
+      }
+    }
+    socket.uncork();
+    this.#wasBehind ||= this.isBehind;
+  }
+
+  /** Returns the room of all answers, because the connection is closed. */
+  close(): void {
+    this.#queued.clear();
+    while (this.#unsent.length > 0) this.#unsent.shift()?.end();
+  }
+
+  #sent(bytes: number, isLast: boolean): void {
+    this.sentBytes += bytes;
+    if (isLast) this.#unsent.shift()?.end();
+    this.flush();
+    if (!this.#wasBehind || this.isBehind) return;
+    this.#wasBehind = false;
+    this.#onEmpty();
+  }
+}
+
+function takePiece(answer: Answer, bytesMax: number): Buffer {
+  const chunk = answer.chunks[answer.next] as Buffer;
+  if (chunk.length <= bytesMax) {
+    answer.next += 1;
+    return chunk;
+  }
+  answer.chunks[answer.next] = chunk.subarray(bytesMax);
+  return chunk.subarray(0, bytesMax);
+}

@@ -1,0 +1,88 @@
+import type { AppendStream, BatchHeader, ProglogError } from "#base";
+import * as limits from "./limits.ts";
+
+interface Row {
+  stream: AppendStream;
+  readonly epoch: number;
+  /** The first refused batch. */
+  refused: { readonly sequence: number; readonly error: ProglogError } | undefined;
+  inFlight: number;
+}
+
+/** How to append a batch. */
+export interface BatchOrder {
+  /** Undefined for a producer without an id. */
+  readonly stream: AppendStream | undefined;
+  /**
+   * An earlier batch was refused with this error, and was not sent again over this connection. The log may
+   * accept the batch only if it has the one before it, which another leader can have stored.
+   */
+  readonly refusal: ProglogError | undefined;
+}
+
+/** Sequences continue with 0 after 2^31−1. */
+const SEQUENCE_MASK = 0x7fff_ffff;
+const HALF_OF_SEQUENCES = 0x4000_0000;
+
+/**
+ * Keeps the order of the batches that idempotent producers send over one connection. The log accepts
+ * any sequence from a producer that it does not know in a partition. If the first of several batches
+ * in flight is refused for a moment, the next ones must therefore be refused too, until the client sends
+ * the first one again: otherwise the log would take it for an old one.
+ */
+export class ProducerOrder {
+  readonly #rows = new Map<string, Row>();
+
+  begin(partition: string, header: BatchHeader): BatchOrder {
+    const { producerId, producerEpoch: epoch, baseSequence } = header;
+    if (producerId < 0) return { stream: undefined, refusal: undefined };
+    const key = keyOf(partition, header);
+    let row = this.#rows.get(key);
+    const isNew =
+      row === undefined || row.epoch !== epoch || row.refused?.sequence === baseSequence;
+    if (row === undefined || isNew) {
+      row = { stream: {}, epoch, refused: undefined, inFlight: 0 };
+      this.#rows.set(key, row);
+      if (this.#rows.size > limits.kafkaProducersMax) this.#forgetOldest();
+    } else if (row.refused !== undefined && row.inFlight === 0) {
+      row.stream = {};
+    }
+    row.inFlight += 1;
+    return { stream: row.stream, refusal: row.refused?.error };
+  }
+
+  /** The outcome of a batch. Without an error, it is in the log. */
+  end(
+    partition: string,
+    header: BatchHeader,
+    stream: AppendStream | undefined,
+    error?: ProglogError,
+  ): void {
+    const key = keyOf(partition, header);
+    const row = this.#rows.get(key);
+    if (row === undefined || row.stream !== stream) return;
+    row.inFlight -= 1;
+    if (error !== undefined) {
+      row.refused ??= { sequence: header.baseSequence, error };
+      row.stream.failed ??= error;
+      return;
+    }
+    if (row.refused !== undefined && isAfter(header.baseSequence, row.refused.sequence)) {
+      row.refused = undefined;
+    }
+    if (row.inFlight === 0 && row.refused === undefined) this.#rows.delete(key);
+  }
+
+  #forgetOldest(): void {
+    const [oldest] = this.#rows.keys();
+    if (oldest !== undefined) this.#rows.delete(oldest);
+  }
+}
+
+function isAfter(sequence: number, other: number): boolean {
+  return sequence !== other && ((sequence - other) & SEQUENCE_MASK) < HALF_OF_SEQUENCES;
+}
+
+function keyOf(partition: string, { producerId }: BatchHeader): string {
+  return `${producerId}/${partition}`;
+}

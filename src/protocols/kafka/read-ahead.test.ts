@@ -1,0 +1,144 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Isolation } from "#base";
+import { Meter } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import * as limits from "./limits.ts";
+import { ReadAhead } from "./read-ahead.ts";
+import { Room } from "./request-memory.ts";
+
+const MiB = 2 ** 20;
+const BATCH = new Uint8Array(MiB);
+
+/** A partition with one batch at each offset. */
+class Partition {
+  readonly reads: number[] = [];
+  readonly highWatermark = 100;
+  erasures = 0;
+  lowest: number | "deleted" = 0;
+  onRead = (): Uint8Array[] => [BATCH];
+
+  get lowestOffset(): number {
+    if (this.lowest === "deleted") throw new Error("the topic is deleted");
+    return this.lowest;
+  }
+
+  async read(offset: number): Promise<Uint8Array[]> {
+    this.reads.push(offset);
+    await nextTurn();
+    return this.onRead();
+  }
+}
+
+function connect(room = new Room(new Meter({ bytesMax: 1024 * MiB }))) {
+  const account = room.meter.open((reason) => assert.fail(reason));
+  const ahead = new ReadAhead(room, account, new AbortController().signal);
+  const fetched = (log: Partition, ...offsets: number[]): void => {
+    for (const from of offsets) ahead.answered(reader(log), from, from + 1, MiB, "uncommitted");
+  };
+  const take = (log: Partition, offset: number, isolation: Isolation = "uncommitted") =>
+    ahead.take(reader(log), offset, isolation);
+  return { room, account, ahead, fetched, take };
+}
+
+const reader = (log: Partition): PartitionReader => log as unknown as PartitionReader;
+
+/** Each read takes two turns. */
+async function settle(reads = 1): Promise<void> {
+  for (let turn = 0; turn <= 2 * reads; turn++) await nextTurn();
+}
+
+test("the next batches are read after two fetches in a row, and counted until they are taken", async () => {
+  const { room, account, fetched, take } = connect();
+  const log = new Partition();
+  fetched(log, 7, 3, 98, 99);
+  await settle();
+  assert.deepEqual(log.reads, []);
+  fetched(log, 0, 1);
+  await settle();
+  assert.ok(account.held > MiB && account.held === room.aheadBytes);
+  assert.equal(await take(log, 3), undefined);
+  assert.equal(await take(log, 2, "committed"), undefined, "they can be aborted");
+  assert.deepEqual(await take(log, 2), [BATCH]);
+  assert.deepEqual([account.held, room.aheadBytes], [0, 0]);
+  fetched(log, 2);
+  assert.deepEqual(await take(log, 3), [BATCH], "a fetch waits for a running read");
+  assert.deepEqual(log.reads, [2, 3]);
+});
+
+const CHANGES: Record<string, (log: Partition) => unknown> = {
+  "an erasure": (log) => (log.erasures += 1),
+  "a new log start": (log) => (log.lowest = 3),
+  "the deletion of the topic": (log) => (log.lowest = "deleted"),
+};
+for (const [name, change] of Object.entries(CHANGES)) {
+  test(`batches are dropped after ${name}, also if it happens during the read`, async (t) => {
+    t.mock.timers.enable({ apis: ["setInterval"] });
+    const { account, fetched, take } = connect();
+    const [during, after, unasked] = [new Partition(), new Partition(), new Partition()];
+    during.onRead = () => {
+      change(during);
+      return [BATCH];
+    };
+    for (const log of [during, after, unasked]) fetched(log, 0, 1);
+    assert.equal(await take(during, 2), undefined);
+    await settle(2);
+    change(after);
+    change(unasked);
+    assert.equal(await take(after, 2), undefined);
+    assert.ok(account.held > 0);
+    t.mock.timers.tick(limits.kafkaAheadCheckMs);
+    assert.equal(account.held, 0);
+  });
+}
+
+test("batches are dropped if the client does not come for them, and a slow client gets no more", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const { account, fetched } = connect();
+  const log = new Partition();
+  fetched(log, 0, 1);
+  await settle();
+  for (let checks = 0; checks < limits.kafkaAheadChecksMax; checks++) {
+    assert.ok(account.held > 0);
+    t.mock.timers.tick(limits.kafkaAheadCheckMs);
+  }
+  fetched(log, 2);
+  await settle();
+  assert.deepEqual([account.held, log.reads], [0, [2]]);
+});
+
+test("a read that fails, or ends after the connection, keeps nothing", async () => {
+  const { room, ahead, fetched, take } = connect();
+  const [failing, late] = [new Partition(), new Partition()];
+  failing.onRead = () => assert.fail("the disk is damaged");
+  late.onRead = () => {
+    ahead.clear();
+    return [BATCH];
+  };
+  for (const log of [failing, late]) fetched(log, 0, 1);
+  assert.equal(await take(failing, 2), undefined);
+  await settle();
+  assert.deepEqual([late.reads, room.aheadBytes], [[2], 0]);
+});
+
+test("a connection and the process have limits, and memory that is short is not used", async () => {
+  const { room } = connect();
+  const connections = Array.from({ length: 8 }, () => connect(room));
+  for (const { account, fetched } of connections) {
+    for (let count = 0; count < 20; count++) fetched(new Partition(), 0, 1);
+    await settle(20);
+    assert.ok(account.held <= limits.kafkaAheadBytesMax);
+  }
+  const bytesMax = limits.kafkaAheadShare * room.meter.bytesMax;
+  assert.ok(room.aheadBytes > bytesMax / 2 && room.aheadBytes <= bytesMax);
+  for (const { ahead } of connections) ahead.clear();
+  assert.equal(room.meter.free, room.meter.bytesMax);
+
+  const { account, fetched } = connect(room);
+  const log = new Partition();
+  account.hold(room.meter.bytesMax / 2);
+  fetched(log, 0, 1);
+  await settle();
+  assert.deepEqual(log.reads, []);
+});

@@ -1,0 +1,162 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Isolation } from "#base";
+import type { Account, PartitionReader } from "#server/service";
+import * as limits from "./limits.ts";
+import { keptBytesOf } from "./request-memory.ts";
+import type { Room } from "./request-memory.ts";
+
+type Batches = readonly Uint8Array[];
+
+/** Where a client will continue in a partition, and the state of the partition when that became known. */
+interface Range {
+  readonly log: PartitionReader;
+  readonly offset: number;
+  readonly isolation: Isolation;
+  readonly erasures: number;
+  readonly lowestOffset: number;
+  /** The checks that it has outlived. */
+  checks: number;
+  /** Resolves when `batches` is set, or will not be. Undefined if nothing is read. */
+  read: Promise<void> | undefined;
+  batches: Batches | undefined;
+  /** The memory that is counted for `batches`. */
+  bytes: number;
+}
+
+/**
+ * Reads the next batches of a connection's partitions from the disk while the client works on the
+ * last ones. Kafka's clients have one fetch in flight, so the disk and the client would take turns.
+ *
+ * - A read begins when two fetches in a row have continued each other. A client that reads once, or
+ *   seldom, causes none.
+ * - Reads use only spare memory, never wait for it, and run one at a time.
+ * - Batches are returned only if the partition has lost no records since. Permissions are the
+ *   matter of the fetch that takes them.
+ */
+export class ReadAhead {
+  readonly #room: Room;
+  readonly #account: Account;
+  readonly #ending: AbortSignal;
+  readonly #ranges = new Map<PartitionReader, Range>();
+  #bytes = 0;
+  #lastRead: Promise<void> = Promise.resolve();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(room: Room, account: Account, ending: AbortSignal) {
+    this.#room = room;
+    this.#account = account;
+    this.#ending = ending;
+  }
+
+  /** An answer has the batches in `[from, to)` from the disk; the client takes `bytesMax` at a time. */
+  answered(
+    log: PartitionReader,
+    from: number,
+    to: number,
+    bytesMax: number,
+    isolation: Isolation,
+  ): void {
+    const isContinued = this.#ranges.get(log)?.offset === from;
+    this.drop(log);
+    if (to >= log.highWatermark || this.#ending.aborted) return;
+    if (this.#ranges.size >= limits.kafkaAheadPartitionsMax) return;
+    const range: Range = {
+      log,
+      offset: to,
+      isolation,
+      erasures: log.erasures,
+      lowestOffset: log.lowestOffset,
+      checks: 0,
+      read: undefined,
+      batches: undefined,
+      bytes: 0,
+    };
+    this.#ranges.set(log, range);
+    this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
+    if (!isContinued) return;
+    range.read = this.#lastRead = this.#lastRead.then(() => this.#read(range, bytesMax));
+  }
+
+  /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
+  async take(
+    log: PartitionReader,
+    offset: number,
+    isolation: Isolation,
+  ): Promise<Batches | undefined> {
+    const range = this.#ranges.get(log);
+    if (range?.offset !== offset || range.isolation !== isolation) return undefined;
+    await range.read;
+    const { batches } = range;
+    this.#release(range);
+    return isCurrent(range) ? batches : undefined;
+  }
+
+  drop(log: PartitionReader): void {
+    const range = this.#ranges.get(log);
+    if (range === undefined) return;
+    this.#ranges.delete(log);
+    this.#release(range);
+  }
+
+  /** Drops all batches. A running read returns its memory when it ends. */
+  clear(): void {
+    for (const log of this.#ranges.keys()) this.drop(log);
+    clearInterval(this.#timer);
+    this.#timer = undefined;
+  }
+
+  async #read(range: Range, bytesMax: number): Promise<void> {
+    const { log, offset, isolation } = range;
+    if (this.#ranges.get(log) !== range) return;
+    // The answer is sent first.
+    await nextTurn();
+    // A read can return a whole batch whatever it was asked for, and its buffers have other bytes too.
+    const reserved = 2 * Math.max(bytesMax, limits.batchBytesMax);
+    if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
+    this.#hold(reserved);
+    // After an error, the fetch reads again and reports it.
+    const read = await log.read(offset, bytesMax, this.#ending, isolation).catch(() => []);
+    this.#hold(-reserved);
+    if (this.#ranges.get(log) !== range || read.length === 0) return;
+    const batches =
+      keptBytesOf(read) > reserved ? read.map((batch) => new Uint8Array(batch)) : read;
+    const bytes = keptBytesOf(batches);
+    if (!this.#hasRoomFor(bytes)) return;
+    range.batches = batches;
+    range.bytes = bytes;
+    this.#hold(bytes);
+  }
+
+  #hasRoomFor(bytes: number): boolean {
+    return this.#bytes + bytes <= limits.kafkaAheadBytesMax && this.#room.maySpare(bytes);
+  }
+
+  #hold(bytes: number): void {
+    this.#bytes += bytes;
+    this.#room.aheadBytes += bytes;
+    this.#account.hold(bytes);
+  }
+
+  #release(range: Range): void {
+    this.#hold(-range.bytes);
+    range.bytes = 0;
+    range.batches = undefined;
+  }
+
+  #check(): void {
+    for (const range of this.#ranges.values()) {
+      range.checks += 1;
+      if (range.checks >= limits.kafkaAheadChecksMax || !isCurrent(range)) this.drop(range.log);
+    }
+    if (this.#ranges.size === 0) this.clear();
+  }
+}
+
+function isCurrent({ log, erasures, lowestOffset }: Range): boolean {
+  try {
+    return log.erasures === erasures && log.lowestOffset === lowestOffset;
+  } catch {
+    // The topic was deleted.
+    return false;
+  }
+}

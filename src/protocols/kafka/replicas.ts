@@ -1,0 +1,56 @@
+/**
+ * The replicas that Kafka's clients see. Every server has all partitions, but tools change or replace a
+ * topic whose replication factor is not the one that they asked for. So a topic remembers that number.
+ */
+import { KAFKA_NOTE } from "#base";
+import type { TopicSettings } from "#base";
+import { absentBrokerId } from "./brokers.ts";
+import type { Brokers } from "./brokers.ts";
+
+/** The factors of the partitions from 0 on, such as `3,3,2`. The last one also applies to all later partitions. */
+const FACTORS = `${KAFKA_NOTE}replicas`;
+
+/** Other ports can store any text under that name, and answers grow with the factor. */
+const FACTORS_PATTERN = /^[1-9]\d?(?:,[1-9]\d?)*$/;
+
+/** The factor of each partition of a topic. If no client has stated one, it is the number of voters. */
+export function factorsOf(
+  { settings, partitionCount }: { settings: TopicSettings; partitionCount: number },
+  votersCount: number,
+): number[] {
+  const stated = statedFactors(settings);
+  const last = stated.at(-1) ?? votersCount;
+  return Array.from({ length: partitionCount }, (_, partition) => stated[partition] ?? last);
+}
+
+/** Empty if no client has stated a factor. */
+export function statedFactors(settings: TopicSettings): number[] {
+  const text = settings[FACTORS] ?? "";
+  return FACTORS_PATTERN.test(text) ? text.split(",").map(Number) : [];
+}
+
+/** The settings that give the partitions these factors. */
+export function factorSettings(factors: readonly number[]): TopicSettings {
+  if (factors.length === 0) return {};
+  const count = factors.findLastIndex((factor) => factor !== factors.at(-1)) + 2;
+  return { [FACTORS]: factors.slice(0, count).join(",") };
+}
+
+export interface Replicas {
+  readonly replicaNodes: readonly number[];
+  readonly isrNodes: readonly number[];
+  readonly offlineReplicas: readonly number[];
+}
+
+/**
+ * The leader is the first replica, which Kafka calls the preferred one. If the cluster has fewer voters
+ * than the factor, the rest is offline, as after the loss of a broker in Kafka.
+ */
+export function replicasOf(factor: number, { leaderId, voters }: Brokers): Replicas {
+  const servers = leaderId === -1 ? voters : [leaderId, ...voters.filter((id) => id !== leaderId)];
+  const isrNodes = servers.slice(0, factor);
+  const offlineReplicas = Array.from({ length: factor - isrNodes.length }, (_, at) =>
+    absentBrokerId(at),
+  );
+  return { replicaNodes: [...isrNodes, ...offlineReplicas], isrNodes, offlineReplicas };
+}

@@ -1,0 +1,264 @@
+/**
+ * The memory of Kafka's requests, from their first byte until their answer is sent. A request allocates it
+ * from four pools, and waits if a pool is full:
+ *
+ * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
+ * 2. `work`: the decoded request, and all that grows with it: the state of a waiting fetch, and an
+ *    element of the answer for each element of the request.
+ * 3. `answers`: what the size of the request does not show, such as records, or the partitions of a topic.
+ * 4. `reads`: the buffers of one read from the disk.
+ *
+ * A request waits only for a pool after those of which it holds bytes, so there is no deadlock. Two
+ * kinds of holders depend on their client, and give way while others wait: fetches that wait for records
+ * are answered early, and connections that neither read nor send are closed.
+ *
+ * Batches that are read ahead (`read-ahead.ts`) belong to no request, and use memory that is spare.
+ */
+import { ProglogError } from "#base";
+import { processMeter } from "#server/service";
+import type { Account, Meter } from "#server/service";
+import * as limits from "./limits.ts";
+import { Allocation, Pool } from "./memory-pool.ts";
+
+/** The memory of a view of a buffer. */
+const VIEW_BYTES = 100;
+
+/** The memory that batches keep in use. They are views of buffers, which can have other bytes too. */
+export function keptBytesOf(batches: readonly Uint8Array[]): number {
+  let bytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { buffer } of batches) {
+    bytes += VIEW_BYTES + (buffer === last ? 0 : buffer.byteLength);
+    last = buffer;
+  }
+  return bytes;
+}
+
+export class Room {
+  readonly meter: Meter;
+  readonly requests: Pool;
+  readonly work: Pool;
+  readonly answers: Pool;
+  readonly reads: Pool;
+  /** What all connections have read ahead. */
+  aheadBytes = 0;
+  readonly #watchers = new Set<() => void>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(meter: Meter) {
+    const pool = (share: number): Pool =>
+      new Pool(Math.floor(share * meter.bytesMax), meter, () => this.#checkSoon());
+    this.meter = meter;
+    this.requests = pool(limits.kafkaRequestsShare);
+    this.work = pool(limits.kafkaWorkShare);
+    this.answers = pool(limits.kafkaAnswersShare);
+    this.reads = pool(limits.kafkaReadsShare);
+  }
+
+  /** Whether so many more bytes may be read ahead. */
+  maySpare(bytes: number): boolean {
+    const { bytesMax, free } = this.meter;
+    if (this.#isCrowded || free - bytes < bytesMax / 2) return false;
+    return this.aheadBytes + bytes <= limits.kafkaAheadShare * bytesMax;
+  }
+
+  get #isCrowded(): boolean {
+    const { requests, work, answers, reads } = this;
+    return requests.isCrowded || work.isCrowded || answers.isCrowded || reads.isCrowded;
+  }
+
+  /** Calls back every `limits.kafkaRoomCheckMs` while requests wait. Returns a function that unsubscribes. */
+  whileCrowded(listener: () => void): () => void {
+    this.#watchers.add(listener);
+    return () => this.#watchers.delete(listener);
+  }
+
+  #checkSoon(): void {
+    this.#timer ??= setTimeout(() => this.#check(), limits.kafkaRoomCheckMs);
+  }
+
+  #check(): void {
+    this.#timer = undefined;
+    const pools = [this.requests, this.work, this.answers, this.reads];
+    // The pools do not hear when other ports return memory to the meter.
+    for (const pool of pools) pool.admit();
+    if (!this.#isCrowded) return;
+    for (const listener of this.#watchers) listener();
+    this.#checkSoon();
+  }
+}
+
+let shared: Room | undefined;
+
+/** The room of this process, which all its servers share, as they share the meter. */
+export function processRoom(): Room {
+  return (shared ??= new Room(processMeter()));
+}
+
+/** What one request holds of the room. The account of its connection is charged the same. */
+export class RequestRoom {
+  readonly #room: Room;
+  readonly #account: Account;
+  readonly #request = new Allocation();
+  readonly #work = new Allocation();
+  readonly #answer = new Allocation();
+  readonly #read = new Allocation();
+  #lastRead: Promise<unknown> | undefined;
+  #frameBytes = 0;
+  #chargedBytes = 0;
+  #unsentBytes = 0;
+  #isCancelled = false;
+  /** When the request arrived, by `performance.now()`. */
+  arrivedAtMs = 0;
+  /** Set by a request that waits for something else than room, and can be answered at any time. */
+  giveWay: (() => void) | undefined;
+
+  constructor(room: Room, account: Account) {
+    this.#room = room;
+    this.#account = account;
+  }
+
+  /** Whether other requests wait for a pool of which this one holds bytes. */
+  get isInTheWay(): boolean {
+    const { requests, work, answers } = this.#room;
+    return (
+      (requests.isCrowded && this.#request.bytes > 0) ||
+      (work.isCrowded && this.#work.bytes > 0) ||
+      (answers.isCrowded && this.#answer.bytes > 0)
+    );
+  }
+
+  /** Whether the bytes of the request may be read from the socket. */
+  get mayArrive(): boolean {
+    return this.#request.bytes > 0;
+  }
+
+  /** Allocates the bytes of a request that is still to arrive. `onRoom` follows if it had to wait. */
+  expect(bytes: number, onRoom: () => void): void {
+    const { requests } = this.#room;
+    if (requests.tryTake(this.#request, bytes)) return;
+    void requests
+      .wait(this.#request, bytes, this.#account.subject)
+      .then((isGranted) => isGranted && onRoom());
+  }
+
+  arrived(bytes: number): void {
+    if (!this.mayArrive) this.#room.requests.release(this.#request);
+    this.arrivedAtMs = performance.now();
+    this.#frameBytes = bytes;
+    this.#charge();
+  }
+
+  /** Allocates the memory for the work. If it returns false, call `waitToWork`. */
+  tryToWork(bytes: number): boolean {
+    if (this.#work.bytes > 0) return true;
+    const isGranted = this.#room.work.tryTake(this.#work, bytes + this.#unallocatedBytes);
+    this.#charge();
+    return isGranted;
+  }
+
+  waitToWork(bytes: number): Promise<void> {
+    return this.#wait(this.#room.work, this.#work, bytes + this.#unallocatedBytes);
+  }
+
+  /** Allocates the first bytes for the answer, if it need not wait. True also if it has some already. */
+  tryToAnswer(bytes: number): boolean {
+    if (this.#answer.bytes > 0) return true;
+    const isGranted = this.#room.answers.tryTake(this.#answer, bytes);
+    this.#charge();
+    return isGranted;
+  }
+
+  /** The same, but it waits. Rejects if the connection is closed before. */
+  async waitToAnswer(bytes: number): Promise<void> {
+    if (!this.tryToAnswer(bytes)) await this.#wait(this.#room.answers, this.#answer, bytes);
+  }
+
+  /** The size to which the answer may grow without waiting. It shrinks as the pool fills. */
+  get answerBytesMax(): number {
+    return this.#room.answers.allowance(this.#answer);
+  }
+
+  growAnswerTo(bytes: number): void {
+    if (bytes <= this.#answer.bytes) return;
+    this.#room.answers.resize(this.#answer, bytes);
+    this.#charge();
+  }
+
+  /**
+   * Runs a read of about `bytes` from the disk when there is room for it. It can return a whole batch
+   * whatever it was asked for. The reads of one request run one after the other.
+   */
+  reading<T>(bytes: number, read: () => Promise<T>): Promise<T> {
+    const run = async (): Promise<T> => {
+      const { reads } = this.#room;
+      const needed = Math.max(bytes, limits.batchBytesMax);
+      if (reads.tryTake(this.#read, needed)) this.#charge();
+      else await this.#wait(reads, this.#read, needed);
+      try {
+        return await read();
+      } finally {
+        reads.release(this.#read);
+        this.#charge();
+      }
+    };
+    const result = this.#lastRead?.then(run) ?? run();
+    // Without the result, which would stay in memory.
+    this.#lastRead = result.then(ignore, ignore);
+    return result;
+  }
+
+  /** Only the encoded answer is left, which keeps its room until `end`. */
+  answered(bytes: number): void {
+    const { requests, work, answers } = this.#room;
+    this.#frameBytes = 0;
+    requests.release(this.#request);
+    answers.resize(this.#answer, Math.min(this.#answer.bytes, bytes));
+    work.resize(this.#work, bytes - this.#answer.bytes);
+    this.#account.hold(-this.#chargedBytes);
+    this.#chargedBytes = 0;
+    this.#account.holdAnswer(bytes - this.#unsentBytes);
+    this.#unsentBytes = bytes;
+  }
+
+  /** Returns all bytes. */
+  end(): void {
+    this.answered(0);
+  }
+
+  /** Ends all waits, because the connection is closed. Work that has begun keeps its room. */
+  cancel(): void {
+    const { requests, work, answers, reads } = this.#room;
+    this.#isCancelled = true;
+    if (this.#request.linked) requests.release(this.#request);
+    if (this.#work.linked) work.release(this.#work);
+    if (this.#answer.linked) answers.release(this.#answer);
+    if (this.#read.linked) reads.release(this.#read);
+  }
+
+  /** A small request arrives without an allocation, and counts as work. */
+  get #unallocatedBytes(): number {
+    return this.mayArrive ? 0 : this.#frameBytes;
+  }
+
+  async #wait(pool: Pool, allocation: Allocation, bytes: number): Promise<void> {
+    const isGranted =
+      !this.#isCancelled && (await pool.wait(allocation, bytes, this.#account.subject));
+    if (!isGranted) throw new ProglogError("CANCELLED", "the connection is closed");
+    this.#charge();
+  }
+
+  #charge(): void {
+    const { work, answers, reads } = this.#room;
+    const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
+    const allocatedBytes =
+      work.chargeFor(this.#work) + answers.chargeFor(this.#answer) + reads.chargeFor(this.#read);
+    const change = ownBytes + allocatedBytes - this.#chargedBytes;
+    this.#chargedBytes += change;
+    this.#account.hold(change);
+  }
+}
+
+function ignore(): void {
+  // The caller of `reading` gets the result.
+}

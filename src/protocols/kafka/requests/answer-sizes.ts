@@ -1,0 +1,191 @@
+/**
+ * The memory of answers that can be much larger than their requests: their objects and their encoded
+ * bytes. It is allocated before the answer is built. Permissions are not checked, so the size can be too high.
+ */
+import type { TopicState } from "#base";
+import { NO_TOPIC_ID } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { RequestOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
+import type {
+  ADD_PARTITIONS_TO_TXN,
+  CREATE_TOPICS,
+  DELETE_TOPICS,
+  DESCRIBE_CONFIGS,
+  DESCRIBE_GROUPS,
+  DESCRIBE_LOG_DIRS,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
+  LIST_GROUPS,
+  LIST_TRANSACTIONS,
+  METADATA,
+  OFFSET_FETCH,
+} from "../messages/index.ts";
+import { statedFactors } from "../replicas.ts";
+import { TOPIC_CONFIGS } from "../topic-configs.ts";
+import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
+
+/** An object with a few numbers, its place in a list, and its encoding. */
+const ROW_BYTES = 160;
+/** A replica stands in two lists of a partition. */
+const REPLICA_BYTES = 8;
+/** A character of a text has at most three bytes of UTF-8. */
+const CHAR_BYTES = 3;
+/** Each setting of a topic is shown with its synonyms, which repeat the value. */
+const TOPIC_SETTINGS_BYTES = 2 * (TOPIC_CONFIGS.size * ROW_BYTES + limits.topicSettingsBytesMax);
+
+export async function metadata(
+  { topics, allowAutoTopicCreation }: RequestOf<typeof METADATA>,
+  call: KafkaCall,
+): Promise<number> {
+  if (topics === null || (call.version === 0 && topics.length === 0)) return allTopics(call);
+  let missing = 0;
+  const knownBytes = await sumEach(topics, ({ name, topicId }) => {
+    const bytes = partitionsOf(
+      call,
+      topicId === NO_TOPIC_ID ? (name ?? "") : call.topicWithId(topicId),
+    );
+    if (bytes === 0) missing += 1;
+    return bytes;
+  });
+  const { createsTopics, newTopics } = call.services;
+  const created = createsTopics && allowAutoTopicCreation ? missing * newTopics.partitions : 0;
+  return knownBytes + ROW_BYTES * Math.min(created, limits.partitionsMax);
+}
+
+export function describeLogDirs(
+  { topics }: RequestOf<typeof DESCRIBE_LOG_DIRS>,
+  call: KafkaCall,
+): Promise<number> {
+  if (topics === null) return allTopics(call);
+  return sumEach(topics, ({ topic }) => partitionsOf(call, topic));
+}
+
+function allTopics(call: KafkaCall): Promise<number> {
+  return sumEach(
+    call.topics.listed.all,
+    (topic) => limits.kafkaElementBytes + topic.name.length + partitionBytes(topic),
+  );
+}
+
+function partitionsOf(call: KafkaCall, name: string | undefined): number {
+  const topic = name === undefined ? undefined : call.topics.named(name);
+  return topic === undefined ? 0 : partitionBytes(topic);
+}
+
+function partitionBytes({ partitionCount, settings }: TopicState): number {
+  return partitionCount * (ROW_BYTES + REPLICA_BYTES * Math.max(0, ...statedFactors(settings)));
+}
+
+export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS>): number {
+  return resources.length * TOPIC_SETTINGS_BYTES;
+}
+
+/** The answer has the name of each topic, also if the request has only its id. */
+export function deleteTopics({ topics }: RequestOf<typeof DELETE_TOPICS>): number {
+  return topics.length * 2 * limits.topicNameCharsMax;
+}
+
+export function createTopics({ topics }: RequestOf<typeof CREATE_TOPICS>): number {
+  return topics.length * TOPIC_SETTINGS_BYTES;
+}
+
+interface AskedGroup {
+  readonly groupId: string;
+  readonly topics: readonly { readonly partitionIndexes: readonly number[] }[] | null;
+}
+
+/** No partition is answered twice, so the texts of the offsets are at most those of the whole table. */
+export async function offsetFetch(
+  request: RequestOf<typeof OFFSET_FETCH>,
+  call: KafkaCall,
+): Promise<number> {
+  const groups: readonly AskedGroup[] = request.groups.length > 0 ? request.groups : [request];
+  const counted = new Set<string>();
+  const count = await sumEach(groups, ({ groupId, topics }) => {
+    if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
+    if (counted.has(groupId)) return 0;
+    counted.add(groupId);
+    // A new leader may have read the table by the time of the answer.
+    const offsets = call.coordinator.offsetsOf(groupId);
+    return offsets === undefined ? limits.topicPartitionsMax : [...offsets.all()].length;
+  });
+  const textBytes = Math.min(count * limits.groupOffsetTextBytesMax, limits.groupTableBytesMax);
+  return count * ROW_BYTES + textBytes;
+}
+
+export function describeGroups(
+  { groups }: RequestOf<typeof DESCRIBE_GROUPS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(new Set(groups), (groupId) => {
+    const group = call.coordinator.describe(groupId);
+    if (group === undefined) return 0;
+    let bytes = textBytes(group.protocolType, group.protocolData);
+    for (const member of group.members) {
+      const { memberId, groupInstanceId, clientId, clientHost } = member;
+      bytes += ROW_BYTES + textBytes(memberId, groupInstanceId, clientId, clientHost);
+      bytes += member.memberMetadata.length + member.memberAssignment.length;
+    }
+    return bytes;
+  });
+}
+
+export function listGroups(
+  _request: RequestOf<typeof LIST_GROUPS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(
+    call.coordinator.list(),
+    ({ groupId, protocolType }) => ROW_BYTES + textBytes(groupId, protocolType),
+  );
+}
+
+export function addPartitionsToTxn({ topics }: RequestOf<typeof ADD_PARTITIONS_TO_TXN>): number {
+  const count = checkElementCount("AddPartitionsToTxn", topics, (each) => each.partitions.length);
+  return count * ROW_BYTES;
+}
+
+export async function describeProducers(
+  { topics }: RequestOf<typeof DESCRIBE_PRODUCERS>,
+  call: KafkaCall,
+): Promise<number> {
+  const count = checkElementCount(
+    "DescribeProducers",
+    topics,
+    (each) => each.partitionIndexes.length,
+  );
+  const asked = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
+  const known = new Set<PartitionReader>();
+  await answerPartitions(asked, (partition, { name: topic }) => {
+    const log = call.topics.partition({ topic, partition });
+    if (log !== undefined) known.add(log);
+  });
+  const producers = call.services.transactions.producersOf([...known]);
+  return ROW_BYTES * producers.reduce((sum, { length }) => sum + length, count);
+}
+
+export function describeTransactions(
+  { transactionalIds }: RequestOf<typeof DESCRIBE_TRANSACTIONS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(new Set(transactionalIds), (id) => {
+    const partitions = call.services.transactions.describe(id)?.open?.partitions ?? [];
+    return partitions.reduce((sum, { topic }) => sum + ROW_BYTES + topic.length, 0);
+  });
+}
+
+export function listTransactions(
+  { producerIdFilters }: RequestOf<typeof LIST_TRANSACTIONS>,
+  call: KafkaCall,
+): number {
+  const count = checkElementCount("ListTransactions", [producerIdFilters], ({ length }) => length);
+  const { hasIds } = call.services.transactions;
+  const allBytes = limits.transactionalIdsMax * ROW_BYTES + limits.transactionalIdsBytesMax;
+  return count * ROW_BYTES + (hasIds ? allBytes : 0);
+}
+
+function textBytes(...texts: readonly (string | null)[]): number {
+  return CHAR_BYTES * texts.reduce((sum, text) => sum + (text?.length ?? 0), 0);
+}

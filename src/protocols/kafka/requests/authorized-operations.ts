@@ -1,0 +1,105 @@
+/**
+ * The operations that a client may use, as Kafka's tools show them (KIP-430): a bit for each. An operation
+ * is allowed if the request that stands for it is.
+ */
+import { DEFAULT_TOPIC } from "#base";
+import { permissionOfKafka } from "#server/service";
+import type { CallAccess, KafkaApiName } from "#server/service";
+import type { KafkaCall } from "../call.ts";
+
+/** The positions of the bits. */
+const OPERATION = {
+  read: 3,
+  write: 4,
+  create: 5,
+  delete: 6,
+  alter: 7,
+  describe: 8,
+  clusterAction: 9,
+  describeConfigs: 10,
+  alterConfigs: 11,
+  idempotentWrite: 12,
+} as const;
+
+type Requests = Partial<Record<keyof typeof OPERATION, KafkaApiName>>;
+
+const OF_TOPICS: Requests = {
+  read: "Fetch",
+  write: "Produce",
+  create: "CreateTopics",
+  delete: "DeleteTopics",
+  alter: "CreatePartitions",
+  describe: "Metadata",
+  describeConfigs: "DescribeConfigs",
+  alterConfigs: "AlterConfigs",
+};
+
+/** Groups have no settings here, so these operations follow the other ones of operators. */
+const OF_GROUPS: Requests = {
+  read: "JoinGroup",
+  delete: "DeleteGroups",
+  describe: "DescribeGroups",
+  describeConfigs: "DescribeGroups",
+  alterConfigs: "DeleteGroups",
+};
+
+/** Allowed for some topic. */
+const OF_CLUSTER_USERS: Requests = {
+  describe: "DescribeCluster",
+  describeConfigs: "DescribeConfigs",
+  idempotentWrite: "InitProducerId",
+};
+
+/** Allowed for the topic `default`, which stands for the whole cluster. */
+const OF_CLUSTER_OPERATORS: Requests = {
+  create: "CreateTopics",
+  alter: "AlterConfigs",
+  clusterAction: "AlterConfigs",
+  alterConfigs: "AlterConfigs",
+};
+
+/** The operations that need one permission. */
+interface Check {
+  /** Undefined if every client has all permissions. */
+  readonly access: CallAccess | undefined;
+  readonly bits: number;
+}
+
+/** A function for all topics of an answer. It logs no denials, because the client has tried nothing. */
+export function topicOperations(call: KafkaCall): (topic: string) => number {
+  const checks = checksOf(OF_TOPICS, call);
+  return (topic) => allowedBits(checks, (access) => access.allows(topic));
+}
+
+export async function groupOperations(groupId: string, call: KafkaCall): Promise<number> {
+  let allowed = 0;
+  for (const { access, bits } of checksOf(OF_GROUPS, call)) {
+    if (await call.coordinator.allows(groupId, access)) allowed |= bits;
+  }
+  return allowed;
+}
+
+export function clusterOperations(call: KafkaCall): number {
+  return (
+    allowedBits(checksOf(OF_CLUSTER_USERS, call), (access) => access.allowsSomething) |
+    allowedBits(checksOf(OF_CLUSTER_OPERATORS, call), (access) => access.allows(DEFAULT_TOPIC))
+  );
+}
+
+function checksOf(requests: Requests, call: KafkaCall): Check[] {
+  const byPermission = new Map<object, Check>();
+  for (const [operation, api] of Object.entries(requests)) {
+    const permission = permissionOfKafka(api);
+    const { access = call.access(api), bits = 0 } = byPermission.get(permission) ?? {};
+    const bit = 1 << OPERATION[operation as keyof Requests];
+    byPermission.set(permission, { access, bits: bits | bit });
+  }
+  return [...byPermission.values()];
+}
+
+function allowedBits(checks: readonly Check[], allows: (access: CallAccess) => boolean): number {
+  let allowed = 0;
+  for (const { access, bits } of checks)
+    if (access === undefined || allows(access)) allowed |= bits;
+  return allowed;
+}

@@ -1,0 +1,59 @@
+/** Topics that are created because a client asks for them. */
+import { isTopicName, ProglogError } from "#base";
+import { createByAppend } from "#server/service";
+import type { KafkaCall } from "../call.ts";
+import { inheritedSettings } from "../default-retention.ts";
+import { answerEach } from "./elements.ts";
+
+/** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
+export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
+  if (!call.services.createsTopics) return;
+  // The request may have waited behind a fetch, while its client closed and then deleted the topic.
+  if (call.connection.hasEnded) return;
+  const access = call.access("Produce");
+  const isMissing = (name: string): boolean =>
+    call.topics.named(name) === undefined &&
+    isTopicName(name) &&
+    // Kafka's tools create these themselves, with settings that they depend on.
+    !name.startsWith("_") &&
+    access?.allows(name) !== false;
+  const wereMissing = await answerEach(names, async (name) => {
+    if (!isMissing(name)) return false;
+    await create(name, call).catch((error: unknown) => report(ProglogError.from(error), call));
+    return true;
+  });
+  if (!wereMissing.includes(true)) return;
+  // Another server may have decided, and this one may not have the entry yet.
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
+}
+
+async function create(name: string, call: KafkaCall): Promise<void> {
+  const { control, newTopics } = call.services;
+  const { partitions } = newTopics;
+  const settings = inheritedSettings(newTopics.settings);
+  if (partitions === 1 && Object.keys(settings).length === 0)
+    return createByAppend(call.topics, name, call.origin);
+  try {
+    // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
+    const request = { name, partitions, settings };
+    await control
+      .ask("CreateTopic", { ...request, creator: call.origin.subject })
+      .catch((error: unknown) => {
+        // A leader of 0.2.0 does not count topics.
+        if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
+        return control.ask("CreateTopic", request, call.access());
+      });
+  } catch (caught) {
+    const error = ProglogError.from(caught);
+    if (error.code !== "RESOURCE_EXHAUSTED") throw error;
+    // The reserve of a full table has room only for topics with one partition and no settings.
+    await createByAppend(call.topics, name, call.origin);
+    const reason = `"${name}" has one partition and no retention: ${error.message}`;
+    call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
+  }
+}
+
+function report({ code, message }: ProglogError, call: KafkaCall): void {
+  if (code === "TOPIC_EXISTS") return;
+  call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
+}

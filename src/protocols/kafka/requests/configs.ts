@@ -1,0 +1,267 @@
+import { isTopicName, settingItems, settingOf, shownExpiry, unknownTopic } from "#base";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import { brokerId } from "../brokers.ts";
+import { isAllowed } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import { isInherited, retentionChange } from "../default-retention.ts";
+import type { GivenSettings } from "../default-retention.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type {
+  ALTER_CONFIGS,
+  DESCRIBE_CONFIGS,
+  INCREMENTAL_ALTER_CONFIGS,
+} from "../messages/index.ts";
+import { inSyncMin, isListConfig, TOPIC_CONFIGS, visibleNames } from "../topic-configs.ts";
+import { ANSWER_ELEMENTS_MAX, answerEach, withoutRepeats } from "./elements.ts";
+import {
+  attemptEach,
+  checkMayChange,
+  checkSettings,
+  refusal,
+  settingsForLog,
+  settingsOf,
+} from "./topic-changes.ts";
+
+const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
+const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
+/** Where a value comes from: the topic, the configuration of the server, or nowhere. */
+const SOURCE = { topic: 1, server: 4, default: 5 } as const;
+const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
+
+type Result = ResponseOf<typeof DESCRIBE_CONFIGS>["results"][number];
+type Config = Result["configs"][number];
+
+/** The settings of topics and servers. Settings of a server cannot be changed here, and other resources have none. */
+export async function describeConfigs(
+  { resources, includeSynonyms }: RequestOf<typeof DESCRIBE_CONFIGS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DESCRIBE_CONFIGS>> {
+  const access = call.access();
+  const votersCount = call.brokers.voters.length;
+  const own = String(brokerId(call.services.name));
+  const shown = new ShownSettings();
+  const asked = withoutRepeats(resources, nameOf);
+  const results = await answerEach(asked, (each): Result => {
+    const { resourceType, resourceName, configurationKeys } = each;
+    const refuse = (errorCode: number, errorMessage: string): Result => ({
+      resourceType,
+      resourceName,
+      errorCode,
+      errorMessage,
+      configs: [],
+    });
+    const keys = new Set(configurationKeys);
+    const answer = (configs: readonly Config[]): Result => {
+      const wanted = configs.filter(({ name }) => keys.size === 0 || keys.has(name));
+      return {
+        resourceType,
+        resourceName,
+        errorCode: KAFKA_ERROR.none,
+        configs: shown.add(wanted),
+      };
+    };
+    if (!KINDS.has(resourceType)) {
+      return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
+    }
+    if (resourceType !== RESOURCE.topic) {
+      if (!call.isAllowedSomewhere)
+        return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+      // Without a name, the request is about settings that were changed for all servers.
+      if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
+      if (resourceName === own) return answer(brokerConfigs(call, votersCount));
+      return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
+    }
+    if (access !== undefined && !isAllowed(access, resourceName)) {
+      return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
+    }
+    if (!isTopicName(resourceName)) {
+      return refuse(KAFKA_ERROR.invalidTopic, "a topic cannot have this name");
+    }
+    const topic = call.topics.named(resourceName);
+    if (topic === undefined) {
+      return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
+    }
+    if (shown.isFull) {
+      const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
+      return refuse(KAFKA_ERROR.policyViolation, text);
+    }
+    const configs = topicConfigs(
+      { ...topic.settings, ...shownExpiry(topic.settings) },
+      votersCount,
+    );
+    return answer(
+      includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
+    );
+  });
+  return { results };
+}
+
+interface Resource {
+  readonly resourceType: number;
+  readonly resourceName: string;
+}
+
+function nameOf({ resourceType, resourceName }: Resource): string {
+  return `${resourceType}/${resourceName}`;
+}
+
+/** Counts the settings in an answer. A topic has about 40, so a list of names could get gigabytes. */
+export class ShownSettings {
+  #count = 0;
+
+  get isFull(): boolean {
+    return this.#count >= ANSWER_ELEMENTS_MAX;
+  }
+
+  add(configs: Config[]): Config[] {
+    for (const { synonyms = [] } of configs) this.#count += 1 + synonyms.length;
+    return configs;
+  }
+}
+
+/** All settings that a topic can have, with the values of this one. */
+export function topicConfigs(
+  settings: Readonly<Record<string, string>>,
+  votersCount: number,
+): Config[] {
+  const names = new Set([...TOPIC_CONFIGS.keys(), ...visibleNames(settings)]);
+  return [...names].map((name) => {
+    const known = TOPIC_CONFIGS.get(name);
+    const isMajority = name === "min.insync.replicas";
+    const fallback = isMajority ? inSyncMin(settings, votersCount) : (known?.value ?? "");
+    const own = settings[name];
+    const source = isInherited(settings, name) ? SOURCE.server : SOURCE.topic;
+    const defaults = { name, value: fallback, source: SOURCE.default };
+    return {
+      name,
+      value: own ?? fallback,
+      readOnly: false,
+      configSource: own === undefined ? SOURCE.default : source,
+      isSensitive: false,
+      configType: known?.type ?? 0,
+      // All values that the topic has or would have, the one in force first.
+      synonyms: own === undefined ? [defaults] : [{ name, value: own, source }, defaults],
+    };
+  });
+}
+
+/** Tools derive what a cluster can do from some of them. */
+function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
+  const { partitions, settings } = call.services.newTopics;
+  const values = {
+    "auto.create.topics.enable": String(call.services.createsTopics),
+    "default.replication.factor": String(votersCount),
+    "delete.topic.enable": "true",
+    "inter.broker.protocol.version": "3.9-IV0",
+    "log.retention.bytes": settingOf(settings, "retention.bytes"),
+    "log.retention.ms": settingOf(settings, "retention.ms"),
+    "num.partitions": String(partitions),
+  };
+  const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
+  return Object.entries(values).map(([name, value]) => ({ name, value, ...rest }));
+}
+
+type Altered = ResponseOf<typeof ALTER_CONFIGS>;
+
+/** Replaces all settings of a topic. */
+export function alterConfigs(
+  { resources, validateOnly }: RequestOf<typeof ALTER_CONFIGS>,
+  call: KafkaCall,
+): Promise<Altered> {
+  return alterEach(call, resources, validateOnly, ({ configs }, present) => {
+    const removed = Object.fromEntries(visibleNames(present).map((name) => [name, null]));
+    return { ...removed, ...settingsOf(configs) };
+  });
+}
+
+/** Changes some settings of a topic. */
+export function incrementalAlterConfigs(
+  { resources, validateOnly }: RequestOf<typeof INCREMENTAL_ALTER_CONFIGS>,
+  call: KafkaCall,
+): Promise<Altered> {
+  return alterEach(call, resources, validateOnly, ({ configs }, present) =>
+    changedBy(configs, present),
+  );
+}
+
+type Operations = RequestOf<typeof INCREMENTAL_ALTER_CONFIGS>["resources"][number]["configs"];
+
+function changedBy(
+  operations: Operations,
+  present: Readonly<Record<string, string>>,
+): GivenSettings {
+  const changed = new Map<string, string | null>();
+  for (const { name, value, configOperation } of operations) {
+    if (changed.has(name)) {
+      throw refusal(KAFKA_ERROR.invalidRequest, `the request has ${name} more than once`);
+    }
+    if (configOperation === OPERATION.delete) {
+      changed.set(name, null);
+    } else if (value === null) {
+      throw refusal(KAFKA_ERROR.invalidRequest, `${name} has no value`);
+    } else if (configOperation === OPERATION.set) {
+      changed.set(name, value);
+    } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
+      throw refusal(KAFKA_ERROR.invalidConfig, `there is no operation ${configOperation}`);
+    } else if (isListConfig(name)) {
+      const given = new Set(settingItems(value));
+      const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
+      const next =
+        configOperation === OPERATION.append
+          ? new Set([...items, ...given])
+          : items.filter((item) => !given.has(item));
+      changed.set(name, [...next].join(","));
+    } else {
+      throw refusal(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
+    }
+  }
+  return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
+}
+
+/** A topic that is there twice gets one answer, and is not changed. */
+async function alterEach<Asked extends Resource>(
+  call: KafkaCall,
+  resources: readonly Asked[],
+  validateOnly: boolean,
+  change: (asked: Asked, present: Readonly<Record<string, string>>) => GivenSettings,
+): Promise<Altered> {
+  const votersCount = call.brokers.voters.length;
+  const items = resources.map((resource) => ({ name: nameOf(resource), resource }));
+  const outcomes = await attemptEach(call, items, async ({ resource }) => {
+    const { resourceType, resourceName: name } = resource;
+    if (resourceType !== RESOURCE.topic) {
+      const text = "only settings of topics can be changed: a server has a configuration file";
+      throw refusal(KAFKA_ERROR.invalidRequest, text);
+    }
+    checkMayChange(call, name);
+    // What a reset does depends on the present settings, and a follower can be behind.
+    await call.readBarrier();
+    const present = call.topics.named(name)?.settings;
+    if (present === undefined) throw unknownTopic(name);
+    const changed = change(resource, present);
+    // The log takes the removal of an empty list for that list, so the default is set instead.
+    const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
+    const settings = isReset
+      ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }
+      : changed;
+    checkSettings(settings, votersCount, present);
+    if (validateOnly) return {};
+    const { control, newTopics, observer } = call.services;
+    const retention = retentionChange(changed, present, newTopics.settings);
+    const all = settingsForLog({ ...settings, ...retention.settings });
+    await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
+    for (const setting of retention.kept) {
+      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
+      observer.log("warn", "kafka.retention-kept", { topic: name, reason });
+    }
+    await call.topics.readBarrier(call.ending);
+    return {};
+  });
+  const asked = withoutRepeats(resources, nameOf);
+  return {
+    responses: outcomes.map(({ errorCode, errorMessage }, at) => {
+      const { resourceType, resourceName } = asked[at] as Asked;
+      return { resourceType, resourceName, errorCode, errorMessage };
+    }),
+  };
+}

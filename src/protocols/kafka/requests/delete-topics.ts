@@ -1,0 +1,77 @@
+import { isTopicName, ProglogError, unknownTopic } from "#base";
+import { NO_TOPIC_ID } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import { isAllowed } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type { DELETE_TOPICS } from "../messages/index.ts";
+import { answerEach } from "./elements.ts";
+import { attemptEach, checkMayChange, refusal } from "./topic-changes.ts";
+
+type Asked = RequestOf<typeof DELETE_TOPICS>["topics"][number];
+
+/** Deletes topics by their names or ids. */
+export async function deleteTopics(
+  { topics, topicNames }: RequestOf<typeof DELETE_TOPICS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DELETE_TOPICS>> {
+  const asked = [...topics, ...topicNames.map((name) => ({ name, topicId: NO_TOPIC_ID }))];
+  const hasIds = topics.some(({ name }) => name === null);
+  // A server that is behind would take the id of a deleted topic for the topic that now has its name.
+  const isCurrent = hasIds && (await catchUp(call));
+  const items = await answerEach(asked, (topic) => ({ name: keyOf(topic, call), topic }));
+  const shown = new Map<string, Asked>();
+  for (const { name: key, topic } of items) {
+    const earlier = shown.get(key) ?? topic;
+    const { topicId } = topic.topicId === NO_TOPIC_ID ? earlier : topic;
+    shown.set(key, { name: topic.name ?? earlier.name, topicId });
+  }
+  const outcomes = await attemptEach(call, items, async ({ topic }) => {
+    if ((topic.name === null) === (topic.topicId === NO_TOPIC_ID)) {
+      throw refusal(KAFKA_ERROR.invalidRequest, "a topic needs either a name or an id");
+    }
+    const name = topic.name ?? nameOf(topic.topicId, call, isCurrent);
+    checkMayChange(call, name);
+    if (!isTopicName(name)) throw unknownTopic(name);
+    const topicId = call.topicId(name);
+    // The topic may be deleted and created again before the leader decides.
+    const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
+    await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
+    return { deleted: { name, topicId } };
+  });
+  // The client may ask this server for the topics next.
+  await catchUp(call);
+  return {
+    responses: await answerEach(outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
+      ...(deleted ?? (shown.get(name) as Asked)),
+      errorCode,
+      errorMessage,
+    })),
+  };
+}
+
+/** The same for the name and the id of a topic, unless the client must not learn that they belong together. */
+function keyOf({ name, topicId }: Asked, call: KafkaCall): string {
+  if (name !== null) return `${topicId}/${name}`;
+  const known = call.topicWithId(topicId);
+  const isShown = known !== undefined && call.access()?.allows(known) !== false;
+  return isShown ? `${NO_TOPIC_ID}/${known}` : topicId;
+}
+
+/** Throws unless the client may delete the topic. No error has its name. */
+function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
+  if (!isCurrent) throw new ProglogError("NOT_LEADER", "this server cannot reach the leader");
+  const name = call.topicWithId(topicId);
+  if (name === undefined) throw refusal(KAFKA_ERROR.unknownTopicId, "no topic has this id");
+  const access = call.access();
+  if (access === undefined || isAllowed(access, name)) return name;
+  throw new ProglogError("PERMISSION_DENIED", "the client may not administer this topic");
+}
+
+/** Resolves to whether this server has all changes that were committed before. */
+function catchUp(call: KafkaCall): Promise<boolean> {
+  return call.topics.readBarrier(call.ending).then(
+    () => true,
+    () => false,
+  );
+}

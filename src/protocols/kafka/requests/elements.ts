@@ -1,0 +1,110 @@
+/** What requests about many topics, partitions or groups share. */
+import { invalid } from "#base";
+import * as limits from "../limits.ts";
+import { ownTurn } from "../long-steps.ts";
+
+/**
+ * Elements of an answer that are not in its request, such as the settings of a topic. An element can need
+ * more than a hundred bytes of memory.
+ */
+export const ANSWER_ELEMENTS_MAX: number = 3 * limits.partitionsMax;
+
+/**
+ * Returns the total length of lists of numbers, or throws if it is too large. They are not counted when a
+ * request is read, but each number can cost as much as an element.
+ */
+export function checkElementCount<List>(
+  api: string,
+  lists: readonly List[],
+  lengthOf: (list: List) => number,
+): number {
+  const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
+  if (count <= ANSWER_ELEMENTS_MAX) return count;
+  throw invalid(`${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`);
+}
+
+/**
+ * Answers the elements in their order. A request can have 400,000 of them, so only
+ * `limits.kafkaElementsPerTurn` are begun in one turn of the event loop. The next ones follow when
+ * these are answered.
+ */
+export async function answerEach<Element, Answer>(
+  elements: Iterable<Element>,
+  answer: (element: Element) => Answer | Promise<Answer>,
+): Promise<Answer[]> {
+  const answers: Answer[] = [];
+  let begun: (Answer | Promise<Answer>)[] = [];
+  for (const element of elements) {
+    if (begun.length === limits.kafkaElementsPerTurn) {
+      answers.push(...(await settled(begun)));
+      begun = [];
+      await ownTurn();
+    }
+    begun.push(answer(element));
+  }
+  answers.push(...(await settled(begun)));
+  return answers;
+}
+
+/** `Promise.all` makes a promise for each element, also for those that are answered at once. */
+function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promise<Answer[]> {
+  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Answer[]);
+}
+
+/** Adds up a number for each element, in as many turns. */
+export async function sumEach<Element>(
+  elements: Iterable<Element>,
+  numberOf: (element: Element) => number,
+): Promise<number> {
+  let sum = 0;
+  let count = 0;
+  for (const element of elements) {
+    sum += numberOf(element);
+    if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn();
+  }
+  return sum;
+}
+
+interface Partitioned {
+  readonly partitions: readonly unknown[];
+}
+
+/** The same for all partitions of several topics. */
+export async function answerPartitions<Topic extends Partitioned, Answer>(
+  topics: readonly Topic[],
+  answer: (partition: Topic["partitions"][number], topic: Topic) => Answer | Promise<Answer>,
+): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Answer[] })[]> {
+  const answers = await answerEach(pairsOf(topics), ([partition, topic]) =>
+    answer(partition, topic),
+  );
+  let at = 0;
+  return topics.map((topic) => {
+    const from = at;
+    at += topic.partitions.length;
+    return Object.assign({}, topic, { partitions: answers.slice(from, at) });
+  });
+}
+
+function* pairsOf<Topic extends Partitioned>(
+  topics: readonly Topic[],
+): Generator<readonly [partition: Topic["partitions"][number], topic: Topic], void> {
+  for (const topic of topics) {
+    for (const partition of topic.partitions) yield [partition, topic];
+  }
+}
+
+/**
+ * The first element with each name. A request that repeats a short name would otherwise get a long
+ * answer for each of them.
+ */
+export function withoutRepeats<Element>(
+  elements: readonly Element[],
+  nameOf: (element: Element) => string,
+): Element[] {
+  const firsts = new Map<string, Element>();
+  for (const element of elements) {
+    const name = nameOf(element);
+    if (!firsts.has(name)) firsts.set(name, element);
+  }
+  return [...firsts.values()];
+}

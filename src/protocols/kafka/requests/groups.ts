@@ -1,0 +1,473 @@
+import { randomUUID } from "node:crypto";
+import type { Coordinator, GroupOffsets } from "#groups/kafka/driver";
+import { GROUP_ERROR } from "#groups/kafka/core";
+import type { GroupPartition, ListedGroup } from "#groups/kafka/core";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type {
+  DELETE_GROUPS,
+  DESCRIBE_GROUPS,
+  FIND_COORDINATOR,
+  HEARTBEAT,
+  JOIN_GROUP,
+  LEAVE_GROUP,
+  LIST_GROUPS,
+  OFFSET_COMMIT,
+  OFFSET_DELETE,
+  OFFSET_FETCH,
+  SYNC_GROUP,
+} from "../messages/index.ts";
+import { groupOperations } from "./authorized-operations.ts";
+import { answerEach, answerPartitions, checkElementCount } from "./elements.ts";
+import {
+  byPermission,
+  committedIn,
+  hasTopicIds,
+  partitionOf,
+  topicErrors,
+  withError,
+  withErrors,
+} from "./offset-topics.ts";
+import type { TopicKey } from "./offset-topics.ts";
+
+const GROUP = 0;
+const TRANSACTION = 1;
+/** From this version on, FindCoordinator asks for several groups. */
+const SEVERAL_COORDINATORS_SINCE = 4;
+/** The same for OffsetFetch. */
+const SEVERAL_GROUPS_SINCE = 8;
+/** From this version on, SyncGroup must name the protocol. */
+const PROTOCOL_REQUIRED_SINCE = 5;
+/** From this version on, DescribeGroups has an error for an unknown group. */
+const NOT_FOUND_SINCE = 6;
+/** The type of all groups here, in contrast to those of the new protocol (KIP-848). */
+const CLASSIC = "classic";
+
+/** Bytes of a request are views of it, which would keep all of it in memory. */
+const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
+
+/** The leader of the cluster coordinates all groups and transactions. */
+export function findCoordinator(
+  { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
+  call: KafkaCall,
+): ResponseOf<typeof FIND_COORDINATOR> {
+  const found = coordinatorOf(keyType, call);
+  if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
+  return { coordinators: Array.from(new Set(coordinatorKeys), (key) => ({ key, ...found })) };
+}
+
+interface Found {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+  readonly nodeId: number;
+  readonly host: string;
+  readonly port: number;
+}
+
+function coordinatorOf(keyType: number, call: KafkaCall): Found {
+  const refuse = (errorCode: number, errorMessage: string): Found => ({
+    errorCode,
+    errorMessage,
+    nodeId: -1,
+    host: "",
+    port: -1,
+  });
+  if (keyType === TRANSACTION) {
+    const isDenied =
+      !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
+    if (isDenied) return refuse(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
+  } else if (keyType !== GROUP) {
+    return refuse(KAFKA_ERROR.invalidRequest, "this is no kind of coordinator");
+  } else if (!call.isAllowedSomewhere) {
+    return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
+  }
+  const { list, leaderId } = call.brokers;
+  const leader = list.find(({ nodeId }) => nodeId === leaderId);
+  if (leader === undefined) {
+    return refuse(KAFKA_ERROR.coordinatorNotAvailable, "the cluster has no leader at the moment");
+  }
+  return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
+}
+
+export async function joinGroup(
+  request: RequestOf<typeof JOIN_GROUP>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof JOIN_GROUP>> {
+  const { groupId, groupInstanceId: instanceId, protocols, ...rest } = request;
+  return call.coordinator.handle<"join">(
+    groupId,
+    {
+      kind: "join",
+      version: call.version,
+      uuid: randomUUID(),
+      clientId: call.clientId,
+      clientHost: call.clientHost,
+      instanceId,
+      ...rest,
+      protocols: protocols.map(({ name, metadata }) => ({ name, metadata: copyOf(metadata) })),
+    },
+    call.client,
+  );
+}
+
+export async function syncGroup(
+  request: RequestOf<typeof SYNC_GROUP>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof SYNC_GROUP>> {
+  const { groupId, groupInstanceId: instanceId, assignments, ...rest } = request;
+  const isNamed = request.protocolType !== null && request.protocolName !== null;
+  const nothing = { protocolType: null, protocolName: null, assignment: new Uint8Array(0) };
+  if (call.version >= PROTOCOL_REQUIRED_SINCE && !isNamed) {
+    return { errorCode: GROUP_ERROR.inconsistentProtocol, ...nothing };
+  }
+  return call.coordinator.handle<"sync">(
+    groupId,
+    {
+      kind: "sync",
+      instanceId,
+      ...rest,
+      assignments: assignments.map(({ memberId, assignment }) => ({
+        memberId,
+        assignment: copyOf(assignment),
+      })),
+    },
+    call.client,
+  );
+}
+
+export async function heartbeat(
+  { groupId, groupInstanceId: instanceId, ...rest }: RequestOf<typeof HEARTBEAT>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof HEARTBEAT>> {
+  return call.coordinator.handle<"heartbeat">(
+    groupId,
+    { kind: "heartbeat", instanceId, ...rest },
+    call.client,
+  );
+}
+
+export async function leaveGroup(
+  { groupId, memberId, members }: RequestOf<typeof LEAVE_GROUP>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof LEAVE_GROUP>> {
+  const { version } = call;
+  const senders =
+    version < 3
+      ? [{ memberId, instanceId: null }]
+      : members.map((each) => ({ memberId: each.memberId, instanceId: each.groupInstanceId }));
+  return call.coordinator.handle<"leave">(
+    groupId,
+    { kind: "leave", version, members: senders },
+    call.client,
+  );
+}
+
+export async function offsetCommit(
+  request: RequestOf<typeof OFFSET_COMMIT>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof OFFSET_COMMIT>> {
+  const { groupId, groupInstanceId, memberId, generationIdOrMemberEpoch, topics } = request;
+  if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
+  const { allowed, denied } = await byPermission(call, topics);
+  const offsets = await committedIn(call, allowed);
+  const { errorCodes } = await call.coordinator.handle<"commit">(
+    groupId,
+    {
+      kind: "commit",
+      version: call.version,
+      memberId,
+      instanceId: groupInstanceId,
+      generationId: generationIdOrMemberEpoch,
+      offsets,
+    },
+    call.client,
+  );
+  return { topics: [...withErrors(allowed, errorCodes), ...denied] };
+}
+
+export async function offsetDelete(
+  { groupId, topics }: RequestOf<typeof OFFSET_DELETE>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof OFFSET_DELETE>> {
+  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, topics: [] };
+  const { allowed, denied } = await byPermission(call, topics);
+  const placed = await answerPartitions(allowed, ({ partitionIndex }, topic) => ({
+    topic: topic.name,
+    ...partitionOf(call, topic, partitionIndex),
+  }));
+  const { errorCode, errorCodes } = await call.coordinator.handle<"deleteOffsets">(
+    groupId,
+    {
+      kind: "deleteOffsets",
+      partitions: placed.flatMap(({ partitions }) => partitions),
+    },
+    call.client,
+  );
+  const isOk = errorCode === KAFKA_ERROR.none;
+  return { errorCode, topics: isOk ? [...withErrors(allowed, errorCodes), ...denied] : [] };
+}
+
+type FetchedTopics = readonly {
+  readonly name: string;
+  readonly topicId?: string | undefined;
+  readonly partitions: readonly {
+    readonly partitionIndex: number;
+    readonly committedOffset: number;
+    readonly committedLeaderEpoch: number;
+    readonly metadata: string | null;
+    readonly errorCode: number;
+  }[];
+}[];
+
+interface AskedGroup {
+  readonly groupId: string;
+  /** Null: all topics with a committed offset. */
+  readonly topics: readonly (TopicKey & { readonly partitionIndexes: readonly number[] })[] | null;
+}
+
+const NOTHING_PENDING: ReadonlyMap<string, readonly GroupPartition[]> = new Map();
+
+/**
+ * The committed offsets. A partition without one has the offset −1 and no error. With `requireStable`, a
+ * partition whose offset a transaction may still change has an error, after which the client asks again.
+ */
+export async function offsetFetch(
+  { groupId, topics, groups, requireStable }: RequestOf<typeof OFFSET_FETCH>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof OFFSET_FETCH>> {
+  const isSingle = call.version < SEVERAL_GROUPS_SINCE;
+  const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
+  const named = asked.flatMap((each) => each.topics ?? []);
+  checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
+  // A former leader does not have the latest commits.
+  const barrierError = await call.topics.readBarrier(call.ending).then(
+    () => refusalOf(call),
+    () => KAFKA_ERROR.notCoordinator,
+  );
+  const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
+  const groupIds = new Set(mustWait ? asked.map((each) => each.groupId) : []);
+  // Offsets that are read afterwards include those that are not pending any more.
+  const pending =
+    groupIds.size === 0
+      ? NOTHING_PENDING
+      : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
+  const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
+  const readable = await answerEach(asked, async (each) => {
+    const refusal =
+      errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
+    if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
+    const offsets = call.coordinator.offsetsOf(each.groupId);
+    if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
+    return { code: refusal, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
+  });
+  const codes = readable.map(({ code }) => code);
+  const found = await fetched(call, readable);
+  if (!isSingle) {
+    return {
+      groups: asked.map((each, at) => ({
+        ...each,
+        topics: found[at] ?? [],
+        errorCode: codes[at] ?? errorCode,
+      })),
+    };
+  }
+  const [code = errorCode] = codes;
+  if (code === KAFKA_ERROR.none) return { errorCode: code, topics: found[0] ?? [] };
+  // Version 1 has only errors of partitions.
+  const refused = (topics ?? []).map(({ name, partitionIndexes }) => ({
+    name,
+    partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
+  }));
+  return { errorCode: code, topics: refused };
+}
+
+/** A repeated group gets one answer, with all topics that were asked for. */
+function mergedById(groups: readonly AskedGroup[]): AskedGroup[] {
+  const byId = new Map<string, AskedGroup["topics"][]>();
+  for (const { groupId, topics } of groups) {
+    const lists = byId.get(groupId);
+    if (lists === undefined) byId.set(groupId, [topics]);
+    else lists.push(topics);
+  }
+  return Array.from(byId, ([groupId, lists]) => ({
+    groupId,
+    topics: lists.includes(null) ? null : lists.flatMap((topics) => topics ?? []),
+  }));
+}
+
+interface ReadableGroup extends Pick<AskedGroup, "topics"> {
+  /** Undefined if the group cannot be read. */
+  readonly offsets: GroupOffsets | undefined;
+  readonly pending?: readonly GroupPartition[] | undefined;
+}
+
+const keyOf = ({ topicId, partition }: GroupPartition): string => `${topicId}/${partition}`;
+
+/** The offsets of each group. */
+async function fetched(
+  call: KafkaCall,
+  groups: readonly ReadableGroup[],
+): Promise<FetchedTopics[]> {
+  const asked = await answerEach(groups, ({ offsets, topics, pending }) => {
+    const unstable = pending && new Set(pending.map(keyOf));
+    return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
+      ({ name, topicId, partitionIndexes: partitions }) => ({
+        offsets,
+        unstable,
+        name,
+        topicId,
+        partitions,
+      }),
+    );
+  });
+  const all = asked.flat();
+  const errorCodes = await topicErrors(call, all);
+  const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
+  const answers = await answerPartitions(checked, (partitionIndex, topic) => {
+    const { offsets, unstable, refusal } = topic;
+    if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
+    const { topicId } = partitionOf(call, topic, partitionIndex);
+    if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
+    const place = { topicId, partition: partitionIndex };
+    if (unstable?.has(keyOf(place)) === true) {
+      return nothingAt(partitionIndex, KAFKA_ERROR.unstableOffset);
+    }
+    const stored = offsets?.at(place);
+    if (stored === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
+    const { offset: committedOffset, leaderEpoch: committedLeaderEpoch, metadata } = stored;
+    const errorCode = KAFKA_ERROR.none;
+    return { partitionIndex, committedOffset, committedLeaderEpoch, metadata, errorCode };
+  });
+  let at = 0;
+  return asked.map(({ length }) => answers.slice(at, (at += length)));
+}
+
+/** The text of an offset can be a thousand times as long as the number that asks for it. */
+function withoutRepeatedPartitions(
+  topics: NonNullable<AskedGroup["topics"]>,
+): NonNullable<AskedGroup["topics"]> {
+  const byKey = new Map<string, TopicKey & { readonly indexes: Set<number> }>();
+  for (const { name, topicId, partitionIndexes } of topics) {
+    const key = `${topicId ?? ""}${name}`;
+    const topic = byKey.get(key) ?? { name, topicId, indexes: new Set<number>() };
+    byKey.set(key, topic);
+    for (const index of partitionIndexes) topic.indexes.add(index);
+  }
+  return Array.from(byKey.values(), ({ indexes, ...key }) => ({
+    ...key,
+    partitionIndexes: [...indexes],
+  }));
+}
+
+function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0]["partitions"][0] {
+  const nothing = { committedOffset: -1, committedLeaderEpoch: -1, metadata: "" };
+  return { partitionIndex, ...nothing, errorCode };
+}
+
+/** The topics with a committed offset that the client may use. Deleted ones have no name any more. */
+function storedTopics(
+  call: KafkaCall,
+  offsets: GroupOffsets | undefined,
+): NonNullable<AskedGroup["topics"]> {
+  const access = call.access();
+  const byId = new Map<number, number[]>();
+  for (const { topicId, partition } of offsets?.all() ?? []) {
+    const partitions = byId.get(topicId);
+    if (partitions === undefined) byId.set(topicId, [partition]);
+    else partitions.push(partition);
+  }
+  return Array.from(byId, ([id, partitionIndexes]) => {
+    const name = call.topics.withId(id)?.name;
+    const isShown = name !== undefined && access?.allows(name) !== false;
+    if (!isShown) return [];
+    const topicId = hasTopicIds(call) ? call.topicIdOf(id) : undefined;
+    return [{ name, topicId, partitionIndexes }];
+  }).flat();
+}
+
+export async function describeGroups(
+  { groups, includeAuthorizedOperations }: RequestOf<typeof DESCRIBE_GROUPS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DESCRIBE_GROUPS>> {
+  const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
+  const refusal = refusalOf(call);
+  const { coordinator } = call;
+  const described = await answerEach(new Set(groups), async (groupId) => {
+    const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
+    if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
+    const known = coordinator.describe(groupId);
+    if (known === undefined && call.version >= NOT_FOUND_SINCE) {
+      const errorMessage = "there is no such group";
+      return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId, ...unknown };
+    }
+    const authorizedOperations = includeAuthorizedOperations
+      ? await groupOperations(groupId, call)
+      : undefined;
+    return { errorCode, groupId, ...(known ?? unknown), authorizedOperations };
+  });
+  return { groups: described };
+}
+
+export async function listGroups(
+  { statesFilter, typesFilter }: RequestOf<typeof LIST_GROUPS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof LIST_GROUPS>> {
+  const refusal = refusalOf(call);
+  const isElsewhere = refusal === KAFKA_ERROR.notCoordinator;
+  // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, they would
+  // be missing, so clients must ask again.
+  const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
+  if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
+  const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
+  if (typesFilter.length > 0 && !typesFilter.some((type) => type.toLowerCase() === CLASSIC)) {
+    return { errorCode, groups: [] };
+  }
+  const { coordinator } = call;
+  const isWanted = ({ groupId, groupState }: ListedGroup): boolean =>
+    (states.size === 0 || states.has(groupState.toLowerCase())) &&
+    coordinator.isListedFor(groupId, call.access());
+  const { table } = coordinator;
+  await coordinator.prepareList();
+  const isComplete = coordinator.knows();
+  const groups = await answerEach(coordinator.list(), (group) =>
+    isWanted(group) ? [{ ...group, groupType: CLASSIC }] : [],
+  );
+  // The list ends early when another server leads.
+  return isComplete && coordinator.knows() && coordinator.table === table
+    ? { errorCode, groups: groups.flat() }
+    : { errorCode: KAFKA_ERROR.coordinatorNotAvailable, groups: [] };
+}
+
+export async function deleteGroups(
+  { groupsNames }: RequestOf<typeof DELETE_GROUPS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DELETE_GROUPS>> {
+  const results = await answerEach(new Set(groupsNames), async (groupId) => {
+    const { errorCode } = await call.coordinator.handle<"delete">(
+      groupId,
+      { kind: "delete" },
+      call.client,
+    );
+    return { groupId, errorCode };
+  });
+  return { results };
+}
+
+/** Why this group cannot be read, after `refusalOf` has found no reason. */
+async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
+  const { coordinator } = call;
+  const refusal = await coordinator.refusalToRead(groupId, call.access());
+  // Another server may lead since the last turn, and without the table, all groups seem unknown.
+  if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
+  if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
+  return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
+}
+
+/** Why a request that reads the groups cannot be answered here. */
+function refusalOf(call: KafkaCall): number {
+  const { coordinator }: { readonly coordinator: Coordinator } = call;
+  if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
+  if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;
+  return coordinator.table === undefined ? KAFKA_ERROR.coordinatorLoading : KAFKA_ERROR.none;
+}

@@ -1,0 +1,229 @@
+/** The requests that this server answers, one file for each family of them. */
+import type { KafkaApiName } from "#server/service";
+import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
+import {
+  ADD_OFFSETS_TO_TXN,
+  ADD_PARTITIONS_TO_TXN,
+  ALTER_CONFIGS,
+  ALTER_PARTITION_REASSIGNMENTS,
+  API_VERSIONS,
+  CREATE_ACLS,
+  CREATE_PARTITIONS,
+  CREATE_TOPICS,
+  DELETE_ACLS,
+  DELETE_GROUPS,
+  DELETE_RECORDS,
+  DELETE_TOPICS,
+  DESCRIBE_ACLS,
+  DESCRIBE_CLUSTER,
+  DESCRIBE_CONFIGS,
+  DESCRIBE_GROUPS,
+  DESCRIBE_LOG_DIRS,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
+  END_TXN,
+  FETCH,
+  FIND_COORDINATOR,
+  HEARTBEAT,
+  INCREMENTAL_ALTER_CONFIGS,
+  INIT_PRODUCER_ID,
+  JOIN_GROUP,
+  LEAVE_GROUP,
+  LIST_GROUPS,
+  LIST_OFFSETS,
+  LIST_PARTITION_REASSIGNMENTS,
+  LIST_TRANSACTIONS,
+  METADATA,
+  OFFSET_COMMIT,
+  OFFSET_DELETE,
+  OFFSET_FETCH,
+  OFFSET_FOR_LEADER_EPOCH,
+  PRODUCE,
+  SASL_AUTHENTICATE,
+  SASL_HANDSHAKE,
+  SYNC_GROUP,
+  TXN_OFFSET_COMMIT,
+} from "../messages/index.ts";
+import type { WireReader, WireWriter } from "../wire.ts";
+import * as sizes from "./answer-sizes.ts";
+import * as cluster from "./cluster.ts";
+import * as configs from "./configs.ts";
+import { deleteTopics } from "./delete-topics.ts";
+import {
+  describeProducers,
+  describeTransactions,
+  listTransactions,
+} from "./describe-transactions.ts";
+import { fetch } from "./fetch.ts";
+import * as groups from "./groups.ts";
+import { metadata } from "./metadata.ts";
+import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
+import { initProducerId, produce } from "./produce.ts";
+import { alterPartitionReassignments, listPartitionReassignments } from "./reassignments.ts";
+import { saslAuthenticate, saslHandshake } from "./sasl.ts";
+import * as topics from "./topics.ts";
+import * as transactions from "./transactions.ts";
+import { FEATURES, identityError } from "./versions.ts";
+
+/** Writes the response, in steps between which other work can run. */
+export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
+
+export interface Handler {
+  readonly api: Api;
+  readonly name: KafkaApiName;
+  /** Later requests of the connection may begin before this one is answered. */
+  readonly isPipelined: boolean;
+  /** The time until the answer depends on the client, and says nothing about the server. */
+  readonly isWaiting: boolean;
+  /** The client must have authenticated, if this server requires that. */
+  readonly needsLogin: boolean;
+  /**
+   * The request waits for other clients, for minutes, and cannot give way. It holds no room meanwhile: the
+   * coordinator copies what it keeps, and has a limit of its own.
+   */
+  readonly isHandedOver: boolean;
+  /** Reads the request after its header. Throws `INVALID_ARGUMENT` if it is malformed. */
+  decode(reader: WireReader, version: number): DecodedRequest;
+}
+
+export interface DecodedRequest {
+  /** The memory of the request, and of the part of its work and its answer that grows with it. */
+  readonly workBytes: number;
+  /** Resolves to undefined if the client wants no answer. */
+  answer(call: KafkaCall): Promise<WriteAnswer | undefined>;
+}
+
+/** A byte of a request can become a character of two bytes, which the answer repeats; or a quarter of a number. */
+const CONVERTED_BYTES = 4;
+
+interface HandlerOptions<Table extends ApiTable> extends Partial<
+  Pick<Handler, "isPipelined" | "isWaiting" | "needsLogin" | "isHandedOver">
+> {
+  /** The memory for each element of the request. */
+  readonly elementBytes?: number;
+  /** The memory of the answer besides. Every answer that can be much larger than its request needs it. */
+  readonly answerBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
+}
+
+type Answer<Table extends ApiTable> = (
+  request: RequestOf<Api<Table>>,
+  call: KafkaCall,
+) => MaybeLater<ResponseOf<Api<Table>> | undefined>;
+
+type MaybeLater<T> = T | Promise<T>;
+
+function handler<Table extends ApiTable>(
+  api: Api<Table>,
+  answer: Answer<Table>,
+  options: HandlerOptions<Table> = {},
+): Handler {
+  const {
+    isPipelined = false,
+    isWaiting = false,
+    needsLogin = true,
+    isHandedOver = false,
+  } = options;
+  const { elementBytes = limits.kafkaElementBytes, answerBytes } = options;
+  const answerInRoom: Answer<Table> =
+    answerBytes === undefined
+      ? answer
+      : async (request, call) => {
+          await call.room.waitToAnswer(await answerBytes(request, call));
+          return answer(request, call);
+        };
+  // A function of its own, so that a request that is handed over does not stay in memory.
+  const encoded = async (
+    pending: ReturnType<Answer<Table>>,
+    version: number,
+  ): Promise<WriteAnswer | undefined> => {
+    const response = await pending;
+    if (response === undefined) return undefined;
+    return (writer) => api.encodeResponseInSteps(writer, response as never, version);
+  };
+  return {
+    api: api,
+    name: api.name as KafkaApiName,
+    isPipelined,
+    isWaiting,
+    needsLogin,
+    isHandedOver,
+    decode(reader, version) {
+      const request = api.decodeRequest(reader, version);
+      const { elements, convertedBytes } = reader;
+      return {
+        workBytes:
+          limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
+        answer: (call) => encoded(answerInRoom(request, call), version),
+      };
+    },
+  };
+}
+
+export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
+  [
+    handler(PRODUCE, produce, { isPipelined: true, elementBytes: limits.kafkaAppendBytes }),
+    handler(FETCH, fetch, { isWaiting: true }),
+    handler(LIST_OFFSETS, listOffsets),
+    handler(METADATA, metadata, { answerBytes: sizes.metadata }),
+    handler(API_VERSIONS, apiVersions, { needsLogin: false }),
+    handler(SASL_HANDSHAKE, saslHandshake, { needsLogin: false }),
+    handler(SASL_AUTHENTICATE, saslAuthenticate, { needsLogin: false }),
+    handler(INIT_PRODUCER_ID, initProducerId),
+    handler(OFFSET_FOR_LEADER_EPOCH, offsetForLeaderEpoch),
+    handler(FIND_COORDINATOR, groups.findCoordinator),
+    handler(JOIN_GROUP, groups.joinGroup, { isWaiting: true, isHandedOver: true }),
+    handler(SYNC_GROUP, groups.syncGroup, { isWaiting: true, isHandedOver: true }),
+    handler(HEARTBEAT, groups.heartbeat),
+    handler(LEAVE_GROUP, groups.leaveGroup),
+    handler(OFFSET_COMMIT, groups.offsetCommit),
+    handler(OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
+    handler(OFFSET_DELETE, groups.offsetDelete),
+    handler(DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
+    handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
+    handler(DELETE_GROUPS, groups.deleteGroups),
+    handler(ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
+      answerBytes: sizes.addPartitionsToTxn,
+    }),
+    handler(ADD_OFFSETS_TO_TXN, transactions.addOffsetsToTxn),
+    handler(TXN_OFFSET_COMMIT, transactions.txnOffsetCommit),
+    handler(END_TXN, transactions.endTxn),
+    handler(DESCRIBE_PRODUCERS, describeProducers, { answerBytes: sizes.describeProducers }),
+    handler(DESCRIBE_TRANSACTIONS, describeTransactions, {
+      answerBytes: sizes.describeTransactions,
+    }),
+    handler(LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
+    handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
+    handler(DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
+    handler(CREATE_PARTITIONS, topics.createPartitions),
+    handler(ALTER_PARTITION_REASSIGNMENTS, alterPartitionReassignments),
+    handler(LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
+    handler(DELETE_RECORDS, topics.deleteRecords),
+    handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
+    handler(ALTER_CONFIGS, configs.alterConfigs),
+    handler(INCREMENTAL_ALTER_CONFIGS, configs.incrementalAlterConfigs),
+    handler(DESCRIBE_CLUSTER, cluster.describeCluster),
+    handler(DESCRIBE_LOG_DIRS, cluster.describeLogDirs, { answerBytes: sizes.describeLogDirs }),
+    handler(DESCRIBE_ACLS, cluster.describeAcls),
+    handler(CREATE_ACLS, cluster.createAcls),
+    handler(DELETE_ACLS, cluster.deleteAcls),
+  ].map((each) => [each.api.key, each]),
+);
+
+function apiVersions(
+  request: RequestOf<typeof API_VERSIONS>,
+  call: KafkaCall,
+): ResponseOf<typeof API_VERSIONS> {
+  const errorCode = identityError(request, call);
+  return errorCode === 0 ? supportedVersions() : { errorCode, apiKeys: [] };
+}
+
+export function supportedVersions(errorCode = 0): ResponseOf<typeof API_VERSIONS> {
+  const apiKeys = [...HANDLERS.values()].map(({ api }) => ({
+    apiKey: api.key,
+    minVersion: api.min,
+    maxVersion: api.max,
+  }));
+  return { errorCode, apiKeys, ...FEATURES };
+}

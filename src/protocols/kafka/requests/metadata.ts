@@ -1,0 +1,151 @@
+import { DEFAULT_TARGET, DEFAULT_TOPIC, isInternalTopic, isTopicName } from "#base";
+import type { TopicState } from "#base";
+import { findPartition, NO_TOPIC_ID } from "#server/service";
+import type { Topics } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import { brokerId } from "../brokers.ts";
+import type { Brokers } from "../brokers.ts";
+import { isAllowed } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type { METADATA } from "../messages/index.ts";
+import { factorsOf, replicasOf } from "../replicas.ts";
+import type { Replicas } from "../replicas.ts";
+import { clusterOperations, topicOperations } from "./authorized-operations.ts";
+import { createMissing } from "./auto-create-topics.ts";
+import { answerEach } from "./elements.ts";
+
+type Response = ResponseOf<typeof METADATA>;
+type Topic = Response["topics"][number];
+
+/** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
+export async function metadata(
+  request: RequestOf<typeof METADATA>,
+  call: KafkaCall,
+): Promise<Response> {
+  const { topics, allowAutoTopicCreation } = request;
+  const isAll = topics === null || (call.version === 0 && topics.length === 0);
+  const asked = isAll ? undefined : await askedFor(topics, call);
+  if (asked !== undefined && allowAutoTopicCreation) await createMissing(asked.names, call);
+  const { brokers } = call;
+  const found =
+    asked === undefined ? await allTopics(call, brokers) : await named(asked.names, call, brokers);
+  const described = request.includeTopicAuthorizedOperations
+    ? await withOperations(found, call)
+    : found;
+  // Clients report a denial only if they have a server to send their requests to.
+  const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
+  return {
+    brokers: brokers.list.filter(({ nodeId }) => own === undefined || nodeId === own),
+    clusterId: brokers.clusterId,
+    controllerId: own ?? brokers.leaderId,
+    topics: [...described, ...(asked?.refused ?? [])],
+    clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
+      ? clusterOperations(call)
+      : undefined,
+  };
+}
+
+function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
+  const operationsOf = topicOperations(call);
+  return answerEach(topics, (topic) =>
+    topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
+      ? topic
+      : Object.assign({}, topic, { topicAuthorizedOperations: operationsOf(topic.name) }),
+  );
+}
+
+interface Asked {
+  readonly names: ReadonlySet<string>;
+  /** The answers for ids without a topic that the client may see. */
+  readonly refused: readonly Topic[];
+}
+
+/** The topics in a request, each by its id if it has one: Java's client sends an empty name with it. */
+async function askedFor(
+  topics: NonNullable<RequestOf<typeof METADATA>["topics"]>,
+  call: KafkaCall,
+): Promise<Asked> {
+  const access = call.access();
+  const found = await answerEach(topics, ({ topicId, name }): string | Topic => {
+    if (topicId === NO_TOPIC_ID && name !== null) return name;
+    const known = call.topicWithId(topicId);
+    if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
+    // The client must not learn the name.
+    const isDenied = access !== undefined && !isAllowed(access, known);
+    return isDenied ? unnamed(topicId, KAFKA_ERROR.topicDenied) : known;
+  });
+  return {
+    names: new Set(found.filter((each) => typeof each === "string")),
+    refused: found.filter((each) => typeof each !== "string"),
+  };
+}
+
+function unnamed(topicId: string, errorCode: number): Topic {
+  return { errorCode, name: null, topicId, partitions: [] };
+}
+
+function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
+  const access = call.access();
+  return answerEach(names, (name) => {
+    const refuse = (errorCode: number): Topic => ({
+      errorCode,
+      name,
+      topicId: NO_TOPIC_ID,
+      partitions: [],
+    });
+    if (!isTopicName(name)) return refuse(KAFKA_ERROR.invalidTopic);
+    if (access !== undefined && !isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
+    const topic = call.topics.named(name);
+    if (topic === undefined) return refuse(KAFKA_ERROR.unknownTopicOrPartition);
+    return topicOf(topic, call, brokers);
+  });
+}
+
+async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
+  const access = call.access();
+  const allowed = await answerEach(shownTopics(call.topics), (topic) =>
+    access?.allows(topic.name) === false ? [] : [topicOf(topic, call, brokers)],
+  );
+  return allowed.flat();
+}
+
+/**
+ * Programs delete all topics that they get, and Kafka's clients can delete neither internal
+ * topics nor `default`. So the list has `default` only once it has records.
+ */
+function shownTopics(topics: Topics): TopicState[] {
+  const shown: TopicState[] = [...topics.listed.all].filter((each) => !isInternalTopic(each));
+  const own = topics.named(DEFAULT_TOPIC);
+  const hasRecords = findPartition(topics, DEFAULT_TARGET).highWatermark > 0;
+  return own !== undefined && hasRecords ? [own, ...shown] : shown;
+}
+
+function topicOf(
+  { id, name, settings, partitionCount }: TopicState,
+  call: KafkaCall,
+  brokers: Brokers,
+): Topic {
+  const { leaderId, term, voters } = brokers;
+  const errorCode = leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.none;
+  // Partitions with the same factor share their lists.
+  const byFactor: Replicas[] = [];
+  const factors = factorsOf({ settings, partitionCount }, voters.length);
+  const partitions = factors.map((factor, partitionIndex) => {
+    const { replicaNodes, isrNodes, offlineReplicas } = (byFactor[factor] ??= replicasOf(
+      factor,
+      brokers,
+    ));
+    return {
+      errorCode,
+      partitionIndex,
+      leaderId,
+      leaderEpoch: term,
+      replicaNodes,
+      isrNodes,
+      offlineReplicas,
+    };
+  });
+  const isInternal = isInternalTopic({ name, settings });
+  return { errorCode: KAFKA_ERROR.none, name, topicId: call.topicIdOf(id), isInternal, partitions };
+}

@@ -1,0 +1,107 @@
+/** The topics in requests about the offsets of a group. */
+import type { CommittedPartition, NamedPartition } from "#groups/kafka/core";
+import type { RequestOf } from "../api.ts";
+import { isAllowed } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type { OFFSET_COMMIT } from "../messages/index.ts";
+import { answerEach, answerPartitions } from "./elements.ts";
+
+/** From these versions on, OffsetCommit and OffsetFetch, and TxnOffsetCommit name topics by their ids. */
+const TOPIC_IDS_SINCE = 10;
+const TRANSACTIONAL_TOPIC_IDS_SINCE = 6;
+
+export function hasTopicIds({ api, version }: KafkaCall): boolean {
+  return version >= (api === "TxnOffsetCommit" ? TRANSACTIONAL_TOPIC_IDS_SINCE : TOPIC_IDS_SINCE);
+}
+
+/** A topic as a request has it: by its name, or in later versions by its id. */
+export interface TopicKey {
+  readonly name: string;
+  readonly topicId?: string | undefined;
+}
+
+interface AskedTopic extends TopicKey {
+  readonly partitions: readonly { readonly partitionIndex: number }[];
+}
+
+interface AnsweredTopic extends TopicKey {
+  readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
+}
+
+/** The topics that the client may use, and the answers for the others. */
+export async function byPermission<Topic extends AskedTopic>(
+  call: KafkaCall,
+  topics: readonly Topic[],
+): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly AnsweredTopic[] }> {
+  const errorCodes = await topicErrors(call, topics);
+  return {
+    allowed: topics.filter((_, at) => errorCodes[at] === KAFKA_ERROR.none),
+    denied: topics.flatMap((topic, at) => {
+      const errorCode = errorCodes[at] as number;
+      return errorCode === KAFKA_ERROR.none ? [] : withError([topic], errorCode);
+    }),
+  };
+}
+
+/** For each topic, why the client cannot use it. An unknown name is no reason. */
+export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
+  const access = call.access();
+  const decided = new Map<string, boolean>();
+  return answerEach(topics, (topic) => {
+    const name = nameOf(call, topic);
+    if (name === undefined) return KAFKA_ERROR.unknownTopicId;
+    if (access === undefined) return KAFKA_ERROR.none;
+    if (!decided.has(name)) decided.set(name, isAllowed(access, name));
+    return decided.get(name) === true ? KAFKA_ERROR.none : KAFKA_ERROR.topicDenied;
+  });
+}
+
+/** Undefined if no topic has the id. */
+function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | undefined {
+  return hasTopicIds(call) ? call.topicWithId(topicId) : name;
+}
+
+export function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTopic[] {
+  return topics.map(({ name, topicId, partitions }) => ({
+    name,
+    topicId,
+    partitions: partitions.map(({ partitionIndex }) => ({ partitionIndex, errorCode })),
+  }));
+}
+
+/** The codes have the order of the partitions in the request. */
+export function withErrors(
+  topics: readonly AskedTopic[],
+  errorCodes: readonly number[],
+): AnsweredTopic[] {
+  let at = 0;
+  return topics.map(({ name, topicId, partitions }) => ({
+    name,
+    topicId,
+    partitions: partitions.map(({ partitionIndex }) => ({
+      partitionIndex,
+      errorCode: errorCodes[at++] ?? KAFKA_ERROR.unknown,
+    })),
+  }));
+}
+
+export function partitionOf(call: KafkaCall, key: TopicKey, partition: number): NamedPartition {
+  const topic = nameOf(call, key);
+  const log = topic === undefined ? undefined : call.topics.partition({ topic, partition });
+  return { topicId: log?.topicId, partition };
+}
+
+/** The offsets of a commit, in the order of the request. */
+export async function committedIn(
+  call: KafkaCall,
+  topics: RequestOf<typeof OFFSET_COMMIT>["topics"],
+): Promise<CommittedPartition[]> {
+  const placed = await answerPartitions(topics, (each, topic) => ({
+    ...partitionOf(call, topic, each.partitionIndex),
+    offset: each.committedOffset,
+    leaderEpoch: each.committedLeaderEpoch,
+    metadata: each.committedMetadata,
+  }));
+  return placed.flatMap(({ partitions }) => partitions);
+}

@@ -1,0 +1,104 @@
+import { ProglogError, Semaphore } from "#base";
+import { firstAtTime, newestRecord } from "#server/service";
+import type { PartitionReader, TimedOffset } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import { epochError } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
+import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
+import { answerPartitions } from "./elements.ts";
+import { isolationOf } from "./isolation.ts";
+
+const NO_EPOCH = -1;
+/** The time in an answer whose offset was not looked up by time. */
+const NO_TIME = -1;
+const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
+
+type Find = (
+  log: PartitionReader,
+  search: Parameters<typeof newestRecord>[1],
+) => TimedOffset | Promise<TimedOffset | undefined>;
+
+const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
+const end: Find = (log, { isolation }) => ({
+  offset: isolation === "committed" ? log.stableOffset : log.highWatermark,
+  timestamp: NO_TIME,
+});
+
+/** What negative times ask for, and the first version with each. There is no remote storage. */
+const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
+  [
+    [-1, { since: 1, find: end }],
+    [-2, { since: 1, find: start }],
+    [-3, { since: 7, find: newestRecord }],
+    // The first offset on the local disk, the last one in remote storage, and the next one to upload.
+    [-4, { since: 8, find: start }],
+    [-5, { since: 9, find: () => NOTHING }],
+    [-6, { since: 11, find: () => NOTHING }],
+  ],
+);
+
+/** The first offset at or after a time, or that of a special time, for each partition. */
+export async function listOffsets(
+  { topics, isolationLevel }: RequestOf<typeof LIST_OFFSETS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof LIST_OFFSETS>> {
+  const access = call.access();
+  const search = {
+    subject: call.origin.subject,
+    observer: call.services.observer,
+    isolation: isolationOf(isolationLevel),
+    endMs: performance.now() + limits.kafkaSearchMs,
+    signal: call.ending,
+  };
+  // A request for many partitions gets no more turns than a request for one.
+  const oneAtATime = new Semaphore(1);
+  const { term } = call.topics.servers();
+  const answers = await answerPartitions(topics, async (asked, { name }) => {
+    const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
+    const log = call.partition(name, partitionIndex, access);
+    const stale = epochError(currentLeaderEpoch, term);
+    const refusal = typeof log === "number" ? log : stale;
+    if (typeof log === "number" || refusal !== KAFKA_ERROR.none) {
+      return { partitionIndex, errorCode: refusal };
+    }
+    const special = SPECIAL_TIMES.get(timestamp);
+    if (timestamp < 0 && (special === undefined || call.version < special.since)) {
+      return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
+    }
+    try {
+      const found =
+        (await oneAtATime.run(
+          async () => special?.find(log, search) ?? firstAtTime(log, timestamp, search),
+        )) ?? NOTHING;
+      const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
+      return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
+    } catch (error) {
+      return { partitionIndex, errorCode: dataErrorOf(ProglogError.from(error)) };
+    }
+  });
+  return { topics: answers };
+}
+
+/**
+ * Where the records of an earlier leader end. No committed record is ever replaced, so this is the end
+ * of the partition for all of them.
+ */
+export async function offsetForLeaderEpoch(
+  { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
+  const access = call.access();
+  const { term } = call.topics.servers();
+  const answers = await answerPartitions(topics, (asked, { topic }) => {
+    const { partition, currentLeaderEpoch, leaderEpoch } = asked;
+    const log = call.partition(topic, partition, access);
+    if (typeof log === "number") return { partition, errorCode: log };
+    const errorCode = epochError(currentLeaderEpoch, term);
+    if (errorCode !== KAFKA_ERROR.none) return { partition, errorCode };
+    const endOffset = log.highWatermark;
+    return { partition, errorCode, leaderEpoch: Math.min(leaderEpoch, term), endOffset };
+  });
+  return { topics: answers };
+}

@@ -1,0 +1,257 @@
+import {
+  BATCH_CODEC,
+  BATCH_MAGIC,
+  BATCH_OVERHEAD_BYTES,
+  BATCH_PREFIX_BYTES,
+  batchCodec,
+  checkBatchChecksum,
+  isInternalName,
+  isTransactionalBatch,
+  hasAppendTimes,
+  ProglogError,
+  readBatchHeader,
+  settingOf,
+  transactionRefusalOf,
+} from "#base";
+import type { TopicSettings, TransactionalAppend } from "#base";
+import type { CallAccess, PartitionReader } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
+import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
+import { initTransactions } from "./transactions.ts";
+
+type Topics = ResponseOf<typeof PRODUCE>["responses"];
+type PartitionAnswer = Topics[number]["partitionResponses"][number];
+
+/** Earlier versions have records in a format that no current client writes. */
+const VERSION_MIN = 3;
+/** Consumers that use earlier versions cannot decompress zstd (KIP-110). */
+const ZSTD_SINCE = 7;
+/** From this version on, a batch outside of its transaction has an error from which the client can recover. */
+const ABORTABLE_SINCE = 11;
+/** From this version on, a batch adds its partition to the transaction (KIP-890). */
+const ADDS_PARTITION_SINCE = 12;
+/** From this version on, requests name topics by their ids. */
+const TOPIC_IDS_SINCE = 13;
+const NO_ANSWER = 0;
+/** The errors of the log for a batch if it does not have the one before it. */
+const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_GAP"]);
+/** The committed records are on a majority of the disks in any case, so 1 means the same as −1. */
+const ACKS: readonly number[] = [-1, 1, NO_ANSWER];
+
+/**
+ * Appends one batch to each partition. Undefined: the client wants no answer. Then an error is thrown,
+ * and ends the connection, because the client would not notice it otherwise.
+ */
+export async function produce(
+  request: RequestOf<typeof PRODUCE>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof PRODUCE> | undefined> {
+  const { transactionalId, acks, timeoutMs, topicData } = request;
+  const addsPartition = call.version >= ADDS_PARTITION_SINCE;
+  const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
+  const refusal = refusalOf(call.version, acks);
+  const access = call.access();
+  // Kafka's timeout begins after its own write, so a single broker appends even without any time.
+  const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
+  const timeout = call.connection.timeouts.join(waitMs);
+  const responses: Topics[number][] = [];
+  try {
+    // All appends start now, and in the order of the request.
+    const answers = topicData.map(({ topicId, name, partitionData }) => {
+      const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
+      const partitions = partitionData.map(({ index, records }) => {
+        const log = refusal ?? partitionOf(call, topic, index, access);
+        const { signal } = timeout;
+        const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
+        return append(call, log, sent);
+      });
+      return { topicId, name, partitions };
+    });
+    for (const { topicId, name, partitions } of answers) {
+      responses.push({ topicId, name, partitionResponses: await Promise.all(partitions) });
+    }
+  } finally {
+    timeout.leave();
+  }
+  if (acks !== NO_ANSWER) return { responses };
+  const failed = responses
+    .flatMap(({ partitionResponses }) => partitionResponses)
+    .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
+  if (failed === undefined) return undefined;
+  const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
+  throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
+}
+
+/** The partition, or the error code for the client. `topic` is undefined if no topic has the id. */
+function partitionOf(
+  call: KafkaCall,
+  topic: string | undefined,
+  index: number,
+  access: CallAccess | undefined,
+): PartitionReader | number {
+  if (topic === undefined) return KAFKA_ERROR.unknownTopicId;
+  if (isInternalName(topic, call.topics)) return KAFKA_ERROR.invalidTopic;
+  return call.partition(topic, index, access);
+}
+
+function refusalOf(version: number, acks: number): number | undefined {
+  if (version < VERSION_MIN) return KAFKA_ERROR.unsupportedVersion;
+  return ACKS.includes(acks) ? undefined : KAFKA_ERROR.invalidRequiredAcks;
+}
+
+interface PartitionRecords {
+  readonly topic: string;
+  readonly index: number;
+  readonly records: Uint8Array | null;
+  /** Applies only if the batch is transactional. */
+  readonly transaction: TransactionalAppend | undefined;
+  readonly timeout: AbortSignal;
+}
+
+/** `log` can also be the error code for the client. */
+async function append(
+  call: KafkaCall,
+  log: PartitionReader | number,
+  { topic, index, records, transaction, timeout }: PartitionRecords,
+): Promise<PartitionAnswer> {
+  const batch = records ?? new Uint8Array();
+  const refused =
+    typeof log === "number" ? undefined : batchError(batch, call.version, transaction);
+  if (refused !== undefined) {
+    const { errorCode, errorMessage } = refused;
+    return { index, errorCode, baseOffset: -1, errorMessage };
+  }
+  if (batch.length < BATCH_OVERHEAD_BYTES)
+    return { index, errorCode: log as number, baseOffset: -1 };
+  const { order } = call.connection;
+  const partition = `${topic}/${index}`;
+  const header = readBatchHeader(batch);
+  const { stream, refusal } = order.begin(partition, header);
+  try {
+    if (typeof log === "number") throw refusalWith(log);
+    checkSize(batch, settingsOf(call, log));
+    const { origin } = call;
+    const adoptsProducer = refusal === undefined;
+    const options = {
+      to: log,
+      stream,
+      origin,
+      adoptsProducer,
+      transaction: isTransactionalBatch(batch) ? transaction : undefined,
+      signal: timeout,
+    };
+    const { baseOffset, timestampMs } = await call.topics.appendBatch(batch, options);
+    order.end(partition, header, stream);
+    const { lowestOffset: logStartOffset } = log;
+    const logAppendTimeMs = hasAppendTimes(settingsOf(call, log)) ? timestampMs : -1;
+    return { index, errorCode: KAFKA_ERROR.none, baseOffset, logAppendTimeMs, logStartOffset };
+  } catch (caught) {
+    const own = call.shown(caught);
+    order.end(partition, header, stream, own);
+    // The refused batch is still missing, so the client must send both again.
+    const error = refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own;
+    const { message: errorMessage } = error;
+    return {
+      index,
+      errorCode: produceErrorOf(error, batch, call.version),
+      baseOffset: -1,
+      errorMessage,
+    };
+  }
+}
+
+function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSettings {
+  return call.topics.withId(topicId)?.settings ?? {};
+}
+
+/** Clients split a batch after this error, and log its cause. The log has a limit of its own. */
+function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
+  const bytesMax = Number(settingOf(settings, "max.message.bytes"));
+  if (length <= bytesMax) return;
+  const message = `a batch has ${length} bytes; the topic's max.message.bytes is ${bytesMax}`;
+  throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
+}
+
+/** The error of a partition that was refused before its batch was looked at. */
+function refusalWith(errorCode: number): ProglogError {
+  const message = `the partition was refused with error ${errorCode}`;
+  const details = { kafka: String(errorCode) };
+  return new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
+}
+
+function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number): number {
+  const { kafka } = error.details;
+  if (kafka !== undefined) return Number(kafka);
+  // This batch was refused because of an earlier one. Clients take the code of that one for success.
+  if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
+  const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);
+  if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
+  return hasWrongChecksum(error, batch) ? KAFKA_ERROR.corruptMessage : batchErrorOf(error);
+}
+
+interface BatchError {
+  readonly errorCode: number;
+  readonly errorMessage: string;
+}
+
+/** What Kafka checks and the log does not, or not with its own error. */
+function batchError(
+  batch: Uint8Array,
+  version: number,
+  transaction: TransactionalAppend | undefined,
+): BatchError | undefined {
+  const invalid = (errorMessage: string): BatchError => ({
+    errorCode: KAFKA_ERROR.invalidRecord,
+    errorMessage,
+  });
+  if (batch.length < BATCH_OVERHEAD_BYTES) return invalid("there is no record batch");
+  const { baseOffset, magic } = readBatchHeader(batch);
+  if (magic !== BATCH_MAGIC) {
+    return invalid(`a batch has magic ${magic}; only ${BATCH_MAGIC} is supported`);
+  }
+  if (baseOffset !== 0) return invalid(`a batch begins with offset ${baseOffset} instead of 0`);
+  if (version < ZSTD_SINCE && batchCodec(batch) === BATCH_CODEC.zstd) {
+    const errorMessage = `a client needs version ${ZSTD_SINCE} of Produce for zstd`;
+    return { errorCode: KAFKA_ERROR.unsupportedCompression, errorMessage };
+  }
+  if (transaction !== undefined || !isTransactionalBatch(batch)) return undefined;
+  const errorMessage = "a batch is transactional, but its request has no transactional id";
+  return { errorCode: KAFKA_ERROR.transactionalIdDenied, errorMessage };
+}
+
+/** Kafka's clients send a batch again after a wrong checksum, but not if it is invalid. */
+function hasWrongChecksum({ code }: ProglogError, batch: Uint8Array): boolean {
+  if (code !== "CORRUPT_BATCH") return false;
+  const header = readBatchHeader(batch);
+  if (header.batchLength + BATCH_PREFIX_BYTES !== batch.length) return false;
+  try {
+    checkBatchChecksum(batch, header);
+    return false;
+  } catch {
+    return true;
+  }
+}
+
+/** Without a transactional id, each call gets a new id, also a client that sends its earlier one. */
+export async function initProducerId(
+  request: RequestOf<typeof INIT_PRODUCER_ID>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
+  const { transactionalId } = request;
+  if (transactionalId !== null) return initTransactions({ ...request, transactionalId }, call);
+  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+    errorCode,
+    producerEpoch: -1,
+  });
+  if (!call.isAllowedSomewhere) return refuse(KAFKA_ERROR.clusterDenied);
+  try {
+    const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
+    return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
+  } catch {
+    // Clients ask again after this error.
+    return refuse(KAFKA_ERROR.coordinatorLoading);
+  }
+}

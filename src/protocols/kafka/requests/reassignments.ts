@@ -1,0 +1,108 @@
+/** A reassignment moves no data. It changes the number of replicas that clients see, and ends at once. */
+import { unknownTopic } from "#base";
+import type { Topics } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type {
+  ALTER_PARTITION_REASSIGNMENTS,
+  LIST_PARTITION_REASSIGNMENTS,
+} from "../messages/index.ts";
+import { factorSettings, factorsOf } from "../replicas.ts";
+import { answerEach, answerPartitions } from "./elements.ts";
+import { attemptEach, checkMayChange, replicasProblem } from "./topic-changes.ts";
+
+type Request = RequestOf<typeof ALTER_PARTITION_REASSIGNMENTS>;
+type Reassignment = Request["topics"][number]["partitions"][number];
+
+interface Problem {
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+export async function alterPartitionReassignments(
+  { topics, allowReplicationFactorChange }: Request,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ALTER_PARTITION_REASSIGNMENTS>> {
+  const { voters } = call.brokers;
+  const problems = new Map<Reassignment, Problem>();
+  const outcomes = await attemptEach(call, topics, async ({ name, partitions }) => {
+    checkMayChange(call, name);
+    await afterEarlierChanges(call.topics, name, async () => {
+      await call.readBarrier();
+      const topic = call.topics.named(name);
+      if (topic === undefined) throw unknownTopic(name);
+      const factors = factorsOf(topic, voters.length);
+      const accepted = await answerEach(partitions, (each) => {
+        const factor = factors[each.partitionIndex];
+        const problem = problemOf(each, factor, voters, allowReplicationFactorChange);
+        if (problem !== undefined) problems.set(each, problem);
+        else factors[each.partitionIndex] = each.replicas?.length ?? 0;
+        return problem === undefined;
+      });
+      if (!accepted.includes(true)) return;
+      const request = { name, partitions: 0, settings: factorSettings(factors) };
+      await call.services.control.ask("SetTopic", request, call.access());
+      await call.topics.readBarrier(call.ending);
+    });
+    return {};
+  });
+  const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
+  const responses = await answerPartitions(topics, (each, { name }) => {
+    const ofTopic = byName.get(name) as Problem;
+    const { errorCode, errorMessage } = problems.get(each) ?? ofTopic;
+    return { partitionIndex: each.partitionIndex, errorCode, errorMessage };
+  });
+  return { allowReplicationFactorChange, errorCode: KAFKA_ERROR.none, responses };
+}
+
+function problemOf(
+  { replicas }: Reassignment,
+  factor: number | undefined,
+  voters: readonly number[],
+  allowsOtherFactor: boolean,
+): Problem | undefined {
+  const problem = (errorCode: number, errorMessage: string) => ({ errorCode, errorMessage });
+  if (factor === undefined) {
+    return problem(KAFKA_ERROR.unknownTopicOrPartition, "there is no such partition");
+  }
+  if (replicas === null) {
+    return problem(KAFKA_ERROR.noReassignment, "there is no reassignment to cancel");
+  }
+  const invalid = replicasProblem(replicas, voters);
+  if (invalid !== undefined) return problem(KAFKA_ERROR.invalidReplicaAssignment, invalid);
+  if (new Set(replicas).size < replicas.length) {
+    return problem(KAFKA_ERROR.invalidReplicaAssignment, "the replicas have a server twice");
+  }
+  if (allowsOtherFactor || replicas.length === factor) return undefined;
+  const text = `the request does not allow a change of the replication factor, which is ${factor}`;
+  return problem(KAFKA_ERROR.invalidReplicationFactor, text);
+}
+
+/** For each server, the last change of each topic that has one running. Requests bound their number. */
+const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
+
+/** One setting has the factors of all partitions, so concurrent changes would overwrite each other. */
+async function afterEarlierChanges(
+  topics: Topics,
+  topic: string,
+  change: () => Promise<void>,
+): Promise<void> {
+  const byTopic = running.get(topics) ?? new Map<string, Promise<unknown>>();
+  const own = (byTopic.get(topic) ?? Promise.resolve()).then(change, change);
+  running.set(topics, byTopic.set(topic, own));
+  try {
+    await own;
+  } finally {
+    if (byTopic.get(topic) === own) byTopic.delete(topic);
+  }
+}
+
+export function listPartitionReassignments(
+  _request: RequestOf<typeof LIST_PARTITION_REASSIGNMENTS>,
+  call: KafkaCall,
+): ResponseOf<typeof LIST_PARTITION_REASSIGNMENTS> {
+  if (call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.none, topics: [] };
+  const errorMessage = "the client may not use any topic";
+  return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
+}

@@ -1,0 +1,127 @@
+/** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
+import {
+  checkNewTopicSettings,
+  checkTopicSettings,
+  isInternalName,
+  ProglogError,
+  withNumericRetention,
+} from "#base";
+import type { TopicSettings } from "#base";
+import { isAllowed } from "../call.ts";
+import type { KafkaCall } from "../call.ts";
+import type { GivenSettings } from "../default-retention.ts";
+import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
+import { configProblem } from "../topic-configs.ts";
+import { answerEach } from "./elements.ts";
+
+export function settingsOf(
+  configs: readonly { readonly name: string; readonly value: string | null }[],
+): GivenSettings {
+  // The log takes an empty value for a removal, and a space for an empty list.
+  const valueOf = (name: string, value: string | null): string | null =>
+    name === "cleanup.policy" && value === "" ? " " : value;
+  return withNumericRetention(
+    Object.fromEntries(configs.map(({ name, value }) => [name, valueOf(name, value)])),
+  );
+}
+
+/** The settings for the log, where an empty value removes one. */
+export function settingsForLog(settings: GivenSettings): Record<string, string> {
+  return Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, value ?? ""]));
+}
+
+/** An error with a code that only Kafka has. */
+export function refusal(kafka: number, message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message, { details: { kafka: String(kafka) } });
+}
+
+export interface Outcome {
+  readonly name: string;
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+}
+
+/**
+ * Does something with each topic of a request, and turns errors into answers. A name that is there
+ * twice gets one answer, and nothing is done.
+ */
+export function attemptEach<Item extends { readonly name: string }, Result extends object>(
+  call: KafkaCall,
+  items: readonly Item[],
+  work: (item: Item) => Promise<Result>,
+): Promise<(Outcome & Partial<Result>)[]> {
+  const byName = new Map<string, Item | "repeated">();
+  for (const item of items) byName.set(item.name, byName.has(item.name) ? "repeated" : item);
+  return answerEach(byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
+    try {
+      if (item === "repeated") {
+        throw refusal(KAFKA_ERROR.invalidRequest, "the request has this name more than once");
+      }
+      const result = await work(item);
+      return { name, errorCode: KAFKA_ERROR.none, errorMessage: null, ...result };
+    } catch (caught) {
+      const error = call.shown(caught);
+      const outcome = { name, errorCode: adminErrorOf(error), errorMessage: error.message };
+      return outcome as Outcome & Partial<Result>;
+    }
+  });
+}
+
+/** Runs a check of ours whose error has a code of its own in Kafka. */
+export function checkAs(kafka: number, run: () => void): void {
+  try {
+    run();
+  } catch (error) {
+    throw refusal(kafka, ProglogError.from(error).message);
+  }
+}
+
+/** Throws unless the client may change the topic. Only the server changes internal ones. */
+export function checkMayChange(call: KafkaCall, name: string): void {
+  const access = call.access();
+  if (access !== undefined && !isAllowed(access, name)) {
+    const message = `the client may not administer the topic "${name}"`;
+    throw new ProglogError("PERMISSION_DENIED", message);
+  }
+  if (!isInternalName(name, call.topics)) return;
+  throw refusal(
+    KAFKA_ERROR.invalidTopic,
+    `clients cannot change "${name}", where the server stores consumer groups`,
+  );
+}
+
+/** Why a partition cannot have these replicas; undefined if it can. */
+export function replicasProblem(
+  brokerIds: readonly number[],
+  voters: readonly number[],
+): string | undefined {
+  if (brokerIds.length === 0) return "a partition needs a replica";
+  const unknown = brokerIds.find((id) => !voters.includes(id));
+  return unknown === undefined ? undefined : `there is no server ${unknown} that votes`;
+}
+
+/** The factor of a partition for which the client chose replicas. Throws unless they are voters. */
+export function assignedFactor(brokerIds: readonly number[], voters: readonly number[]): number {
+  const problem = replicasProblem(brokerIds, voters);
+  if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);
+  return new Set(brokerIds).size;
+}
+
+/** Throws unless a topic with the settings `present` can get these. */
+export function checkSettings(
+  settings: GivenSettings,
+  votersCount: number,
+  present: TopicSettings = {},
+): void {
+  const stored: Record<string, string> = {};
+  for (const [name, value] of Object.entries(settings)) {
+    if (value === null) continue;
+    const problem = configProblem(name, value, votersCount);
+    if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, problem);
+    stored[name] = value;
+  }
+  checkAs(KAFKA_ERROR.invalidConfig, () => {
+    checkTopicSettings(stored);
+    checkNewTopicSettings({ ...present, ...settingsForLog(settings) }, present);
+  });
+}

@@ -1,0 +1,201 @@
+import {
+  checkPartitionCount,
+  checkTopicName,
+  isInternalName,
+  ProglogError,
+  unknownTopic,
+} from "#base";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { inheritedSettings } from "../default-retention.ts";
+import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
+import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
+import { factorSettings, factorsOf } from "../replicas.ts";
+import { ShownSettings, topicConfigs } from "./configs.ts";
+import { answerEach, answerPartitions } from "./elements.ts";
+import {
+  assignedFactor,
+  attemptEach,
+  checkAs,
+  checkMayChange,
+  checkSettings,
+  refusal,
+  settingsForLog,
+  settingsOf,
+} from "./topic-changes.ts";
+
+/** The value of a request that leaves the choice to the server. */
+const DEFAULT = -1;
+/** In DeleteRecords: delete all records. */
+const END = -1;
+
+type NewTopic = RequestOf<typeof CREATE_TOPICS>["topics"][number];
+
+export async function createTopics(
+  { topics, validateOnly }: RequestOf<typeof CREATE_TOPICS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof CREATE_TOPICS>> {
+  const { voters } = call.brokers;
+  const { newTopics } = call.services;
+  const shown = new ShownSettings();
+  const created = await attemptEach(call, topics, async (topic) => {
+    const { name, configs } = topic;
+    checkMayChange(call, name);
+    checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
+    // Before the other checks: a program that creates its topics at each start ignores only this error.
+    if (call.topics.named(name) !== undefined) {
+      throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
+    }
+    const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
+    const empty = configs.find(({ value }) => value === null);
+    if (empty !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
+    const given = settingsOf(configs);
+    checkSettings(given, voters.length);
+    const settings = {
+      ...settingsForLog(given),
+      ...inheritedSettings(newTopics.settings, given),
+      ...factorSettings(factors),
+    };
+    if (!validateOnly)
+      await call.services.control.ask("CreateTopic", { name, partitions, settings }, call.access());
+    const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
+    return shown.isFull
+      ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
+      : {
+          ...counts,
+          configs: shown.add(topicConfigs({ ...settings, ...asSent(configs) }, voters.length)),
+        };
+  });
+  if (validateOnly) return { topics: created };
+  // The client may ask this server for the topics next.
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
+  return {
+    topics: await answerEach(created, (topic) =>
+      topic.errorCode === KAFKA_ERROR.none
+        ? { ...topic, topicId: call.topicId(topic.name) }
+        : topic,
+    ),
+  };
+}
+
+/** As in Kafka, the answer repeats the values in their spelling. */
+function asSent(configs: NewTopic["configs"]): Record<string, string> {
+  return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
+}
+
+/**
+ * The number of partitions, and their factors if the request states any. Throws unless it states both in
+ * one valid way.
+ */
+function shapeOf(
+  topic: NewTopic,
+  voters: readonly number[],
+  defaultCount: number,
+): { readonly partitions: number; readonly factors: readonly number[] } {
+  const { numPartitions, replicationFactor, assignments } = topic;
+  if (assignments.length === 0) {
+    const count = numPartitions === DEFAULT ? defaultCount : numPartitions;
+    checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
+    checkReplicationFactor(replicationFactor, voters.length);
+    return { partitions: count, factors: replicationFactor === DEFAULT ? [] : [replicationFactor] };
+  }
+  if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
+    const text = "a request with replicas cannot have a number of partitions or replicas";
+    throw refusal(KAFKA_ERROR.invalidRequest, text);
+  }
+  const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
+  if (assignments.some((_, index) => !indexes.has(index))) {
+    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the partitions must be 0, 1, 2 and so on");
+  }
+  const factors = assignments
+    .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+    .map(({ brokerIds }) => assignedFactor(brokerIds, voters));
+  checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(assignments.length));
+  return { partitions: assignments.length, factors };
+}
+
+function checkReplicationFactor(factor: number, votersCount: number): void {
+  if (factor === DEFAULT || (factor >= 1 && factor <= votersCount)) return;
+  throw refusal(
+    KAFKA_ERROR.invalidReplicationFactor,
+    `the replication factor must be from 1 to ${votersCount}, the number of servers that vote, not ${factor}`,
+  );
+}
+
+export async function createPartitions(
+  { topics, validateOnly }: RequestOf<typeof CREATE_PARTITIONS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof CREATE_PARTITIONS>> {
+  const results = await attemptEach(call, topics, async ({ name, count, assignments }) => {
+    checkMayChange(call, name);
+    const topic = call.topics.named(name);
+    if (topic === undefined) throw unknownTopic(name);
+    checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
+    if (call.topics.partition({ topic: name, partition: count - 1 }) !== undefined) {
+      const text = `the topic "${name}" already has ${count} or more partitions`;
+      throw refusal(KAFKA_ERROR.invalidPartitions, text);
+    }
+    const { voters } = call.brokers;
+    const added = (assignments ?? []).map(({ brokerIds }) => assignedFactor(brokerIds, voters));
+    const factors = added.length === 0 ? [] : [...factorsOf(topic, voters.length), ...added];
+    const settings = factorSettings(factors.slice(0, count));
+    if (validateOnly) return {};
+    await call.services.control.ask(
+      "SetTopic",
+      { name, partitions: count, settings },
+      call.access(),
+    );
+    return {};
+  });
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
+  return { results };
+}
+
+export async function deleteRecords(
+  { topics }: RequestOf<typeof DELETE_RECORDS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DELETE_RECORDS>> {
+  const access = call.access();
+  const answers = await answerPartitions(
+    lastOfEach(topics),
+    async ({ partitionIndex, offset }, { name }) => {
+      const log = call.partition(name, partitionIndex, access);
+      const refuse = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
+      if (typeof log === "number") return refuse(log);
+      if (isKept(call, name)) return refuse(KAFKA_ERROR.policyViolation);
+      if (offset < END) return refuse(KAFKA_ERROR.offsetOutOfRange);
+      try {
+        const before = offset === END ? log.highWatermark : offset;
+        const request = { log: name, offset: before, partition: partitionIndex };
+        const { lowest } = await call.services.control.ask("DeleteBefore", request, call.access());
+        return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
+      } catch (error) {
+        return refuse(adminErrorOf(ProglogError.from(error)));
+      }
+    },
+  );
+  return { topics: answers };
+}
+
+type Deletions = RequestOf<typeof DELETE_RECORDS>["topics"];
+
+/** As in Kafka, only the last offset of a repeated partition counts. An earlier one could delete more. */
+function lastOfEach(topics: Deletions): Deletions {
+  const byName = new Map<string, Map<number, Deletions[number]["partitions"][number]>>();
+  for (const { name, partitions } of topics) {
+    for (const partition of partitions) {
+      const byIndex = byName.get(name) ?? new Map<number, typeof partition>();
+      byName.set(name, byIndex.set(partition.partitionIndex, partition));
+    }
+  }
+  return Array.from(byName, ([name, byIndex]) => ({ name, partitions: [...byIndex.values()] }));
+}
+
+/**
+ * Whether the records of a topic are deleted only when a later one has the same key, as in Kafka. Tools
+ * store their state in such topics.
+ */
+function isKept(call: KafkaCall, name: string): boolean {
+  if (isInternalName(name, call.topics)) return true;
+  return call.topics.named(name)?.settings["cleanup.policy"] === "compact";
+}

@@ -1,0 +1,192 @@
+/** The requests of transactional producers, apart from Produce. */
+import { DEFAULT_TOPIC, isInternalName, ProglogError, transactionRefusalOf } from "#base";
+import type { AddToTransaction, TopicPartition } from "#base";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { coordinatorErrorOf, KAFKA_ERROR } from "../errors.ts";
+import type {
+  ADD_OFFSETS_TO_TXN,
+  ADD_PARTITIONS_TO_TXN,
+  END_TXN,
+  INIT_PRODUCER_ID,
+  TXN_OFFSET_COMMIT,
+} from "../messages/index.ts";
+import { answerPartitions } from "./elements.ts";
+import { byPermission, committedIn, withError, withErrors } from "./offset-topics.ts";
+
+/** The first versions with an error of its own for a fenced producer. */
+const FENCED_SINCE = 2;
+const INIT_FENCED_SINCE = 4;
+/** From this version on, offsets outside of a transaction have an error from which the client can recover. */
+const ABORTABLE_SINCE = 4;
+/** From this version on, EndTxn and TxnOffsetCommit follow transaction version 2 (KIP-890). */
+const VERSION_2_SINCE = 5;
+const NO_PRODUCER = -1;
+
+interface ProducerRequest {
+  readonly transactionalId: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+/** Starts a producer, and fences the previous one with this transactional id. */
+export async function initTransactions(
+  request: RequestOf<typeof INIT_PRODUCER_ID> & ProducerRequest,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
+  const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
+    errorCode,
+    producerEpoch: -1,
+  });
+  const isOperator = call.mayUseCluster("administerCluster");
+  if (!isOperator && !call.isAllowedSomewhere) return refuse(KAFKA_ERROR.transactionalIdDenied);
+  const isNew = request.producerId === NO_PRODUCER;
+  if (isNew !== (request.producerEpoch === NO_PRODUCER)) return refuse(KAFKA_ERROR.invalidRequest);
+  const { producer, ...sender } = senderOf(request, call, false);
+  try {
+    const { id, epoch } = await call.coordinator.transactions.init(
+      {
+        ...sender,
+        timeoutMs: request.transactionTimeoutMs,
+        producer: isNew ? undefined : producer,
+        isOperator,
+      },
+      { origin: call.origin },
+    );
+    return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
+  } catch (error) {
+    return refuse(errorCodeOf(error, call, INIT_FENCED_SINCE));
+  }
+}
+
+/** Adds all partitions or none. */
+export async function addPartitionsToTxn(
+  request: RequestOf<typeof ADD_PARTITIONS_TO_TXN>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ADD_PARTITIONS_TO_TXN>> {
+  const access = call.access();
+  const isProducer = call.isAllowedSomewhere;
+  const partitions: TopicPartition[] = [];
+  const topics = await answerPartitions(request.topics, (partitionIndex, { name: topic }) => {
+    const errorCode = isProducer
+      ? partitionError(call, topic, call.partition(topic, partitionIndex, access))
+      : KAFKA_ERROR.transactionalIdDenied;
+    if (errorCode === KAFKA_ERROR.none) partitions.push({ topic, partition: partitionIndex });
+    return { partitionIndex, errorCode };
+  });
+  const isComplete = topics.every((topic) =>
+    topic.partitions.every(({ errorCode }) => errorCode === KAFKA_ERROR.none),
+  );
+  const ofOthers = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
+  for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= ofOthers;
+  return { topics };
+}
+
+/** `found` is the partition, or the error code of a request about its records. */
+function partitionError(call: KafkaCall, topic: string, found: object | number): number {
+  if (found === KAFKA_ERROR.topicDenied) return found;
+  // Only the leader knows all topics.
+  if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;
+  if (topic === DEFAULT_TOPIC || isInternalName(topic, call.topics)) {
+    return KAFKA_ERROR.invalidTopic;
+  }
+  return typeof found === "number" ? found : KAFKA_ERROR.none;
+}
+
+/** Only opens the transaction, because all groups are in the same log. */
+export async function addOffsetsToTxn(
+  request: RequestOf<typeof ADD_OFFSETS_TO_TXN>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ADD_OFFSETS_TO_TXN>> {
+  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.transactionalIdDenied };
+  const access = call.access("TxnOffsetCommit");
+  const refusal = access && (await call.coordinator.refusalToRead(request.groupId, access));
+  if (refusal !== undefined) return { errorCode: KAFKA_ERROR.groupDenied };
+  return { errorCode: await add(request, [], call) };
+}
+
+/** Returns the error code. */
+async function add(
+  request: ProducerRequest,
+  partitions: readonly TopicPartition[],
+  call: KafkaCall,
+): Promise<number> {
+  if (request.transactionalId === "") return KAFKA_ERROR.invalidRequest;
+  try {
+    await call.coordinator.transactions.addPartitions(
+      { ...senderOf(request, call, false), partitions },
+      { origin: call.origin },
+    );
+    return KAFKA_ERROR.none;
+  } catch (error) {
+    return errorCodeOf(error, call, FENCED_SINCE);
+  }
+}
+
+/** The group checks the offsets now, and gets them when the transaction commits. */
+export async function txnOffsetCommit(
+  request: RequestOf<typeof TXN_OFFSET_COMMIT>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof TXN_OFFSET_COMMIT>> {
+  const { groupId, topics, memberId, groupInstanceId: instanceId } = request;
+  if (call.access("EndTxn")?.refusalAtStart() !== undefined) {
+    return { topics: withError(topics, KAFKA_ERROR.transactionalIdDenied) };
+  }
+  if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
+  const { coordinator, version } = call;
+  const { allowed, denied } = await byPermission(call, topics);
+  const offsets = await committedIn(call, allowed);
+  const generationId = request.generationIdOrMemberEpoch;
+  const commit = { version, memberId, instanceId, generationId, offsets, isTransactional: true };
+  const opens = version >= VERSION_2_SINCE;
+  const { errorCodes, error } = await coordinator.transactions
+    .addOffsets({ ...senderOf(request, call, opens), opens }, { origin: call.origin }, () =>
+      coordinator.handle<"commit">(groupId, { kind: "commit", ...commit }, call.client),
+    )
+    .catch((error: unknown) => ({ errorCodes: offsets.map(() => KAFKA_ERROR.none), error }));
+  const ofLog = error === undefined ? KAFKA_ERROR.none : errorCodeOf(error, call, Infinity);
+  const isAbortable = ofLog === KAFKA_ERROR.invalidTransactionState && version >= ABORTABLE_SINCE;
+  const ofAccepted = isAbortable ? KAFKA_ERROR.transactionAbortable : ofLog;
+  const codes = errorCodes.map((code) => code || ofAccepted);
+  return { topics: [...withErrors(allowed, codes), ...denied] };
+}
+
+export async function endTxn(
+  request: RequestOf<typeof END_TXN>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof END_TXN>> {
+  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.transactionalIdDenied };
+  if (request.transactionalId === "") return { errorCode: KAFKA_ERROR.invalidRequest };
+  const raisesEpoch = call.version >= VERSION_2_SINCE;
+  try {
+    const { id, epoch } = await call.coordinator.transactions.end(
+      { ...senderOf(request, call, raisesEpoch), commit: request.committed, raisesEpoch },
+      { origin: call.origin },
+    );
+    return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
+  } catch (error) {
+    return { errorCode: errorCodeOf(error, call, FENCED_SINCE) };
+  }
+}
+
+function senderOf(
+  { transactionalId, producerId: id, producerEpoch: epoch }: ProducerRequest,
+  call: KafkaCall,
+  isVersion2: boolean,
+): Pick<AddToTransaction, "transactionalId" | "producer" | "connection" | "client"> {
+  const connection = isVersion2 ? undefined : call.connection.number;
+  return { transactionalId, producer: { id, epoch }, connection, client: call.connection.client };
+}
+
+/** Throws if the client has abandoned the connection, which closes it. */
+function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): number {
+  const error = ProglogError.from(caught);
+  if (transactionRefusalOf(error) === "old-connection") throw error;
+  const errorCode = coordinatorErrorOf(error);
+  // Clients show only a missing permission, or a coordinator that is not available.
+  if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
+    call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
+  }
+  const isFenced = errorCode === KAFKA_ERROR.invalidProducerEpoch && call.version >= fencedSince;
+  return isFenced ? KAFKA_ERROR.producerFenced : errorCode;
+}

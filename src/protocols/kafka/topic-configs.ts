@@ -1,0 +1,156 @@
+import {
+  COMPACTION_ENABLED,
+  EFFECTIVE_SETTINGS,
+  isNote,
+  settingInteger,
+  topicSettingNames,
+  unknownTopicSetting,
+} from "#base";
+import type { StoredSettingName, TopicSettings } from "#base";
+import { statedFactors } from "./replicas.ts";
+
+/** Types of settings in DescribeConfigs. */
+const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
+type TypeName = keyof typeof TYPE;
+
+interface TopicConfig {
+  readonly type: number;
+  /** What a topic has that does not set it. */
+  readonly value: string;
+  /** What is wrong with a value; undefined if nothing is. */
+  readonly problem: (value: string) => string | undefined;
+}
+
+const LONG_MAX = 2n ** 63n - 1n;
+
+const TYPES: Readonly<
+  Record<TypeName, { readonly accepts: (value: string) => boolean; readonly what: string }>
+> = {
+  boolean: { accepts: (value) => /^(true|false)$/i.test(value), what: '"true" or "false"' },
+  string: { accepts: () => true, what: "a text" },
+  int: {
+    accepts: (value) => settingInteger(value, 32) !== undefined,
+    what: "a whole number of 32 bits",
+  },
+  long: {
+    accepts: (value) => settingInteger(value, 64) !== undefined,
+    what: "a whole number of 64 bits",
+  },
+  double: { accepts: (value) => !Number.isNaN(Number.parseFloat(value)), what: "a number" },
+  list: { accepts: () => true, what: "a list" },
+};
+
+function config(type: TypeName, value: string | number | bigint | boolean): TopicConfig {
+  const { accepts, what } = TYPES[type];
+  const problem = (given: string): string | undefined =>
+    accepts(given) ? undefined : `it must be ${what}`;
+  return { type: TYPE[type], value: String(value), problem };
+}
+
+/** Switches something on that this server does not have. */
+function missing(reason: string): TopicConfig {
+  const problem = (value: string): string | undefined =>
+    /^false$/i.test(value) ? undefined : reason;
+  return { ...config("boolean", false), problem };
+}
+
+const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
+
+/** The settings without an effect, with the values that describe this server. */
+const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
+  "compression.gzip.level": config("int", -1),
+  "compression.lz4.level": config("int", 9),
+  "compression.type": {
+    ...config("string", "producer"),
+    problem: (value: string) =>
+      CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
+  },
+  "compression.zstd.level": config("int", 3),
+  "errors.deadletterqueue.group.enable": missing("there are no share groups"),
+  "file.delete.delay.ms": config("long", 60_000),
+  "flush.messages": config("long", 1),
+  "flush.ms": config("long", 0),
+  "follower.replication.throttled.replicas": config("list", ""),
+  "index.interval.bytes": config("int", 4_096),
+  "internal.segment.bytes": config("int", ""),
+  "leader.replication.throttled.replicas": config("list", ""),
+  "local.retention.bytes": config("long", -2),
+  "local.retention.ms": config("long", -2),
+  "max.decompressed.message.bytes": config("int", 2_147_483_639),
+  "message.timestamp.after.max.ms": config("long", LONG_MAX),
+  "message.timestamp.before.max.ms": config("long", LONG_MAX),
+  // Until Kafka 3.9.
+  "message.timestamp.difference.max.ms": config("long", LONG_MAX),
+  "min.insync.replicas": config("int", ""),
+  preallocate: config("boolean", false),
+  "remote.copy.lag.bytes": config("long", 0),
+  "remote.copy.lag.ms": config("long", 0),
+  "remote.log.copy.disable": config("boolean", false),
+  "remote.log.delete.on.disable": config("boolean", false),
+  "remote.storage.enable": missing("there is no remote storage"),
+  "segment.index.bytes": config("int", 10_485_760),
+  "segment.jitter.ms": config("long", 0),
+  "unclean.leader.election.enable": config("boolean", false),
+};
+
+/**
+ * Settings without a default in the list: ours, and Kafka's for tests with small segments.
+ */
+const UNLISTED: ReadonlySet<string> = new Set([
+  COMPACTION_ENABLED,
+  "delete.when.empty",
+  "internal.segment.bytes",
+]);
+
+/**
+ * The settings that a topic has, as Kafka's clients know them. Tools compare them with their own, and
+ * replace them all, so they never see those that the server adds.
+ */
+export function visibleNames(settings: TopicSettings): string[] {
+  return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED && !isNote(name));
+}
+
+function isStored(name: string): name is StoredSettingName {
+  return Object.hasOwn(STORED, name);
+}
+
+/** The settings that are shown for every topic. Of those with an effect, only the type is checked here. */
+export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
+  topicSettingNames()
+    .filter((name) => !UNLISTED.has(name))
+    .map((name) => {
+      if (isStored(name)) return [name, STORED[name]];
+      const { type, fallback } = EFFECTIVE_SETTINGS[name];
+      return [name, config(type, fallback)];
+    }),
+);
+
+/** Whether the setting has several values, separated by commas. */
+export function isListConfig(name: string): boolean {
+  return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
+}
+
+/** Why a topic cannot have a setting; undefined if it can. The log checks the values of some others. */
+export function configProblem(
+  name: string,
+  value: string,
+  votersCount: number,
+): string | undefined {
+  if (UNLISTED.has(name)) return undefined;
+  const known = TOPIC_CONFIGS.get(name);
+  if (known === undefined) return unknownTopicSetting(name);
+  const problem = known.problem(value.trim());
+  if (problem !== undefined) return `${name} cannot be "${value}": ${problem}`;
+  if (name !== "min.insync.replicas") return undefined;
+  const count = Number(value);
+  if (count >= 1 && count <= votersCount) return undefined;
+  return `min.insync.replicas must be from 1 to ${votersCount}, the number of servers that vote`;
+}
+
+/**
+ * A majority of the replicas that are shown. Tools report a partition with fewer as unavailable. An append
+ * always needs a majority of the voters, whatever a topic says.
+ */
+export function inSyncMin(settings: TopicSettings, votersCount: number): string {
+  return String(Math.floor(Math.min(votersCount, ...statedFactors(settings)) / 2) + 1);
+}

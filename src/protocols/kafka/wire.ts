@@ -1,0 +1,348 @@
+/**
+ * The primitive types of the Kafka protocol. Numbers are big-endian. Strings, bytes and arrays have
+ * a plain form, with a length of fixed size, and a compact form, in which a varint holds the length
+ * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
+ * negative length of the plain form means null.
+ */
+import { invalid, type ProglogError } from "#base";
+import * as limits from "./limits.ts";
+
+const TWO_TO_32 = 4_294_967_296;
+/**
+ * Elements in all arrays of a message, except numbers. An element of three bytes can need more than
+ * a hundred bytes of memory. A request for each partition of each topic needs at most half of this.
+ */
+const ELEMENTS_MAX: number = 4 * limits.partitionsMax;
+/** Longer byte values are referenced. For shorter ones, a copy is cheaper than one more chunk. */
+const COPIED_BYTES_MAX = 1_024;
+const FIRST_CHUNK_BYTES = 512;
+const CHUNK_BYTES_MAX = 65_536;
+/** The longest string of the plain form, whose length is an int16. */
+const PLAIN_STRING_BYTES_MAX = 32_767;
+
+/** One or more whole record batches in sequence. */
+export type Records = Uint8Array | readonly Uint8Array[];
+
+/**
+ * Reads a message from beginning to end. Byte values are views of the message: copy those that are
+ * kept, because a view keeps the memory of the whole message in use.
+ *
+ * Throws `INVALID_ARGUMENT` if the message is malformed.
+ */
+export class WireReader {
+  readonly #bytes: Buffer;
+  #at = 0;
+  #elements = 0;
+  #viewedBytes = 0;
+
+  constructor(bytes: Buffer) {
+    this.#bytes = bytes;
+  }
+
+  /** The number of bytes that were not read yet. */
+  get remaining(): number {
+    return this.#bytes.length - this.#at;
+  }
+
+  /** The elements of arrays that were read, except numbers. */
+  get elements(): number {
+    return this.#elements;
+  }
+
+  /** The bytes that were read as texts and numbers, and not as views. */
+  get convertedBytes(): number {
+    return this.#at - this.#viewedBytes;
+  }
+
+  int8(): number {
+    return this.#bytes.readInt8(this.#skip(1));
+  }
+
+  int16(): number {
+    return this.#bytes.readInt16BE(this.#skip(2));
+  }
+
+  int32(): number {
+    return this.#bytes.readInt32BE(this.#skip(4));
+  }
+
+  /** Returns the nearest safe integer for values beyond ±(2^53−1). */
+  int64(): number {
+    const at = this.#skip(8);
+    const value = this.#bytes.readInt32BE(at) * TWO_TO_32 + this.#bytes.readUInt32BE(at + 4);
+    return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+  }
+
+  /** Reads an unsigned 32-bit varint: seven bits per byte, low bits first. */
+  varint(): number {
+    let value = 0;
+    for (let scale = 1; scale <= 2 ** 28; scale *= 128) {
+      const byte = this.#bytes[this.#skip(1)] as number;
+      value += (byte & 127) * scale;
+      if (byte < 128) {
+        if (value >= TWO_TO_32) break;
+        return value;
+      }
+    }
+    throw malformed("a varint has more than 32 bits");
+  }
+
+  boolean(): boolean {
+    return this.int8() !== 0;
+  }
+
+  /** Returns the UUID in lower-case hexadecimal digits with hyphens, as `crypto.randomUUID()`. */
+  uuid(): string {
+    const at = this.#skip(16);
+    const digits = this.#bytes.toString("hex", at, at + 16);
+    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  }
+
+  string(compact: boolean): string {
+    return this.nullableString(compact) ?? unexpectedNull("string");
+  }
+
+  nullableString(compact: boolean): string | null {
+    const length = compact ? this.varint() - 1 : this.int16();
+    if (length < 0) return null;
+    const at = this.#skip(length);
+    return this.#bytes.toString("utf8", at, at + length);
+  }
+
+  bytes(compact: boolean): Uint8Array {
+    return this.nullableBytes(compact) ?? unexpectedNull("byte array");
+  }
+
+  /** Record batches have the same format as other bytes. */
+  nullableBytes(compact: boolean): Uint8Array | null {
+    const length = compact ? this.varint() - 1 : this.int32();
+    if (length < 0) return null;
+    const at = this.#skip(length);
+    this.#viewedBytes += length;
+    return this.#bytes.subarray(at, at + length);
+  }
+
+  /**
+   * Reads the number of elements. `elementBytesMin` is the smallest size of an element: an array
+   * that cannot fit into the rest of the message fails before memory is allocated.
+   */
+  arrayLength(compact: boolean, elementBytesMin: number): number {
+    const length = this.nullableArrayLength(compact, elementBytesMin);
+    return length < 0 ? unexpectedNull("array") : length;
+  }
+
+  /** As `arrayLength`. Returns −1 for null. */
+  nullableArrayLength(compact: boolean, elementBytesMin: number): number {
+    const length = compact ? this.varint() - 1 : this.int32();
+    if (length < 0) return -1;
+    if (length * elementBytesMin > this.remaining) {
+      throw malformed(`an array of ${length} elements exceeds the ${this.remaining} bytes left`);
+    }
+    return length;
+  }
+
+  /** Counts array elements that need much more memory than bytes in the message. */
+  countElements(count: number): void {
+    this.#elements += count;
+    if (this.#elements > ELEMENTS_MAX) {
+      throw malformed(`the arrays have more than ${ELEMENTS_MAX} elements`);
+    }
+  }
+
+  /**
+   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag,
+   * whose field is skipped. Kafka does not check the size of a field that it knows, so a wrong one is
+   * no error here either.
+   */
+  taggedFields(read: (tag: number) => boolean): void {
+    for (let count = this.varint(); count > 0; count--) {
+      const tag = this.varint();
+      const length = this.varint();
+      const fieldEnd = Math.min(this.#at + length, this.#bytes.length);
+      if (read(tag)) this.#at = Math.max(this.#at, fieldEnd);
+      else this.#skip(length);
+    }
+  }
+
+  skipTaggedFields(): void {
+    this.taggedFields(isUnknown);
+  }
+
+  /** Throws if bytes are left. */
+  finish(): void {
+    if (this.remaining > 0) throw malformed(`${this.remaining} bytes follow the last field`);
+  }
+
+  /** Returns the position before the skipped bytes. */
+  #skip(count: number): number {
+    this.#require(count);
+    const at = this.#at;
+    this.#at = at + count;
+    return at;
+  }
+
+  #require(count: number): void {
+    if (count > this.remaining) {
+      throw malformed(`a value of ${count} bytes exceeds the ${this.remaining} bytes left`);
+    }
+  }
+}
+
+function isUnknown(): boolean {
+  return false;
+}
+
+function malformed(problem: string): ProglogError {
+  return invalid(problem);
+}
+
+function unexpectedNull(type: string): never {
+  throw malformed(`a ${type} is null, which this field does not allow`);
+}
+
+/**
+ * Writes a message into a list of chunks. Long byte values become chunks without a copy, so their
+ * memory must not change until the chunks were sent.
+ */
+export class WireWriter {
+  readonly #chunks: Buffer[] = [];
+  #chunk: Buffer = Buffer.allocUnsafe(FIRST_CHUNK_BYTES);
+  /** The part of the current chunk from `#start` to `#at` is not in the list yet. */
+  #start = 0;
+  #at = 0;
+  #listedBytes = 0;
+  /** The elements of the arrays that were begun. */
+  elements = 0;
+
+  /** The number of bytes that were written. */
+  get length(): number {
+    return this.#listedBytes + this.#at - this.#start;
+  }
+
+  int8(value: number): void {
+    const at = this.#reserve(1);
+    this.#chunk.writeInt8(value, at);
+  }
+
+  int16(value: number): void {
+    const at = this.#reserve(2);
+    this.#chunk.writeInt16BE(value, at);
+  }
+
+  int32(value: number): void {
+    const at = this.#reserve(4);
+    this.#chunk.writeInt32BE(value, at);
+  }
+
+  /** Writes a safe integer. */
+  int64(value: number): void {
+    const at = this.#reserve(8);
+    this.#chunk.writeInt32BE(Math.floor(value / TWO_TO_32), at);
+    this.#chunk.writeUInt32BE(value >>> 0, at + 4);
+  }
+
+  /** Writes an unsigned 32-bit varint. */
+  varint(value: number): void {
+    let rest = value;
+    for (; rest >= 128; rest >>>= 7) this.#byte((rest & 127) | 128);
+    this.#byte(rest);
+  }
+
+  boolean(value: boolean): void {
+    this.int8(value ? 1 : 0);
+  }
+
+  /** Writes a UUID of hexadecimal digits, with or without hyphens. */
+  uuid(value: string): void {
+    const at = this.#reserve(16);
+    const written = this.#chunk.write(value.replaceAll("-", ""), at, 16, "hex");
+    if (written !== 16) throw invalid(`not a UUID: ${value}`);
+  }
+
+  string(value: string | null, compact: boolean): void {
+    const length = value === null ? -1 : Buffer.byteLength(value);
+    if (compact) {
+      this.varint(length + 1);
+    } else {
+      if (length > PLAIN_STRING_BYTES_MAX) {
+        throw invalid(
+          `a string has ${length} bytes; this version allows ${PLAIN_STRING_BYTES_MAX}`,
+        );
+      }
+      this.int16(length);
+    }
+    if (value === null) return;
+    const at = this.#reserve(length);
+    this.#chunk.write(value, at, length);
+  }
+
+  bytes(value: Records | null, compact: boolean): void {
+    const parts = value instanceof Uint8Array ? [value] : value;
+    let length = -1;
+    if (parts !== null) length = parts.reduce((sum, part) => sum + part.length, 0);
+    if (compact) this.varint(length + 1);
+    else this.int32(length);
+    for (const part of parts ?? []) this.#append(part);
+  }
+
+  /** Writes the number of elements, or −1 for null. */
+  arrayLength(length: number, compact: boolean): void {
+    this.elements += Math.max(0, length);
+    if (compact) this.varint(length + 1);
+    else this.int32(length);
+  }
+
+  /** Writes one tagged field. The number of fields precedes them, and tags must ascend. */
+  taggedField(tag: number, write: (writer: WireWriter) => void): void {
+    const field = new WireWriter();
+    write(field);
+    this.varint(tag);
+    this.varint(field.length);
+    for (const chunk of field.finish()) this.#append(chunk);
+  }
+
+  /** Returns the chunks of the message. The writer must not be used afterwards. */
+  finish(): Buffer[] {
+    this.#closePart();
+    return this.#chunks;
+  }
+
+  #byte(value: number): void {
+    const at = this.#reserve(1);
+    this.#chunk[at] = value;
+  }
+
+  #append(bytes: Uint8Array): void {
+    if (bytes.length <= COPIED_BYTES_MAX) {
+      const at = this.#reserve(bytes.length);
+      this.#chunk.set(bytes, at);
+      return;
+    }
+    this.#closePart();
+    this.#list(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+  }
+
+  /** Returns the position of `count` free bytes in the current chunk, which may be a new one. */
+  #reserve(count: number): number {
+    if (this.#chunk.length - this.#at < count) {
+      this.#closePart();
+      const size = Math.min(2 * this.#chunk.length, CHUNK_BYTES_MAX);
+      this.#chunk = Buffer.allocUnsafe(Math.max(size, count));
+      this.#start = 0;
+      this.#at = 0;
+    }
+    const at = this.#at;
+    this.#at = at + count;
+    return at;
+  }
+
+  #closePart(): void {
+    if (this.#at > this.#start) this.#list(this.#chunk.subarray(this.#start, this.#at));
+    this.#start = this.#at;
+  }
+
+  #list(chunk: Buffer): void {
+    this.#chunks.push(chunk);
+    this.#listedBytes += chunk.length;
+  }
+}

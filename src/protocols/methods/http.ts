@@ -1,0 +1,104 @@
+/** The methods over HTTP: what the server and the client for web pages must agree on. */
+import { assert, checkTopicName, DEFAULT_TOPIC } from "#base";
+import { fieldsOf, SIGNATURES } from "./messages.ts";
+import type { Field, Plain } from "./shape.ts";
+import { METHODS, topicFieldOf } from "./table.ts";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "./table.ts";
+
+export interface HttpRoute {
+  readonly method: "GET" | "POST";
+  readonly path: string;
+}
+
+export interface HttpRequest extends HttpRoute {
+  readonly body?: string;
+}
+
+/** Undefined if only gRPC has the method. */
+export function routeOf(name: ControlMethodName): HttpRoute | undefined {
+  const [method, path] = METHODS[name].http?.split(" ") ?? [];
+  return path === undefined ? undefined : { method: method as HttpRoute["method"], path };
+}
+
+/** The fields of the query of a GET, or of the body of a POST. */
+export function httpFieldsOf(name: ControlMethodName): Field[] {
+  const elsewhere = ["log", topicFieldOf(name)];
+  return fieldsOf(SIGNATURES[name].request).filter((field) => !elsewhere.includes(field.name));
+}
+
+/** What a client sends. `path` includes the query. Throws `INVALID_ARGUMENT` for an invalid name of a topic. */
+export function httpRequestOf<Name extends ControlMethodName>(
+  name: Name,
+  request: ControlRequest<Name>,
+): HttpRequest {
+  const route = routeOf(name);
+  assert(route !== undefined, "clients call only methods with a route over HTTP");
+  const values = request as Plain;
+  const given = httpFieldsOf(name)
+    .filter((field) => values[field.name] !== undefined)
+    .map((field) => entryOf(field, values[field.name]));
+  const isGet = route.method === "GET";
+  const query = new URLSearchParams(
+    isGet ? given.map(([key, value]): [string, string] => [key, String(value)]) : [],
+  );
+  const topicField = topicFieldOf(name);
+  if (topicField !== undefined) {
+    const topic = (topicField === "log" ? (values.log ?? DEFAULT_TOPIC) : values.name) as string;
+    checkTopicName(topic);
+    query.set("topic", topic);
+  }
+  const search = query.toString();
+  const path = search === "" ? route.path : `${route.path}?${search}`;
+  return isGet
+    ? { method: "GET", path }
+    : { method: "POST", path, body: JSON.stringify(Object.fromEntries(given)) };
+}
+
+function entryOf({ json }: Field, value: unknown): [string, unknown] {
+  if (ArrayBuffer.isView(value)) {
+    const characters = Array.from(value as Uint8Array, (byte) => String.fromCharCode(byte));
+    return [`${json}_base64`, btoa(characters.join(""))];
+  }
+  // JSON would turn `NaN` and an invalid date into null, which means a missing field. As text, they are refused.
+  const isInvalid =
+    (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
+  return [json, isInvalid ? String(value) : value];
+}
+
+export function responseToJson<Name extends ControlMethodName>(
+  name: Name,
+  response: ControlResponse<Name>,
+): Plain {
+  return renamed(response as Plain, SIGNATURES[name].response, "name", "json");
+}
+
+/** Undefined if the JSON is not such an answer, for example because another program has sent it. */
+export function responseFromJson<Name extends ControlMethodName>(
+  name: Name,
+  json: Plain,
+): ControlResponse<Name> | undefined {
+  const { response } = SIGNATURES[name];
+  // An older server may lack the later fields.
+  const [first] = fieldsOf(response);
+  if (first !== undefined && json[first.json] === undefined) return undefined;
+  return renamed(json, response, "json", "name");
+}
+
+/** Only the names of fields change: the keys of a map, such as settings, are data. */
+function renamed(
+  value: Plain,
+  message: string | undefined,
+  from: "name" | "json",
+  to: "name" | "json",
+): Plain {
+  const result: Record<string, unknown> = {};
+  for (const field of fieldsOf(message)) {
+    const one = (inner: unknown): unknown =>
+      field.type === "message" && inner !== null
+        ? renamed(inner as Plain, field.message, from, to)
+        : inner;
+    const inner = value[field[from]];
+    if (inner !== undefined) result[field[to]] = Array.isArray(inner) ? inner.map(one) : one(inner);
+  }
+  return result;
+}

@@ -1,0 +1,183 @@
+/** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
+import { checkTopicNames, invalid } from "#base";
+import type { ControlMethods } from "#base";
+
+export type ControlMethodName = keyof ControlMethods;
+
+/** The called server answers these, and the leader all others. */
+export type ServerMethodName = "GetServerStatus" | "GetPermissions" | "GetTopicTotals";
+export type LeaderMethodName = Exclude<ControlMethodName, ServerMethodName>;
+
+/** `log` names the topic if the scope of the method is `records`. Absent or empty: `default`. */
+export type ControlRequest<Name extends ControlMethodName> = ControlMethods[Name]["request"] & {
+  readonly log?: string | undefined;
+} & (Name extends "CreateTopic" ? Creator : unknown);
+export type ControlResponse<Name extends ControlMethodName> = ControlMethods[Name]["response"];
+
+interface Creator {
+  /** The subject whose first use creates the topic. It is not encoded, so clients cannot set it. */
+  readonly creator?: string | undefined;
+}
+
+export interface Method<Name extends ControlMethodName> {
+  /**
+   * What the method is about: the called `server`, the `cluster`, consumer `groups`, the `topic` in the
+   * field `name`, or the `records` or the retention of the topic in the field `log`.
+   */
+  readonly scope: Name extends ServerMethodName
+    ? "server"
+    : "cluster" | "groups" | "topic" | "records";
+  /** An operation of `service/access/permissions.ts`. */
+  readonly permission:
+    | "connect"
+    | "list"
+    | "monitor"
+    | "describeGroup"
+    | "changeGroup"
+    | "administerTopic"
+    | "administerCluster";
+  /** A change is logged, and a client does not repeat it after an unknown outcome. */
+  readonly changes: boolean;
+  /** It can read a whole topic, so it gets a longer deadline. */
+  readonly slow?: true;
+  /** It may change a topic in which the server stores its own state. */
+  readonly allowsInternal?: true;
+  /** Checks what the types of the fields cannot say, before any handler or other server gets the request. */
+  readonly checked?: (request: ControlRequest<Name>) => ControlRequest<Name>;
+  /** Its route. The fields are the query of a GET and the body of a POST, but its topic is always `?topic=`. */
+  readonly http?: `${"GET" | "POST"} /v1/${string}`;
+  /** The answer over HTTP has the topic or group of the request under this name. */
+  readonly echo?: string;
+  /** Its own statuses of errors, for the OpenAPI document. */
+  readonly errors?: readonly (404 | 409 | 429)[];
+  /** The allowed origin `*` covers this change, as it did in release 0.3.0. Other changes need a named origin. */
+  readonly anyOrigin?: true;
+}
+
+const OF_CLUSTER = { scope: "cluster", permission: "administerCluster", changes: true } as const;
+const OF_TOPIC = { scope: "topic", permission: "administerTopic", changes: true } as const;
+const OF_RECORDS = { scope: "records", permission: "administerTopic", changes: true } as const;
+const READS_GROUPS = { scope: "groups", permission: "describeGroup", changes: false } as const;
+const OF_GROUP = { scope: "groups", permission: "changeGroup", changes: true } as const;
+const OF_SERVER = { scope: "server", changes: false } as const;
+
+export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
+  GetServerStatus: { ...OF_SERVER, permission: "monitor", http: "GET /v1/status" },
+  GetPermissions: {
+    ...OF_SERVER,
+    permission: "connect",
+    checked: withTopicNames,
+    http: "GET /v1/permissions",
+  },
+  GetTopicTotals: { ...OF_SERVER, permission: "list", http: "GET /v1/topics/totals" },
+
+  GetStatus: { ...OF_CLUSTER, changes: false },
+  TransferLeadership: OF_CLUSTER,
+  AddMember: OF_CLUSTER,
+  RemoveMember: OF_CLUSTER,
+
+  // These two routes accept more than their messages, and have their own handlers in `http/topic-routes.ts`.
+  CreateTopic: { ...OF_TOPIC, http: "POST /v1/topics" },
+  SetTopic: { ...OF_TOPIC, http: "POST /v1/topics/change" },
+  DeleteTopic: {
+    ...OF_TOPIC,
+    // Nothing else helps if an internal topic is damaged.
+    allowsInternal: true,
+    http: "POST /v1/topics/delete",
+    echo: "deleted",
+    errors: [404],
+  },
+  TruncateTopic: { ...OF_TOPIC, http: "POST /v1/topics/truncate", echo: "topic", errors: [404] },
+
+  SetRetention: OF_RECORDS,
+  DeleteBefore: OF_RECORDS,
+  EraseRecords: {
+    ...OF_RECORDS,
+    slow: true,
+    checked: (request) => ({ ...request, to: request.to || request.from + 1 }),
+  },
+  // A method of its own, because an older server would ignore a key in `EraseRecords`, and erase offset 0.
+  EraseKey: {
+    ...OF_RECORDS,
+    slow: true,
+    http: "POST /v1/topics/erase",
+    echo: "topic",
+    errors: [404, 429],
+  },
+
+  ListGroups: { ...READS_GROUPS, http: "GET /v1/groups" },
+  ListReaders: { ...READS_GROUPS, checked: withTopicNames, http: "GET /v1/topics/readers" },
+  DescribeGroup: { ...READS_GROUPS, http: "GET /v1/groups/describe", errors: [404] },
+  ResetGroup: {
+    ...OF_GROUP,
+    checked: withPositionOrOrder,
+    http: "POST /v1/groups/reset",
+    errors: [404, 409, 429],
+    anyOrigin: true,
+  },
+  DeleteGroup: {
+    ...OF_GROUP,
+    http: "POST /v1/groups/delete",
+    echo: "deleted",
+    errors: [404, 409, 429],
+    anyOrigin: true,
+  },
+  RedriveGroup: {
+    ...OF_GROUP,
+    http: "POST /v1/groups/redrive",
+    errors: [404, 429],
+    anyOrigin: true,
+  },
+  SkipRecord: { ...OF_GROUP, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
+
+  ListTransactions: {
+    scope: "cluster",
+    permission: "monitor",
+    changes: false,
+    http: "GET /v1/transactions",
+    errors: [404],
+  },
+  AbortTransaction: { ...OF_CLUSTER, http: "POST /v1/transactions/abort" },
+};
+
+export const METHOD_NAMES = Object.keys(METHODS) as readonly ControlMethodName[];
+
+/** A record with a value for each method. */
+export function mapMethods<Value>(
+  valueOf: (name: ControlMethodName) => Value,
+): Record<ControlMethodName, Value> {
+  const entries = METHOD_NAMES.map((name) => [name, valueOf(name)]);
+  return Object.fromEntries(entries) as Record<ControlMethodName, Value>;
+}
+
+export function isLeaderMethod(name: string): name is LeaderMethodName {
+  return Object.hasOwn(METHODS, name) && METHODS[name as ControlMethodName].scope !== "server";
+}
+
+/** The field of the request that names the topic which the method changes. */
+export function topicFieldOf(name: ControlMethodName): "name" | "log" | undefined {
+  const { scope } = METHODS[name];
+  return scope === "topic" ? "name" : scope === "records" ? "log" : undefined;
+}
+
+/** A request that a server has decoded, after the checks of its row. Throws `INVALID_ARGUMENT`. */
+export function checkedRequest<Name extends ControlMethodName>(
+  name: Name,
+  decoded: object,
+): ControlRequest<Name> {
+  const request = decoded as ControlRequest<Name>;
+  const { checked }: Method<Name> = METHODS[name];
+  return checked?.(request) ?? request;
+}
+
+function withTopicNames(request: ControlRequest<"ListReaders">): ControlRequest<"ListReaders"> {
+  checkTopicNames(request.topics ?? []);
+  return request;
+}
+
+function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequest<"ResetGroup"> {
+  if (request.to !== undefined || request.order !== undefined) return request;
+  const text =
+    '"to" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not absent';
+  throw invalid(text);
+}

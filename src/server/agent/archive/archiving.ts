@@ -1,0 +1,146 @@
+import { archiveEntrySource, ArchiveWriter, openStore } from "#storage/archive";
+import type { ObjectStore, PackSource } from "#storage/archive";
+import { assert, keepAlive, ProglogError, systemClock } from "#base";
+import type { ArchiveStatus, Observer } from "#base";
+import type { EntrySource } from "#storage/log";
+import type { Replica } from "#cluster/replica";
+import type { AgentConfig } from "../config/settings.ts";
+import type { DataLog } from "../data-log.ts";
+import * as limits from "../limits.ts";
+import { failureWithin } from "./failure-within.ts";
+import { LossGuard } from "./loss.ts";
+import { packSourceOf } from "./pack-source.ts";
+
+/** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
+export function storeOf(
+  config: AgentConfig,
+  env: Readonly<Record<string, string | undefined>>,
+  observer: Observer,
+): ObjectStore | undefined {
+  if (config.archive === "") return undefined;
+  return openStore(config.archive, {
+    endpoint: config.archiveEndpoint || undefined,
+    region: config.archiveRegion || undefined,
+    credentials: config.archiveCredentials,
+    encryption: config.archiveEncryption,
+    kmsKey: config.archiveKmsKey,
+    env,
+    onWarning: (reason) => observer.log("warn", "archive.store-warned", { reason }),
+  });
+}
+
+export interface ArchivingOptions {
+  readonly store: ObjectStore;
+  readonly data: DataLog;
+  readonly observer: Observer;
+  /** Called if this server must end. */
+  readonly onFailure: (error: ProglogError) => void;
+}
+
+/** The continuous archive of a server. Create it before the replica, whose retention must not delete what it lacks. */
+export class Archiving {
+  /** The last source of repair. */
+  readonly entries: EntrySource;
+  readonly #config: AgentConfig;
+  readonly #observer: Observer;
+  readonly #source: PackSource;
+  readonly #writer: ArchiveWriter;
+  readonly #guard: LossGuard;
+  readonly #closing = new AbortController();
+  #replica: Replica | undefined;
+
+  constructor(config: AgentConfig, { store, data, observer, onFailure }: ArchivingOptions) {
+    const clusterId = (): string => data.directory.meta.clusterId;
+    this.#config = config;
+    this.#observer = observer;
+    // Prometheus needs a first value to compute a rate.
+    for (const object of ["pack", "tail"]) {
+      observer.count("archive_uploads_total", 0, { object });
+      observer.count("archive_uploaded_bytes_total", 0, { object });
+    }
+    const entries = archiveEntrySource({ store, owner: clusterId, signal: this.#closing.signal });
+    this.entries = (...range) =>
+      this.#writer.hasDiverged ? Promise.resolve([]) : entries(...range);
+    const { directory } = data;
+    this.#guard = new LossGuard({
+      directory,
+      location: store.location,
+      clock: systemClock,
+      observer,
+      onFailure,
+    });
+    this.#source = packSourceOf(data, (signal) => {
+      assert(this.#replica !== undefined, "only a leader reads its log for the archive");
+      return this.#replica.readBarrier(signal);
+    });
+    this.#writer = new ArchiveWriter({
+      store,
+      observer,
+      source: this.#source,
+      intervalMs: config.archiveInterval,
+      retentionMs: config.archiveRetention,
+      scrubBytesPerSecond: config.scrubBytesPerSecond,
+      // The next start from an empty directory would lack all that this server acknowledges from now on.
+      onLost: config.archiveRestore ? this.#guard.onLost : undefined,
+    });
+  }
+
+  get status(): ArchiveStatus {
+    return this.#writer.status;
+  }
+
+  /**
+   * Archives whenever the replica leads. With `archive-restore`, this rejects if another server has the
+   * archive, so await it before the ports open.
+   */
+  async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
+    this.#replica = replica;
+    if (this.#config.archiveRestore) {
+      // The waits between retries do not keep the process alive.
+      const release = keepAlive();
+      await this.#guard.admit(this.#writer, signal).finally(release);
+    }
+    const update = (): void => this.#writer.setLeading(replica.isLeading);
+    replica.onChange(update);
+    update();
+  }
+
+  /** Updates the gauges. */
+  collect(): void {
+    const { lagMs, archivedIndex } = this.status;
+    this.#writer.collect();
+    this.#observer.gauge("archive_interval_seconds", this.#config.archiveInterval / 1_000);
+    this.#observer.gauge("archive_lag_seconds", lagMs === null ? undefined : lagMs / 1_000);
+    this.#observer.gauge("archive_index", lagMs === null ? undefined : archivedIndex);
+  }
+
+  /** The next leader would upload the same entries, but it may be stopping too. */
+  async flushBeforeHandOver(): Promise<void> {
+    const voters = this.#replica?.status.configuration.voters.length ?? 0;
+    if (voters > 1) await this.#flush(limits.archiveHandOverMsMax);
+  }
+
+  /**
+   * Uploads the last entries if this server leads, and closes. With `archive-restore` the directory may be discarded
+   * next, so this repairs lost objects too, and rejects if the archive lacks entries.
+   */
+  async finish(): Promise<void> {
+    const failure = await this.#flush(limits.archiveFlushMsMax, this.#config.archiveRestore);
+    const { location, archivedIndex, problem } = this.status;
+    await this.close();
+    if (failure === undefined) return;
+    const why = problem ?? `the upload took more than ${limits.archiveFlushMsMax} ms`;
+    const reason = `${location} has the entries up to index ${archivedIndex} of ${this.#source.commitIndex}; keep the data directory, which has all: ${why}`;
+    this.#observer.log("warn", "archive.left-behind", { reason });
+    if (this.#config.archiveRestore) throw new ProglogError("UNAVAILABLE", reason);
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort();
+    return this.#writer.close();
+  }
+
+  #flush(timeoutMs: number, repairs = false): Promise<ProglogError | undefined> {
+    return failureWithin(systemClock, timeoutMs, (late) => this.#writer.flush(late, { repairs }));
+  }
+}

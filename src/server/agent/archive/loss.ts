@@ -1,0 +1,86 @@
+/** What a server with `archive-restore` says and remembers when another server has its archive. */
+import type { ArchiveWriter } from "#storage/archive";
+import { ProglogError } from "#base";
+import type { Clock, Observer } from "#base";
+import type { DataDirectory } from "#storage/log";
+import * as limits from "../limits.ts";
+import { failureWithin } from "./failure-within.ts";
+
+const LOSS_FILE = "archive-lost";
+
+/** `cause` is the refusal of a claim. */
+function replaced(location: string, dataDir: string, cause: ProglogError): ProglogError {
+  const who =
+    cause.details["reason"] === "diverged"
+      ? `another server with this cluster's id has written to the archive ${location}, perhaps from a copy of ${dataDir}, or that directory is an older copy`
+      : `another server has taken over the archive ${location}`;
+  return new ProglogError(
+    "CONFIGURATION",
+    `${who}. With --archive-restore, this server accepts no more appends. Keep ${dataDir}: it can have ` +
+      "acknowledged records that the archive lacks. To continue with its records, start with another " +
+      "--archive. To continue with those of the archive, stop the other server, and start with a new --data-dir",
+    { cause, details: cause.details },
+  );
+}
+
+export interface LossGuardOptions {
+  readonly directory: Pick<DataDirectory, "path" | "readSmallFile" | "replaceSmallFile">;
+  readonly location: string;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Called if this server must end. */
+  readonly onFailure: (error: ProglogError) => void;
+}
+
+/** Ends the server at a loss, and stores the loss for a start at which the store does not answer. */
+export class LossGuard {
+  readonly #options: LossGuardOptions;
+
+  constructor(options: LossGuardOptions) {
+    this.#options = options;
+  }
+
+  /** For the writer. */
+  readonly onLost = (cause: ProglogError): void => {
+    void this.#remember(cause).then(this.#options.onFailure);
+  };
+
+  /** Rejects if the server must not start. A store without an answer stops only a server that has seen its loss before. */
+  async admit(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
+    const { directory, location, clock, observer } = this.#options;
+    const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
+    const [lostLocation, former = ""] = stored.split("\n");
+    // If an operator has emptied the place, the server that took it over begins it anew.
+    const mustExist = lostLocation === location;
+    let loss: ProglogError | undefined;
+    const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {
+      loss = await writer.findLoss(signal ? AbortSignal.any([signal, late]) : late, mustExist);
+    });
+    signal?.throwIfAborted();
+    if (loss !== undefined) throw await this.#remember(loss);
+    if (failure === undefined) return former === "" ? undefined : this.#store("");
+    const why =
+      failure.code === "CANCELLED"
+        ? `no answer within ${limits.archiveAdmissionMsMax} ms`
+        : failure.message;
+    if (former === "") {
+      const reason = `the server starts without knowing whether another one has taken over ${location}: ${why}`;
+      observer.log("warn", "archive.failed", { task: "claim", code: failure.code, reason });
+      return;
+    }
+    const text = `${location} cannot be read (${why}), and this server has ended before because ${former}`;
+    throw new ProglogError("CONFIGURATION", text, { cause: failure });
+  }
+
+  /** Never rejects: the server must end also if its disk is full. */
+  async #remember(cause: ProglogError): Promise<ProglogError> {
+    const { directory, location } = this.#options;
+    const error = replaced(location, directory.path, cause);
+    await this.#store(`${location}\n${error.message}`).catch(() => undefined);
+    return error;
+  }
+
+  #store(text: string): Promise<void> {
+    return this.#options.directory.replaceSmallFile(LOSS_FILE, new TextEncoder().encode(text));
+  }
+}

@@ -1,0 +1,28 @@
+import { logSource } from "#storage/archive";
+import type { PackSource } from "#storage/archive";
+import { ProducerTable } from "#cluster/replica";
+import type { Replica } from "#cluster/replica";
+import type { BackupControl } from "#server/service";
+import type { DataLog } from "../data-log.ts";
+
+/** The log of a data directory as the source of an archive. `barrier` is a read barrier of its cluster. */
+export function packSourceOf(
+  { log, directory }: DataLog,
+  barrier: (signal?: AbortSignal) => Promise<void>,
+): PackSource {
+  return logSource(log, {
+    clusterId: () => directory.meta.clusterId,
+    newState: () => new ProducerTable(),
+    barrier,
+  });
+}
+
+/** What this server sends to backups. The code of archives is loaded by the first one. */
+export function backupsOf(data: DataLog, replica: Replica): BackupControl {
+  const source = (): BackupControl => packSourceOf(data, (signal) => replica.readBarrier(signal));
+  return {
+    barrier: (signal) => source().barrier(signal),
+    cursorAt: (index, signal) => source().cursorAt(index, signal),
+    stream: (fromIndex, lastIndex, signal) => source().stream(fromIndex, lastIndex, signal),
+  };
+}

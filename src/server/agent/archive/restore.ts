@@ -1,0 +1,270 @@
+/** Creates a data directory from a backup or an archive. */
+import {
+  abortOpenTransactions,
+  appendLaterErasures,
+  checkPacksListed,
+  commandText,
+  configurationAtEnd,
+  describeArchive,
+  Downloads,
+  firstUploadUnfinished,
+  isIncomplete,
+  NO_OWNER,
+  planRestore,
+  restoreLog,
+  takeOver,
+  takeOverForStart,
+} from "#storage/archive";
+import type { Head, ObjectStore, Progress, RestorePlan, RestoreTarget } from "#storage/archive";
+import {
+  invalid,
+  keepAlive,
+  membersOf,
+  misconfigured,
+  ProglogError,
+  randomId,
+  systemClock,
+  systemRandom,
+} from "#base";
+import type { Observer } from "#base";
+import type { Disk } from "#storage/log";
+import { recoverAlone } from "#cluster/replica";
+import { defaultNodeName } from "../config/settings.ts";
+import { offlineSettings, openDataLog } from "../data-log.ts";
+import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
+import { packSourceOf } from "./pack-source.ts";
+
+const END = { kind: "end" } as const;
+
+export interface RestoreDirectoryOptions {
+  readonly store: ObjectStore;
+  /** Missing, empty, or with an incomplete restore. */
+  readonly dataDir: string;
+  /** Default: the end. */
+  readonly target?: RestoreTarget | undefined;
+  /** Makes the new cluster the owner of a continuous archive, so that it can continue it. Only for the end. */
+  readonly takeOver?: boolean | undefined;
+  /** Accepts a target before a lost part of the archive, although that part may have erased records. */
+  readonly allowLostErasures?: boolean | undefined;
+  readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+  readonly observer?: Observer | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface RestoredDirectory {
+  /** The id of the new cluster. */
+  readonly clusterId: string;
+  /** The last restored entry, and when it was appended, in ms since 1970. */
+  readonly index: number;
+  readonly appendedAt: number;
+  /** The size of the log's segments. */
+  readonly sizeBytes: number;
+}
+
+/**
+ * Restores a directory whose server is the only voter of a new cluster. The first start chooses its names. After a
+ * failure, the directory is unchanged, or no server starts from it.
+ */
+export async function restoreDataDirectory(
+  options: RestoreDirectoryOptions,
+): Promise<RestoredDirectory> {
+  const { store, dataDir, target = END, allowLostErasures, onProgress, observer } = options;
+  const access = accessTo(options);
+  if (options.takeOver === true && target.kind !== "end") {
+    const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
+    throw invalid(text);
+  }
+  // First, so that a wrong location or time changes neither the directory nor the owner.
+  const checked = await planRestore({ ...access, target, allowLostErasures });
+  if (target.kind === "end") warnIfUnfinished(checked, observer);
+  if (options.takeOver === true && isBackup(checked.view.head)) {
+    const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
+    throw invalid(text);
+  }
+  // A take-over stops the former owner, which may be the only one that can repair the archive.
+  if (options.takeOver === true)
+    await checkPacksListed({ ...access, view: checked.view }, checked.firstIndex);
+  return create(offlineSettings(dataDir), { offline: true, observer }, async (data) => {
+    const { clusterId } = data.directory.meta;
+    let plan = checked;
+    if (options.takeOver === true) {
+      // The former owner may have added entries until this moment.
+      const view = await takeOver({ ...access, owner: clusterId });
+      plan = await planRestore({ ...access, view, target });
+    }
+    const { index, appendedAt } = await restoreLog({
+      ...access,
+      plan,
+      log: data.log,
+      continuesArchive: options.takeOver === true,
+      onStart: options.onStart,
+      onProgress,
+    });
+    await makeOnlyVoter(data);
+    const nowMs = systemClock.now();
+    await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
+    return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
+  });
+}
+
+export interface StartOptions {
+  readonly store: ObjectStore;
+  readonly observer: Observer;
+  readonly disk: Disk | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** For `archive-restore`: fills an empty directory from the archive. Creates a new log only if that has no entries. */
+export function restoreForStart(settings: DataLogSettings, options: StartOptions): Promise<void> {
+  const { store, observer, disk } = options;
+  const access = accessTo(options);
+  // The waits between retries do not keep the process alive.
+  const release = keepAlive();
+  return create(settings, { observer, disk }, async (data) => {
+    const view = await takeOverForStart({
+      ...access,
+      owner: data.directory.meta.clusterId,
+      check: async (view) => {
+        // The take-over rejects a backup. The advice below would not work for one.
+        if (isBackup(view.head)) return;
+        if (isIncomplete(view.head, view.nextIndex)) {
+          const { restorable } = await describeArchive({ ...access, view });
+          throw firstUploadUnfinished(store, view, restorable.at(-1)?.last.index);
+        }
+        const plan = await planRestore({ ...access, view, target: END });
+        await checkPacksListed({ ...access, view }, plan.firstIndex);
+        const { voters = [] } = (await configurationAtEnd({ ...access, view })) ?? {};
+        if (voters.length > 1) throw severalVoters(store, voters.length);
+        warnIfUnfinished(plan, observer);
+      },
+    }).catch(async (error: unknown) => {
+      // For a lost part of the tail, the plan's error also says what can be restored.
+      if (ProglogError.from(error).code === "DATA_LOSS")
+        await planRestore({ ...access, target: END });
+      throw error;
+    });
+    if (view === undefined) return;
+    const plan = await planRestore({ ...access, view, target: END });
+    await restoreLog({
+      ...access,
+      plan,
+      log: data.log,
+      onStart: ({ totalBytes: bytes, neededBytes, freeBytes }) => {
+        const sizes = { bytes, needed_bytes: neededBytes, free_bytes: freeBytes };
+        observer.log("info", "archive.restoring", { index: plan.index, ...sizes });
+      },
+    });
+    await makeOnlyVoter(data);
+  }).finally(release);
+}
+
+/**
+ * For all steps of a restore, so that they share their downloads. A failed request is repeated for a
+ * minute, which must not look like a hanging process.
+ */
+function accessTo(options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">) {
+  const { store, observer, signal } = options;
+  const onRetry = ({ code, message: reason }: ProglogError): void =>
+    observer?.log("warn", "archive.failed", { task: "restore", code, reason });
+  return { store: Downloads.of({ store, signal, onRetry }), signal, onRetry };
+}
+
+function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): void {
+  if (!plan.isUnfinished) return;
+  const reason = `the archive ends at index ${plan.index}, and its last leader began with ${plan.view.head.goalIndex} entries: the rest was never uploaded`;
+  observer?.log("warn", "archive.unfinished", { reason });
+}
+
+/** A rebuilt `head` has only a guess of its kind. */
+function isBackup({ kind, owner }: Head): boolean {
+  return kind === "backup" && owner !== NO_OWNER;
+}
+
+function severalVoters(store: ObjectStore, count: number): ProglogError {
+  return misconfigured(
+    `${store.location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
+      `for a single server: if the cluster is lost, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over")}`,
+  );
+}
+
+/** Gives a restored directory the names that a new one would get. */
+export async function nameRestored(
+  settings: DataLogSettings,
+  options: Pick<DataLogOptions, "observer" | "disk">,
+): Promise<void> {
+  await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
+  const { directory, log } = data;
+  const [only, ...others] = membersOf(log.hardState.configuration);
+  // An earlier version has run here without choosing, and other servers know these names.
+  if (others.length > 0) {
+    await directory.name(directory.meta);
+    return;
+  }
+  const name = settings.nodeName || defaultNodeName();
+  let { replicaId } = directory.meta;
+  if (only?.name !== name || only.replicaId !== replicaId) {
+    // A joining server applies the former configuration too, and would then reject this id under another name.
+    replicaId = randomId(systemRandom);
+    await recoverAlone(log, { name, replicaId }, systemClock.now());
+  }
+  const clusterName = settings.clusterName || directory.meta.clusterName;
+  await directory.name({ name, clusterName, replicaId });
+}
+
+export interface TakenOver {
+  readonly clusterId: string;
+  /** The last entry of the archive. The server uploads the later ones. */
+  readonly archivedIndex: number;
+}
+
+/**
+ * Gives a continuous archive to the cluster of a stopped server, as needed after `recoverDataLog`. Throws
+ * `CONFIGURATION` unless its log has the archive's last entry.
+ */
+export async function takeOverArchive(
+  options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "observer" | "signal">,
+): Promise<TakenOver> {
+  const { dataDir, observer } = options;
+  const reading = { mustExist: true, readOnly: true, offline: true, observer };
+  await using data = await openDataLog(offlineSettings(dataDir), reading);
+  const { log, directory } = data;
+  const { clusterId, replicaId } = directory.meta;
+  if (clusterId === "") {
+    throw misconfigured(`the server of ${dataDir} has not joined a cluster yet`);
+  }
+  // All entries of an only voter are committed, whatever its last fence says.
+  const members = membersOf(log.hardState.configuration);
+  if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
+  const source = packSourceOf(data, () => Promise.resolve());
+  const { nextIndex } = await takeOver({ ...accessTo(options), owner: clusterId, log: source });
+  return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
+}
+
+/** Lets `fill` write a new log. The directory gets its identity after that log is durable. */
+async function create<T>(
+  settings: DataLogSettings,
+  options: DataLogOptions,
+  fill: (data: DataLog) => Promise<T>,
+): Promise<T> {
+  const restoring = { ...settings, fsync: "always", scrubBytesPerSecond: 0 } as const;
+  await using data = await openDataLog(restoring, { ...options, restores: true });
+  let result: T;
+  try {
+    result = await fill(data);
+    await data.log.close();
+  } catch (error) {
+    // The part may have filled the disk. If it stays, the next restore deletes it.
+    await data.log.close().catch(() => undefined);
+    await data.directory.emptyLogs().catch(() => undefined);
+    throw error;
+  }
+  await data.directory.finishFirstStart();
+  return result;
+}
+
+async function makeOnlyVoter({ log, directory }: DataLog): Promise<void> {
+  const { name, replicaId } = directory.meta;
+  await recoverAlone(log, { name, replicaId }, systemClock.now());
+  await abortOpenTransactions(log, systemClock.now());
+}

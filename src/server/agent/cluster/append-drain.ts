@@ -1,0 +1,62 @@
+import { Deferred, ProglogError, systemClock } from "#base";
+import type { Clock } from "#base";
+import type { AppendGate } from "#cluster/replica";
+import * as limits from "../limits.ts";
+
+/**
+ * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not answer the
+ * appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
+ */
+export class AppendDrain implements AppendGate {
+  readonly #clock: Clock;
+  #inFlight = 0;
+  #refusal: ProglogError | undefined;
+  #idle: Deferred<void> | undefined;
+  #cancelReturn: () => void = () => undefined;
+
+  constructor(clock: Clock = systemClock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Rejects new appends, and resolves when all accepted ones are answered. If the server is not removed within
+   * `limits.appendDrainMsMax`, it accepts appends again.
+   */
+  begin(): Promise<void> {
+    this.#refusal ??= new ProglogError(
+      "UNAVAILABLE",
+      "the server is being removed from its cluster: use another one",
+      { notAppended: true },
+    );
+    this.#cancelReturn();
+    this.#cancelReturn = this.#clock.after(limits.appendDrainMsMax, () => {
+      this.#refusal = undefined;
+    });
+    if (this.#inFlight === 0) return Promise.resolve();
+    this.#idle ??= new Deferred();
+    return this.#idle.promise;
+  }
+
+  /** The server was removed, so it never accepts appends again. */
+  complete(): void {
+    void this.begin();
+    this.#cancelReturn();
+  }
+
+  /** Number of accepted appends without an answer. */
+  get inFlight(): number {
+    return this.#inFlight;
+  }
+
+  enter(count = 1): ProglogError | undefined {
+    if (this.#refusal === undefined) this.#inFlight += count;
+    return this.#refusal;
+  }
+
+  leave(count = 1): void {
+    this.#inFlight -= count;
+    if (this.#inFlight > 0) return;
+    this.#idle?.resolve();
+    this.#idle = undefined;
+  }
+}

@@ -1,0 +1,111 @@
+import { membersOf, ProglogError, systemClock } from "#base";
+import type { Clock, ConfigurationMember, Observer } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { MembersSeen } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+
+export interface AutopilotOptions {
+  /** A server is removed after this time without contact. 0: never. */
+  readonly removeAfterMs: number;
+  /** No voter is removed if fewer than this would remain. */
+  readonly votersMin: number;
+}
+
+export interface AutopilotDeps extends AutopilotOptions {
+  readonly replica: Pick<Replica, "replicaId" | "isLeading" | "status" | "members">;
+  readonly membership: Pick<MembersSeen, "members">;
+  readonly observer: Observer;
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * Removes servers that are permanently gone, if the operator has enabled it. Each removal lowers the majority, so that
+ * after several of them a few servers could decide alone. Therefore a server is removed only if:
+ *
+ * - this leader has listened to it for `removeAfterMs` without a message, not counting its own pauses;
+ * - gossip does not report it as alive, because a broken link is not a reason;
+ * - at least `votersMin` voters remain, and a majority of them is in contact now;
+ * - no other change of the configuration is in progress.
+ */
+export class Autopilot implements AsyncDisposable {
+  readonly #deps: AutopilotDeps;
+  readonly #clock: Clock;
+  #cancelTimer: (() => void) | undefined;
+  #running: Promise<void> | undefined;
+  #isClosed = false;
+
+  constructor(deps: AutopilotDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    if (deps.removeAfterMs !== 0) this.#wait();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cancelTimer?.();
+    await this.#running;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #wait(): void {
+    if (this.#isClosed) return;
+    this.#cancelTimer = this.#clock.after(limits.autopilotIntervalMs, () => {
+      this.#running = this.#check().finally(() => this.#wait());
+    });
+  }
+
+  async #check(): Promise<void> {
+    const { replica, observer, removeAfterMs } = this.#deps;
+    const gone = this.#findGoneMember();
+    if (gone === undefined) return;
+    const { name, replicaId } = gone;
+    const fields = { replica: name, replica_id: replicaId, silent_ms: removeAfterMs };
+    try {
+      await replica.members.remove(replicaId);
+      observer.count("autopilot_removals_total");
+      observer.log("warn", "autopilot.removed", fields);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      observer.log("warn", "autopilot.not-removed", { ...fields, reason: error.message });
+    }
+  }
+
+  #findGoneMember(): ConfigurationMember | undefined {
+    const { replica, removeAfterMs } = this.#deps;
+    if (!replica.isLeading) return undefined;
+    const { configuration } = replica.status;
+    return membersOf(configuration).find(
+      (member) =>
+        member.replicaId !== replica.replicaId &&
+        replica.members.missedMs(member.replicaId) >= removeAfterMs &&
+        !this.#isSeenByGossip(member) &&
+        this.#leavesMajority(member),
+    );
+  }
+
+  #isSeenByGossip({ name }: ConfigurationMember): boolean {
+    const { membership } = this.#deps;
+    return membership
+      .members()
+      .some((each) => each.name === name && (each.status === "alive" || each.status === "leaving"));
+  }
+
+  /** False also while another change of the configuration is in progress. */
+  #leavesMajority(gone: ConfigurationMember): boolean {
+    const { replica, votersMin } = this.#deps;
+    const { voters, votersOutgoing } = replica.status.configuration;
+    if (votersOutgoing.length > 0) return false;
+    const left = voters.filter(({ replicaId }) => replicaId !== gone.replicaId);
+    // A learner is not a voter, so its removal does not change the majority.
+    if (left.length === voters.length) return true;
+    const inContact = left.filter(
+      ({ replicaId }) =>
+        replicaId === replica.replicaId ||
+        replica.members.silentMs(replicaId) < limits.promotedSilentMs,
+    );
+    return left.length >= votersMin && inContact.length > left.length / 2;
+  }
+}

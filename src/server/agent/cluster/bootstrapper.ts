@@ -1,0 +1,315 @@
+import { below, ProglogError, sleep, systemClock, systemRandom } from "#base";
+import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import { newClusterId } from "#storage/log";
+import {
+  decide,
+  decodeBootstrapState,
+  decodeProposal,
+  encodeBootstrap,
+  grant,
+  IDLE,
+  outcomeOf,
+  planBootstrap,
+} from "#cluster/replica";
+import type { BootstrapState, Outcome, Proposal, Waiting } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+
+export interface BootstrapperDeps {
+  readonly own: ConfigurationMember;
+  /** Number of servers that create the cluster. 0: this server only answers others. */
+  readonly expect: number;
+  readonly calls: Pick<PeerCalls, "call" | "handle">;
+  /** The other servers that gossip reports as alive. */
+  readonly seen: () => readonly ConfigurationMember[];
+  /** Whether this server belongs to a cluster or has entries in its log. */
+  readonly hasState: () => boolean;
+  /** Stores the promises of this server. `save` resolves when they are durable. */
+  readonly store: {
+    readonly load: () => Promise<Uint8Array | undefined>;
+    readonly save: (bytes: Uint8Array) => Promise<void>;
+  };
+  /** Called when the cluster is decided; makes this server a member, durably. Called again after a crash. */
+  readonly adopt: (proposal: Proposal) => Promise<void>;
+  readonly onFailure: (error: ProglogError) => void;
+  readonly observer: Observer;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+}
+
+const OUTCOMES: readonly Outcome[] = ["open", "aborted", "committed"];
+
+/**
+ * Creates a cluster of new servers with the same `--bootstrap-expect`. The first one by name proposes a list of members,
+ * and the cluster exists when all of them have agreed (the decisions are in `replica/bootstrap.ts`).
+ *
+ * - Each promise is durable before it is sent.
+ * - A server that has agreed asks for the outcome until it knows it.
+ * - A proposer that crashes before its decision aborts the proposal at its next start.
+ */
+export class Bootstrapper {
+  readonly #deps: BootstrapperDeps;
+  readonly #clock: Clock;
+  readonly #random: Random;
+  readonly #ended = new AbortController();
+  #state: BootstrapState = IDLE;
+  /** Changes run one after the other, because each depends on the durable state before it. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #running: Promise<void> | undefined;
+  #adopting: Promise<void> | undefined;
+  #waitsBecause = "";
+
+  private constructor(deps: BootstrapperDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    this.#random = deps.random ?? systemRandom;
+  }
+
+  /** Restores the state of the last run, then answers other servers. */
+  static async open(deps: BootstrapperDeps): Promise<Bootstrapper> {
+    const bootstrapper = new Bootstrapper(deps);
+    const bytes = await deps.store.load();
+    if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
+    const state = bootstrapper.#state;
+    // If the log was deleted, the file can be that of an earlier replica in this directory, whose promises do not
+    // bind this one.
+    const isOwn = state.kind === "idle" || isNamed(deps.own, state.proposal);
+    if (state.kind === "proposed" || !isOwn) await bootstrapper.#save(IDLE);
+    else if (state.kind === "committed") await bootstrapper.#adopt(state.proposal);
+    bootstrapper.#answer();
+    return bootstrapper;
+  }
+
+  /**
+   * Runs `work`, such as joining a cluster, unless this server has promised to take part in another one. Makes no
+   * promises meanwhile. Resolves to false if there is a promise, and `work` did not run.
+   */
+  whenFree(work: () => Promise<void>): Promise<boolean> {
+    const turn = this.#turn.then(async () => {
+      if (this.#state.kind !== "idle") return false;
+      await work();
+      return true;
+    });
+    this.#turn = turn.catch(() => undefined);
+    return turn;
+  }
+
+  /** Tries to create a cluster until this server belongs to one. */
+  begin(): void {
+    if (this.#running !== undefined || this.#deps.hasState()) return;
+    if (this.#ended.signal.aborted) return;
+    if (this.#deps.expect === 0 && this.#state.kind === "idle") return;
+    this.#running = this.#run().catch((error: unknown) => {
+      if (!(error instanceof ProglogError)) throw error;
+      if (!this.#ended.signal.aborted) this.#deps.onFailure(error);
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#ended.abort();
+    await this.#running;
+    await this.#turn;
+    await this.#adopting?.catch(() => undefined);
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#ended;
+    for (;;) {
+      await this.#pause();
+      if (signal.aborted || this.#deps.hasState()) return;
+      if (this.#state.kind === "granted") await this.#askOutcome(this.#state.proposal);
+      else await this.#tryToPropose();
+    }
+  }
+
+  /** Random, because two servers that propose at the same time reject each other. */
+  #pause(): Promise<void> {
+    const { bootstrapPauseMs } = limits;
+    const ms = bootstrapPauseMs / 2 + below(this.#random, bootstrapPauseMs);
+    return sleep(this.#clock, ms, this.#ended.signal);
+  }
+
+  async #tryToPropose(): Promise<void> {
+    const { own, expect, seen } = this.#deps;
+    const asked = seen();
+    const answers = await Promise.all(asked.map((member) => this.#ask(member)));
+    const known = answers.filter((answer) => answer !== undefined);
+    const answered = new Set(known.map(({ member }) => member.replicaId));
+    // A server that has not answered may already belong to a cluster.
+    const open = new Set([...asked, ...seen()].map(({ replicaId }) => replicaId));
+    const silent = [...open].filter((replicaId) => !answered.has(replicaId)).length;
+    const plan = planBootstrap({ member: own, expect, hasState: false }, known);
+    if (plan.kind === "wait") this.#logWaiting(plan.reason);
+    else if (silent > 0)
+      this.#logWaiting(`${silent} servers are known to gossip but do not answer`);
+    else if (plan.kind === "propose") await this.#propose(plan.members);
+    else this.#logWaiting(`${plan.members[0]?.name ?? "another server"} should create the cluster`);
+  }
+
+  async #propose(members: readonly ConfigurationMember[]): Promise<void> {
+    const { own, observer } = this.#deps;
+    const clusterId = newClusterId(this.#random);
+    const proposal: Proposal = { clusterId, proposer: own, members };
+    // A leader may have added this server to its cluster meanwhile.
+    const bound = await this.#change((state) =>
+      state.kind === "idle" && !this.#deps.hasState() ? { kind: "proposed", proposal } : state,
+    );
+    if (bound.kind !== "proposed") return;
+    const asked = members.filter(({ replicaId }) => replicaId !== own.replicaId);
+    const answers = await Promise.all(asked.map((member) => this.#askGrant(member, proposal)));
+    const isAgreed = answers.every(Boolean);
+    const decided: BootstrapState = isAgreed ? { kind: "committed", proposal } : IDLE;
+    await this.#change(() => decided);
+    const names = members.map(({ name }) => name).join(",");
+    const event = isAgreed ? "cluster.made" : "cluster.not-agreed";
+    observer.log("info", event, { cluster_id: clusterId, members: names });
+    if (isAgreed) await this.#adopt(proposal);
+    const outcome = encodeOutcome(clusterId, isAgreed ? "committed" : "aborted");
+    // Only to save time: a server that does not receive this asks for the outcome.
+    await Promise.all(asked.map((member) => this.#call(member, "bootstrapDecide", outcome)));
+  }
+
+  async #askGrant(member: ConfigurationMember, proposal: Proposal): Promise<boolean> {
+    const answer = await this.#call(member, "bootstrapGrant", encodeBootstrap(proposal));
+    return answer?.[0] === 1;
+  }
+
+  /**
+   * Asks all members for the outcome. Only the proposer can say that the proposal was aborted. Each member can say that
+   * it was committed, in case the proposer has lost its disk since.
+   */
+  async #askOutcome({ proposer, clusterId, members }: Proposal): Promise<void> {
+    const id = Buffer.from(clusterId, "hex");
+    const others = members.filter(({ replicaId }) => replicaId !== this.#deps.own.replicaId);
+    const outcomes = await Promise.all(
+      others.map(async (member) => {
+        const answer = await this.#call(member, "bootstrapOutcome", id);
+        const outcome = OUTCOMES[answer?.[0] ?? 0] ?? "open";
+        const isBinding = outcome === "committed" || member.replicaId === proposer.replicaId;
+        return isBinding ? outcome : "open";
+      }),
+    );
+    const outcome = outcomes.find((each) => each !== "open");
+    if (outcome === undefined)
+      this.#logWaiting(`${proposer.name} has not decided about the cluster yet`);
+    else await this.#decide(clusterId, outcome);
+  }
+
+  async #ask(member: ConfigurationMember): Promise<Waiting | undefined> {
+    const answer = await this.#call(member, "bootstrapAsk", new Uint8Array(0));
+    if (answer?.length !== 2) return undefined;
+    const [hasState = 0, expect = 0] = answer;
+    return { member, expect, hasState: hasState === 1 };
+  }
+
+  /** The answer of a server; undefined after any error. */
+  async #call(
+    to: ConfigurationMember,
+    method: Parameters<PeerCalls["call"]>[1],
+    payload: Uint8Array,
+  ): Promise<Uint8Array | undefined> {
+    const options = { timeoutMs: limits.bootstrapCallTimeoutMs, signal: this.#ended.signal };
+    try {
+      return await this.#deps.calls.call(to, method, payload, options);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return undefined;
+    }
+  }
+
+  #answer(): void {
+    const { calls, own, expect, hasState } = this.#deps;
+    calls.handle("bootstrapAsk", () => Uint8Array.of(hasState() ? 1 : 0, expect));
+    calls.handle("bootstrapGrant", async (payload, caller) => {
+      const proposal = decodeProposal(payload);
+      const { name, replicaId } = proposal.proposer;
+      if (replicaId !== caller.replicaId || name !== caller.name) return Uint8Array.of(0);
+      const said = { granted: false };
+      await this.#change((before) => {
+        const { granted, state } = grant(before, proposal, { ...own, hasState: hasState() });
+        said.granted = granted;
+        return state;
+      });
+      return Uint8Array.of(said.granted ? 1 : 0);
+    });
+    calls.handle("bootstrapDecide", async (payload, caller) => {
+      const { clusterId, outcome } = decodeOutcome(payload);
+      const state = this.#state;
+      // Certificates prove only the name, and there is no configuration yet that assigns a replica id to it.
+      const isProposer =
+        state.kind === "granted" &&
+        state.proposal.proposer.replicaId === caller.replicaId &&
+        state.proposal.proposer.name === caller.name;
+      if (isProposer) await this.#decide(clusterId, outcome);
+      return new Uint8Array(0);
+    });
+    calls.handle("bootstrapOutcome", (payload) => {
+      const outcome = outcomeOf(this.#state, Buffer.from(payload).toString("hex"));
+      return Uint8Array.of(OUTCOMES.indexOf(outcome));
+    });
+  }
+
+  async #decide(clusterId: string, outcome: Outcome): Promise<void> {
+    const state = await this.#change((before) => decide(before, clusterId, outcome));
+    if (state.kind === "committed") await this.#adopt(state.proposal);
+  }
+
+  #adopt(proposal: Proposal): Promise<void> {
+    this.#adopting ??= this.#deps.adopt(proposal).catch((error: unknown) => this.#failed(error));
+    return this.#adopting;
+  }
+
+  /** Applies `next` to the state. The result is durable when this resolves. */
+  #change(next: (state: BootstrapState) => BootstrapState): Promise<BootstrapState> {
+    const turn = this.#turn.then(async () => {
+      const state = next(this.#state);
+      if (state !== this.#state) await this.#save(state);
+      return this.#state;
+    });
+    this.#turn = turn.catch(() => undefined);
+    return turn;
+  }
+
+  async #save(state: BootstrapState): Promise<void> {
+    try {
+      await this.#deps.store.save(encodeBootstrap(state));
+    } catch (error) {
+      // It is unknown which state the next start will read, so this server must not send anything more.
+      this.#failed(error);
+    }
+    this.#state = state;
+  }
+
+  #failed(error: unknown): never {
+    const told = ProglogError.from(error, "STORAGE_FAILED");
+    // A full disk is usually temporary, but a server without a cluster cannot continue.
+    const failure =
+      told.code === "RESOURCE_EXHAUSTED"
+        ? new ProglogError("STORAGE_FAILED", told.message, { cause: told })
+        : told;
+    this.#ended.abort();
+    this.#deps.onFailure(failure);
+    throw failure;
+  }
+
+  /** Logs the reason for waiting when it changes. */
+  #logWaiting(reason: string): void {
+    if (reason === this.#waitsBecause) return;
+    this.#waitsBecause = reason;
+    this.#deps.observer.log("info", "cluster.waits", { reason });
+  }
+}
+
+function encodeOutcome(clusterId: string, outcome: Outcome): Uint8Array {
+  return Buffer.concat([Buffer.from(clusterId, "hex"), Buffer.of(OUTCOMES.indexOf(outcome))]);
+}
+
+function decodeOutcome(payload: Uint8Array): { clusterId: string; outcome: Outcome } {
+  const bytes = Buffer.from(payload);
+  const outcome = OUTCOMES[bytes[16] ?? 0] ?? "open";
+  return { clusterId: bytes.subarray(0, 16).toString("hex"), outcome };
+}
+
+function isNamed({ replicaId }: ConfigurationMember, { members }: Proposal): boolean {
+  return members.some((member) => member.replicaId === replicaId);
+}

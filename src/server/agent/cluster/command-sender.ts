@@ -1,0 +1,49 @@
+import { limitError, reported, Semaphore } from "#base";
+import type { Clock, ConfigurationMember, Observer, ProglogError } from "#base";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+
+/** Sends a follower's commands to the leader. A limited number runs at a time, and subjects take turns. */
+export class CommandSender {
+  readonly #calls: Pick<PeerCalls, "call">;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #turns = new Semaphore(limits.forwardedCommandsMax);
+
+  constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {
+    this.#calls = calls;
+    this.#clock = clock;
+    this.#observer = observer;
+  }
+
+  /** Rejects like `PeerCalls.call`. A command that gets no turn within `limits.controlTimeoutMs` is never sent. */
+  send(
+    leader: ConfigurationMember,
+    payload: Uint8Array,
+    subject: string,
+    timeoutMs: number,
+  ): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      let isRefused = false;
+      const refuse = (): void => {
+        isRefused = true;
+        reject(reported(this.#observer, busy(), subject));
+      };
+      if (!this.#turns.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
+        refuse();
+        return;
+      }
+      const cancelRefusal = this.#clock.after(limits.controlTimeoutMs, refuse);
+      const exchange = async (): Promise<void> => {
+        cancelRefusal();
+        if (!isRefused) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
+      };
+      this.#turns.run(exchange, subject).catch(reject);
+    });
+  }
+}
+
+function busy(): ProglogError {
+  const message = "too many commands wait for the leader: retry later, or call the leader";
+  return limitError("forwarded_commands", message, { notAppended: true });
+}

@@ -1,0 +1,35 @@
+import type { Observer } from "#base";
+import { ClusterLog } from "#cluster/replica";
+import type { ClusterLogOptions, Replica } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import type { AgentPorts } from "../dependencies.ts";
+import type { AppendDrain } from "./append-drain.ts";
+
+interface ForwardingDeps {
+  readonly replica: Replica;
+  readonly calls: PeerCalls;
+  readonly appendDrain: AppendDrain;
+}
+
+/** Opens the log of the cluster. From now on, appends are forwarded to the leader, and accepted from other servers. */
+export function openClusterLog(
+  { replica, calls, appendDrain }: ForwardingDeps,
+  observer: Observer,
+  options: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
+): ClusterLog {
+  const { clock, random, schedule, trace, resumeTrace, readRefusal } = options;
+  const log = new ClusterLog(replica, {
+    gate: appendDrain,
+    ask: (leader, payload, timeoutMs) =>
+      calls.call(leader, "forwardAppends", payload, { timeoutMs }),
+    observer,
+    clock,
+    random,
+    schedule,
+    trace,
+    resumeTrace,
+    readRefusal,
+  });
+  calls.handle("forwardAppends", (payload, { replicaId }) => log.answer(payload, replicaId));
+  return log;
+}

@@ -1,0 +1,214 @@
+import { networkInterfaces } from "node:os";
+import * as path from "node:path";
+import { Deferred, foregroundClock, formatAddress, ProglogError, systemClock, within } from "#base";
+import type { Observer } from "#base";
+import type { Address, Profile, Tags } from "#cluster/gossip";
+import { fileSnapshot, Membership, readSnapshot } from "#cluster/membership";
+import type { GossipWire, SnapshotStore } from "#cluster/membership";
+import {
+  formatIp,
+  GossipSocket,
+  IpcLog,
+  IpcServer,
+  resolveHost,
+  serfCodec,
+} from "#cluster/transport";
+import type { IpcServerOptions } from "#cluster/transport";
+import { explainTakenAddress } from "../config/settings.ts";
+import type { AgentConfig } from "../config/settings.ts";
+import { isLoopback, parseAddress } from "../config/values.ts";
+import * as limits from "../limits.ts";
+import { GossipKeyring } from "./gossip-keys.ts";
+import { REPLICA_ROLE, TAG } from "./gossip-tags.ts";
+
+/** What gossip tells other servers about this one. */
+export interface ServerFacts {
+  readonly name: string;
+  readonly replicaId: number;
+  readonly rpcAddress: string;
+  readonly httpAddress: string;
+  /** Undefined: no port for Kafka's clients. */
+  readonly kafkaAddress: string | undefined;
+}
+
+export interface AgentGossipOptions {
+  readonly observer: Observer;
+  /** Called if another server has the same name, and most members recognise that one. */
+  readonly onConflictLost: (error: ProglogError) => void;
+  /** Called if an operator makes this server leave (`serf leave`). The server must be closed then. */
+  readonly onLeaveAsked: () => void;
+  readonly profile: Profile | undefined;
+}
+
+/** The gossip port of this server, and the port for Serf's tools. */
+export class AgentGossip {
+  readonly membership: Membership;
+  /** The address for gossip: `host:port`. */
+  readonly address: string;
+  /** Resolves when each seed has been tried once, with or without success. */
+  readonly firstJoin: Promise<void>;
+  readonly #ipc: IpcServer | undefined;
+  readonly #left: Deferred<void>;
+
+  private constructor(
+    membership: Membership,
+    address: string,
+    firstJoin: Promise<void>,
+    left: Deferred<void>,
+    ipc: IpcServer | undefined,
+  ) {
+    this.membership = membership;
+    this.address = address;
+    this.firstJoin = firstJoin;
+    this.#left = left;
+    this.#ipc = ipc;
+  }
+
+  /** Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address or a key cannot be used. */
+  static async start(
+    config: AgentConfig,
+    facts: ServerFacts,
+    options: AgentGossipOptions,
+  ): Promise<AgentGossip> {
+    const log = new IpcLog(options.observer, systemClock);
+    const kept = path.join(config.dataDir, "gossip.keyring");
+    const keys = new GossipKeyring(kept, config.gossipKey, log);
+    const socket = await explainTakenAddress("bindAddr", openSocket(config, keys, log));
+    let membership: Membership | undefined;
+    try {
+      const { name } = facts;
+      membership = await Membership.start({
+        name,
+        address: await advertised(config, socket.address),
+        tags: tagsOf(config, facts),
+        wire: socket satisfies GossipWire,
+        keys,
+        codec: serfCodec,
+        addresses: { resolve: resolveHost, format: formatIp },
+        snapshot: snapshotIn(config.dataDir),
+        observer: log,
+        profile: options.profile,
+        onConflictLost: options.onConflictLost,
+      });
+      const firstJoin = lookForOthers(membership, config.startJoinAddrs);
+      const { ip, port } = socket.address;
+      const left = new Deferred<void>();
+      const leave = (): Promise<void> => {
+        options.onLeaveAsked();
+        return left.promise;
+      };
+      return new AgentGossip(
+        membership,
+        formatAddress(formatIp(ip), port),
+        firstJoin,
+        left,
+        await listenForTools(config, { membership, leave, log }),
+      );
+    } catch (error) {
+      await membership?.close();
+      await socket.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Leaves gossip, then closes the ports. After a leave, the others do not treat this server as crashed, and it can return
+   * at another address. The port for Serf's tools closes last, because one of them may wait for the leave.
+   */
+  async close(): Promise<void> {
+    const others = this.membership
+      .members()
+      .filter(({ name, status }) => name !== this.membership.name && status === "alive");
+    if (others.length > 0)
+      await within(foregroundClock, limits.leaveTimeoutMs, this.membership.leave());
+    this.#left.resolve();
+    await this.#ipc?.close();
+    await this.membership.close();
+  }
+}
+
+function snapshotIn(dataDir: string): SnapshotStore {
+  return fileSnapshot(path.join(dataDir, "gossip.snapshot"));
+}
+
+/** Whether this server knew others in its last run. */
+export async function hadOthers(dataDir: string, name: string): Promise<boolean> {
+  const text = await snapshotIn(dataDir).read();
+  return text !== undefined && (readSnapshot(text, name)?.addresses.length ?? 0) > 0;
+}
+
+/** Resolves when each seed has been tried once, and continues to join in the background. */
+async function lookForOthers(membership: Membership, seeds: readonly string[]): Promise<void> {
+  if (seeds.length > 0) {
+    await membership.joinOnce(seeds).catch((error: unknown) => {
+      if (!(error instanceof ProglogError)) throw error;
+    });
+  }
+  void membership.keepJoined(seeds);
+}
+
+/** Without a key, gossip uses the loopback address, even if the other ports are open to the network. */
+async function openSocket(
+  config: AgentConfig,
+  { keyring }: GossipKeyring,
+  observer: Observer,
+): Promise<GossipSocket> {
+  const { host, port } = parseAddress(config.bindAddr) ?? { host: "127.0.0.1", port: 0 };
+  const isNarrowed = keyring.isEmpty && !isLoopback(host);
+  if (isNarrowed) {
+    observer.log("warn", "gossip.on-loopback", {
+      reason:
+        "without --gossip-key, gossip is not encrypted and accepts only servers of this machine",
+    });
+  }
+  const boundHost = isNarrowed ? (host.includes(":") ? "::1" : "127.0.0.1") : host;
+  return GossipSocket.open({ host: boundHost, port, keyring, observer });
+}
+
+/** The gossip address for others: the configured one, else the bound one, else an address of this machine. */
+async function advertised(config: AgentConfig, bound: Address): Promise<Address> {
+  const said = parseAddress(config.advertiseGossipAddr);
+  if (said !== undefined) {
+    const [ip] = await resolveHost(said.host).catch(() => []);
+    if (ip !== undefined) return { ip, port: said.port };
+    const sentence = `--advertise-gossip-addr ${config.advertiseGossipAddr}: the name of the host cannot be resolved`;
+    throw new ProglogError("CONFIGURATION", sentence);
+  }
+  if (bound.ip.some((byte) => byte !== 0)) return bound;
+  const family = bound.ip.length === 4 ? "IPv4" : "IPv6";
+  const own = Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .filter((address) => !address.internal && !address.address.startsWith("fe80"));
+  const found = own.find((address) => address.family === family) ?? own[0];
+  const [ip] = found === undefined ? [] : await resolveHost(found.address);
+  if (ip !== undefined) return { ip, port: bound.port };
+  const sentence =
+    "this machine has no address that other servers can reach: set --advertise-gossip-addr";
+  throw new ProglogError("CONFIGURATION", sentence);
+}
+
+function tagsOf(config: AgentConfig, facts: ServerFacts): Tags {
+  const { advertiseExternalAddr } = config;
+  return {
+    [TAG.role]: REPLICA_ROLE,
+    [TAG.replicaId]: String(facts.replicaId),
+    [TAG.rpcAddress]: facts.rpcAddress,
+    ...(facts.httpAddress === "" ? {} : { [TAG.httpAddress]: facts.httpAddress }),
+    ...(advertiseExternalAddr === "" ? {} : { [TAG.externalAddress]: advertiseExternalAddr }),
+    ...(facts.kafkaAddress === undefined ? {} : { [TAG.kafkaAddress]: facts.kafkaAddress }),
+    ...(config.bootstrapExpect === 0 ? {} : { [TAG.expect]: String(config.bootstrapExpect) }),
+    ...(config.fsync === "always" ? {} : { [TAG.fsync]: config.fsync }),
+  };
+}
+
+async function listenForTools(
+  config: AgentConfig,
+  parts: Pick<IpcServerOptions, "membership" | "leave" | "log">,
+): Promise<IpcServer | undefined> {
+  const at = parseAddress(config.serfRpcAddr);
+  if (at === undefined) return undefined;
+  const listening = IpcServer.listen({ ...at, authKey: config.serfRpcAuth, ...parts });
+  const server = await explainTakenAddress("serfRpcAddr", listening);
+  parts.log.log("info", "gossip.serf-rpc", { address: formatAddress(at.host, server.port) });
+  return server;
+}

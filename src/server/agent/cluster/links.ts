@@ -1,0 +1,292 @@
+import type { Socket } from "node:net";
+import { connect } from "node:tls";
+import type { TLSSocket } from "node:tls";
+import { FEATURE_LEVEL_MAX, membersOf, NO_MEMBERS, onAbort, ProglogError } from "#base";
+import type { ConfigurationMember, Observer } from "#base";
+import { logWire } from "#storage/log";
+import type { DataDirectory } from "#storage/log";
+import type { OlderServer, Replica } from "#cluster/replica";
+import {
+  dialPlain,
+  PEER_SERVER_NAME,
+  PeerCalls,
+  PeerLinks,
+  PeerListener,
+  RAFT_ALPN,
+} from "#cluster/transport";
+import type {
+  Hello,
+  HelloAnswer,
+  PeerDial,
+  PeerIdentity,
+  PeerMessage,
+  PeerRole,
+  Protocol,
+  Refused,
+} from "#cluster/transport";
+import type { AgentPorts, PeerSecurity } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+import type { PeerAddresses } from "./peer-addresses.ts";
+
+interface LinksOptions {
+  readonly directory: DataDirectory;
+  readonly log: string;
+  readonly security: PeerSecurity;
+  readonly addresses: PeerAddresses;
+  readonly observer: Observer;
+  /** Called if the disk failed, or if the leader sends an entry that this version does not know. */
+  readonly onFailure: (error: ProglogError) => void;
+  readonly ports?: AgentPorts | undefined;
+}
+
+/** Decides about other servers from what they say in their hello and its answer. */
+interface LinksHandler {
+  /** Another server has accepted our hello, or rejected it with a reason. */
+  answered(member: ConfigurationMember, answer: HelloAnswer): void;
+  /** Runs `join`, unless this server has promised to take part in another cluster. Resolves to false then. */
+  readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
+  /** The reason to reject a hello; undefined to accept it. */
+  refuses(hello: Hello): Refused | undefined;
+}
+
+/**
+ * The connections to and from other servers: authentication, and delivery of their messages.
+ *
+ * A server without a cluster joins one with the first message of its leader. A leader sends messages only to servers
+ * that a committed entry has added. The id of the cluster is durable before the message is processed.
+ */
+export class Links implements AsyncDisposable {
+  /** Calls to and from other servers. */
+  readonly calls: PeerCalls;
+  /** The connections that this server opens. */
+  readonly links: PeerLinks;
+  readonly #options: LinksOptions;
+  readonly #directory: DataDirectory;
+  readonly #listener: PeerListener;
+  #replica: Replica | undefined;
+  #handler: LinksHandler | undefined;
+  #joining: Promise<void> | undefined;
+  /** The feature level that each server has named last. */
+  readonly #levels = new Map<number, number>();
+
+  constructor(options: LinksOptions) {
+    this.#options = options;
+    this.#directory = options.directory;
+    const { log, observer, addresses, security } = options;
+    const identity = (): PeerIdentity => this.#identity();
+    const { clock, random, dial = peerDial(security) } = options.ports ?? {};
+    const shared = { identity, log, wire: logWire, observer, clock };
+    this.links = new PeerLinks({
+      ...shared,
+      resolve: (member) => addresses.addressOf(member),
+      dial,
+      random,
+      onUnreachable: ({ replicaId }) => this.#replica?.unreachable(replicaId),
+      onAnswer: (member, answer) => {
+        if (answer.kind === "welcome") this.#noteLevel(answer.from);
+        this.#handler?.answered(member, answer);
+      },
+    });
+    this.calls = new PeerCalls({ links: this.links, identity, log, clock, random, observer });
+    this.#listener = new PeerListener({
+      ...shared,
+      members: () =>
+        this.#replica === undefined ? [] : membersOf(this.#replica.status.configuration),
+      identify: (socket) => this.#identify(socket),
+      refuses: (hello) => this.#tooOld(hello) ?? this.#handler?.refuses(hello),
+      // A server that connects to us needs our answers, and can be reached now.
+      onHello: ({ from }) => {
+        this.#noteLevel(from);
+        const { name, replicaId } = from;
+        this.links.learn({ name, replicaId });
+        this.links.heard(replicaId);
+      },
+      handle: (message, hello) => this.#receive(message, hello),
+      onFailure: (hello, error) => this.#receiveFailed(hello, error),
+    });
+  }
+
+  /** The protocol for the RPC port. */
+  get protocol(): Protocol {
+    return this.#listener.protocol;
+  }
+
+  /** The members that have not said yet that their version supports a feature level. */
+  below(level: number): readonly OlderServer[] {
+    const { replicaId: own } = this.#directory.meta;
+    return membersOf(this.#replica?.status.configuration ?? NO_MEMBERS)
+      .filter(({ replicaId }) => replicaId !== own)
+      .filter(({ replicaId }) => (this.#levels.get(replicaId) ?? 0) < level)
+      .map(({ name, replicaId }) => ({ name, hasAnswered: this.#levels.has(replicaId) }));
+  }
+
+  /** Closes the connections that a replica has opened to this server. */
+  cut(replicaId: number): void {
+    this.#listener.cut(({ from }) => from.replicaId === replicaId);
+  }
+
+  /** Delivers messages to the replica from now on. */
+  begin(replica: Replica, handler: LinksHandler): void {
+    this.#replica = replica;
+    this.#handler = handler;
+    replica.onChange(() => this.#listener.membersChanged());
+  }
+
+  /** Stores the cluster id. Must resolve before a message of that cluster is processed. */
+  join(clusterId: string): Promise<void> {
+    this.#joining ??= this.#join(clusterId);
+    return this.#joining;
+  }
+
+  async close(): Promise<void> {
+    this.calls.close();
+    await Promise.all([this.links.close(), this.#listener.close()]);
+    await this.#joining?.catch(() => undefined);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  #identity(): PeerIdentity {
+    const { clusterName, clusterId, name, replicaId } = this.#directory.meta;
+    const { damaged = false, commitIndex: committedIndex = 0 } = this.#replica?.status ?? {};
+    const featureLevelMax = FEATURE_LEVEL_MAX;
+    const ids = { clusterName, clusterId, name, replicaId };
+    return { ...ids, featureLevelMax, damaged, committedIndex };
+  }
+
+  #noteLevel({ replicaId, featureLevelMax }: PeerIdentity): void {
+    if (this.#levels.size >= limits.peerConnectionsMax) this.#levels.clear();
+    this.#levels.set(replicaId, featureLevelMax);
+  }
+
+  /** An older version cannot read this log. It would stop at the first entry that it does not know. */
+  #tooOld({ from }: Hello): Refused | undefined {
+    const level = this.#replica?.featureLevel ?? 0;
+    if (from.featureLevelMax >= level) return undefined;
+    const text = `the log has feature level ${level}, and your version supports ${from.featureLevelMax}: upgrade proglog`;
+    return { refusal: "featureLevel", text };
+  }
+
+  #identify(socket: Socket): PeerRole {
+    const { security } = this.#options;
+    if (security.rejectsPeers) return { kind: "refused", reason: PEERS_REJECTED };
+    if (security.context === undefined) return { kind: "anyPeer" };
+    const peer = security.peerOf(socket);
+    if (peer === "any") return { kind: "anyPeer" };
+    if (peer !== undefined) return { kind: "peer", name: peer.name };
+    return {
+      kind: "refused",
+      reason: "its certificate does not identify a server of this cluster",
+    };
+  }
+
+  #receive(message: PeerMessage, hello: Hello): void | Promise<void> {
+    if (message.kind === "call" || message.kind === "reply") {
+      this.calls.receive(message, hello);
+      return;
+    }
+    if (this.#directory.meta.clusterId !== "") {
+      this.#replica?.receive(message);
+      return;
+    }
+    const whenFree = this.#handler?.whenFree;
+    if (whenFree === undefined || !isFromLeader(message)) return;
+    const { clusterId } = hello.from;
+    return whenFree(() => this.join(clusterId)).then(
+      () => {
+        // Leaders of two clusters may send messages at the same time: this server joins the first one.
+        if (this.#directory.meta.clusterId === clusterId) this.#replica?.receive(message);
+      },
+      (error: unknown) => this.#options.onFailure(ProglogError.from(error, "STORAGE_FAILED")),
+    );
+  }
+
+  async #join(clusterId: string): Promise<void> {
+    await this.#directory.joinCluster(clusterId);
+    // These connections were opened without a cluster, and servers do not send log messages on them.
+    this.links.renewLearned();
+    // Connections from servers of other clusters were accepted while this server had none.
+    this.#listener.cut(({ from }) => from.clusterId !== "" && from.clusterId !== clusterId);
+    this.#options.observer.log("info", "cluster.joined", { cluster_id: clusterId });
+  }
+
+  /** An entry of the leader that this version does not know must not be skipped, so the server stops. */
+  #receiveFailed(hello: Hello | undefined, error: ProglogError): void {
+    if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;
+    if (this.#replica?.status.leader === hello.from.replicaId) this.#options.onFailure(error);
+  }
+}
+
+function isFromLeader(message: PeerMessage): boolean {
+  if (message.kind !== "raft") return false;
+  const { kind } = message.message;
+  return kind === "appendEntries" || kind === "heartbeat" || kind === "installSnapshot";
+}
+
+/** Reason for rejecting all servers with an access list but without TLS. */
+const PEERS_REJECTED = "an access list without TLS cannot identify other servers";
+
+/**
+ * Opens connections to other servers. With TLS, the certificate of the other server must have its name. The current
+ * certificates are used for each connection.
+ */
+function peerDial(security: PeerSecurity): PeerDial {
+  if (security.rejectsPeers) return () => Promise.reject(new Error(PEERS_REJECTED));
+  return security.context === undefined ? dialPlain : secureDial(security);
+}
+
+function secureDial(security: PeerSecurity): PeerDial {
+  return ({ host, port }, { name, signal }) =>
+    new Promise((resolve, reject) => {
+      const context = security.dialContext;
+      if (context?.ca === undefined) {
+        reject(
+          new Error(
+            "other servers cannot be authenticated without --peer-tls-ca-file or --server-tls-ca-file",
+          ),
+        );
+        return;
+      }
+      const socket = connect({
+        ...context,
+        host,
+        port,
+        // Not a host name: it selects the certificate for servers. The name in it is checked below.
+        servername: PEER_SERVER_NAME,
+        checkServerIdentity: () => undefined,
+        ALPNProtocols: [RAFT_ALPN],
+        minVersion: "TLSv1.3",
+      });
+      socket.setNoDelay(true);
+      const release = onAbort(signal, () => socket.destroy(signal.reason as Error));
+      socket.once("error", reject);
+      socket.once("close", () =>
+        reject(new Error("the connection was closed during the TLS handshake")),
+      );
+      socket.once("secureConnect", () => {
+        release();
+        const reason = whyNotTrusted(socket, name, security);
+        if (reason === undefined) {
+          socket.off("error", reject);
+          resolve(socket);
+        } else socket.destroy(new Error(reason));
+      });
+    });
+}
+
+function whyNotTrusted(
+  socket: TLSSocket,
+  name: string,
+  security: PeerSecurity,
+): string | undefined {
+  if (socket.alpnProtocol !== RAFT_ALPN)
+    return "the other end does not support connections between servers";
+  const found = security.peerOf(socket);
+  if (found === undefined) {
+    return `its certificate does not identify a server of this cluster: ${security.remedyFor(name)}`;
+  }
+  if (found === "any" || found.name === name) return undefined;
+  return `its certificate is that of ${found.name}`;
+}

@@ -1,0 +1,146 @@
+import { membersOf, ProglogError, systemClock } from "#base";
+import type { Clock } from "#base";
+import type { Replica } from "#cluster/replica";
+import * as limits from "../limits.ts";
+
+const NOT_JOINED = "the server has not joined a cluster yet";
+const NO_LEADER = "no leader is known";
+const CATCHING_UP = "the server is catching up with the leader";
+
+type WatchedReplica = Pick<
+  Replica,
+  "replicaId" | "status" | "isLeading" | "onChange" | "readBarrier"
+>;
+
+/**
+ * Decides whether this server is ready, and whether it answers reads.
+ *
+ * It is ready if it is a member, knows the leader, and has what that leader has committed. Heartbeats do not carry the
+ * leader's commit index, so a follower finds its lag with one read barrier after another.
+ *
+ * A server that is not ready still answers reads during an election, and a voter does so without a majority. It refuses
+ * them if it has no cluster, has not caught up since its start, or is behind its leader.
+ *
+ * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
+ */
+export class ClusterReadiness {
+  /** Ends the reads that wait for new records, so that their clients continue with another server. */
+  dismissReads: (error: ProglogError) => void = () => undefined;
+  readonly #replica: WatchedReplica;
+  readonly #clock: Clock;
+  readonly #ended = new AbortController();
+  readonly #unsubscribe: () => void;
+  readonly #onChange: (reason: string | undefined) => void;
+  #refusal: string | undefined;
+  /** A barrier has passed in time since the last time without a leader. */
+  #isCaughtUp = false;
+  /** The last barrier that the leader confirmed has not passed in time, or there was none yet. */
+  #isBehind = true;
+  #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
+  #leaderlessMs = 0;
+  #cancelTick: (() => void) | undefined;
+
+  /** `onChange` gets the reason why the server is not ready, or undefined; at once and after each change. */
+  constructor(
+    replica: WatchedReplica,
+    onChange: (reason: string | undefined) => void,
+    clock: Clock = systemClock,
+  ) {
+    this.#replica = replica;
+    this.#onChange = onChange;
+    this.#clock = clock;
+    this.#unsubscribe = replica.onChange(() => this.#changed());
+    this.#changed();
+  }
+
+  /** Why this server answers no reads of records, offsets and topics now; undefined if it answers them. */
+  get readRefusal(): ProglogError | undefined {
+    if (this.#refusal === undefined) return undefined;
+    // With `notAppended`, the clients of all releases avoid this server for a while.
+    return new ProglogError("UNAVAILABLE", `${this.#refusal}: read from another server`, {
+      notAppended: true,
+    });
+  }
+
+  close(): void {
+    this.#ended.abort();
+    this.#cancelTick?.();
+    this.#unsubscribe();
+  }
+
+  #changed(): void {
+    if (this.#update() === CATCHING_UP) void this.#passBarrier();
+  }
+
+  /** Returns the reason why the server is not ready. */
+  #update(): string | undefined {
+    if (this.#ended.signal.aborted) return undefined;
+    const { configuration, leader } = this.#replica.status;
+    const isOwn = ({ replicaId }: { replicaId: number }): boolean =>
+      replicaId === this.#replica.replicaId;
+    const members = membersOf(configuration);
+    const isMember = members.some(isOwn);
+    const isAlone = isMember && members.length === 1;
+    if (leader !== 0) this.#leaderlessMs = 0;
+    if (!isMember || leader === 0) this.#isCaughtUp = false;
+    if (isAlone) [this.#isCaughtUp, this.#isBehind] = [true, false];
+    else this.#cancelTick ??= this.#clock.after(limits.readinessTickMs, () => this.#tick());
+
+    let reason: string | undefined;
+    if (!isMember) reason = NOT_JOINED;
+    else if (!isAlone && leader === 0) reason = NO_LEADER;
+    else if (!this.#isCaughtUp) reason = CATCHING_UP;
+    // Without a majority, an operator needs the records that the remaining voters have.
+    const isLastResort =
+      this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);
+    const refuses = !isMember || (this.#isBehind && !isLastResort);
+    // A leader has all committed entries, but knows which they are only when one of its own is committed.
+    this.#refusal = refuses && !this.#replica.isLeading ? reason : undefined;
+    this.#onChange(reason);
+    return reason;
+  }
+
+  #tick(): void {
+    this.#cancelTick = undefined;
+    const { leader } = this.#replica.status;
+    const isLeader = leader === this.#replica.replicaId;
+    if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
+    const barrier = this.#barrier;
+    if (barrier?.isConfirmed === true) barrier.lagMs += limits.readinessTickMs;
+    if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
+      [this.#isCaughtUp, this.#isBehind] = [false, true];
+    }
+    const reason = this.#update();
+    if (reason === CATCHING_UP || (reason === undefined && !isLeader)) void this.#passBarrier();
+    // Also at later ticks, because streams that were reading old records reach the end later.
+    const refusal = this.readRefusal;
+    if (refusal !== undefined) this.dismissReads(refusal);
+    else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
+      const message =
+        "this server knows no leader: read from another one, which may have newer records";
+      this.dismissReads(new ProglogError("NOT_LEADER", message));
+    }
+  }
+
+  /** A linearizable read waits for exactly the entries that this server lacks. */
+  async #passBarrier(): Promise<void> {
+    const { leader } = this.#replica.status;
+    // A question to a former leader is repeated only after an election timeout.
+    if (this.#barrier?.isConfirmed === true || this.#barrier?.leader === leader) return;
+    const barrier = { leader, isConfirmed: false, lagMs: 0 };
+    this.#barrier = barrier;
+    try {
+      await this.#replica.readBarrier(this.#ended.signal, () => (barrier.isConfirmed = true));
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return;
+    } finally {
+      if (this.#barrier === barrier) this.#barrier = undefined;
+    }
+    // The present barrier decides.
+    if (this.#barrier !== undefined) return;
+    // After a long wait, the leader is ahead again by what it has committed meanwhile.
+    if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
+    this.#changed();
+  }
+}

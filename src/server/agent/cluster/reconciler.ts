@@ -1,0 +1,142 @@
+import { membersOf, ProglogError, systemClock } from "#base";
+import type { Clock, ConfigurationMember, Observer } from "#base";
+import { candidates, nextStep } from "#cluster/membership";
+import type { ReconcileStep } from "#cluster/membership";
+import type { Replica } from "#cluster/replica";
+import type { HelloAnswer } from "#cluster/transport";
+import type { MembersSeen } from "../dependencies.ts";
+import * as limits from "../limits.ts";
+import { replicasSeen } from "./gossip-tags.ts";
+import type { Links } from "./links.ts";
+
+export interface ReconcilerDeps {
+  readonly replica: Replica;
+  readonly membership: MembersSeen;
+  readonly links: Links;
+  readonly observer: Observer;
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * On the leader, adds new servers to the cluster that gossip has found, and makes them voters when they have caught up.
+ * Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
+ */
+export class Reconciler implements AsyncDisposable {
+  readonly #deps: ReconcilerDeps;
+  readonly #clock: Clock;
+  /** Servers that have accepted our connection and had no cluster then. */
+  readonly #new = new Set<number>();
+  readonly #unsubscribe: readonly (() => void)[];
+  #running: Promise<void> | undefined;
+  #cancelTimer: (() => void) | undefined;
+  #isClosed = false;
+  /** Why a server was not added, by its replica id. Logged again only if the reason changes. */
+  readonly #rejections = new Map<number, string>();
+
+  constructor(deps: ReconcilerDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    const look = (): void => this.look();
+    this.#unsubscribe = [deps.membership.subscribe(look), deps.replica.onChange(look)];
+    this.look();
+  }
+
+  /** A server has accepted or rejected our hello. */
+  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
+    const isNew = answer.kind === "welcome" && answer.from.clusterId === "";
+    if (!isNew) this.#new.delete(replicaId);
+    else if (!this.#new.has(replicaId)) {
+      this.#new.add(replicaId);
+      this.look();
+    }
+  }
+
+  /** Checks soon whether a server can be added or promoted. */
+  look(): void {
+    if (this.#isClosed || this.#running !== undefined || !this.#deps.replica.isLeading) return;
+    this.#cancelTimer?.();
+    this.#running = this.#run().finally(() => {
+      this.#running = undefined;
+      // Check again as long as there are servers that are not voters.
+      if (this.#isClosed || !this.#deps.replica.isLeading || !this.#hasNonVoters()) return;
+      this.#cancelTimer = this.#clock.after(limits.reconcileIntervalMs, () => this.look());
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cancelTimer?.();
+    for (const unsubscribe of this.#unsubscribe) unsubscribe();
+    await this.#running;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  get #seen(): readonly ConfigurationMember[] {
+    return replicasSeen(this.#deps.membership);
+  }
+
+  #hasNonVoters(): boolean {
+    const { configuration } = this.#deps.replica.status;
+    const voters = new Set(configuration.voters.map(({ replicaId }) => replicaId));
+    const isVoter = ({ replicaId }: ConfigurationMember): boolean => voters.has(replicaId);
+    return [...membersOf(configuration), ...this.#seen].some((member) => !isVoter(member));
+  }
+
+  async #run(): Promise<void> {
+    // Leave the event handler that called this.
+    await Promise.resolve();
+    const refused = new Set<number>();
+    for (;;) {
+      const { replica, links } = this.#deps;
+      if (this.#isClosed || !replica.isLeading) return;
+      const { configuration } = replica.status;
+      const seen = this.#seen;
+      this.#forgetRejections([...membersOf(configuration), ...seen]);
+      for (const candidate of candidates(configuration, seen)) links.links.learn(candidate);
+      const step = nextStep({
+        configuration,
+        seen,
+        isNew: ({ replicaId }) =>
+          !refused.has(replicaId) && this.#new.has(replicaId) && links.links.isOpen(replicaId),
+        isCaughtUp: ({ replicaId }) =>
+          !refused.has(replicaId) &&
+          replica.members.keepsPace(replicaId) &&
+          replica.members.silentMs(replicaId) < limits.promotedSilentMs,
+      });
+      if (step === undefined) return;
+      // A server that cannot be added must not block the others. It is tried again in the next round.
+      if (!(await this.#do(step))) refused.add(step.member.replicaId);
+    }
+  }
+
+  #forgetRejections(present: readonly ConfigurationMember[]): void {
+    const ids = new Set(present.map(({ replicaId }) => replicaId));
+    for (const id of this.#rejections.keys()) if (!ids.has(id)) this.#rejections.delete(id);
+  }
+
+  /** Resolves to whether the step succeeded. A failed one is tried again later. */
+  async #do({ kind, member }: ReconcileStep): Promise<boolean> {
+    const { replica, observer } = this.#deps;
+    const { name, replicaId } = member;
+    try {
+      if (kind === "addLearner") await replica.members.addLearner(member);
+      else await replica.members.promote(replicaId);
+      observer.log("info", kind === "promote" ? "replica.votes" : "replica.added", {
+        replica: name,
+        replica_id: replicaId,
+      });
+      this.#rejections.delete(replicaId);
+      return true;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (error.message !== this.#rejections.get(replicaId)) {
+        this.#rejections.set(replicaId, error.message);
+        observer.log("warn", "replica.not-let-in", { replica: name, reason: error.message });
+      }
+      return false;
+    }
+  }
+}

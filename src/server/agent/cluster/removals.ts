@@ -1,0 +1,174 @@
+import { Deferred, membersOf, ProglogError, sleep } from "#base";
+import type { Clock, ConfigurationMember } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { Hello, HelloAnswer, Refused } from "#cluster/transport";
+import * as limits from "../limits.ts";
+
+const REMOVED = "this server was removed from its cluster";
+const OLD_DISK = "this server lacks what its cluster has committed since it was alone";
+
+export interface RemovalsDeps {
+  readonly replica: Replica;
+  /** Closes the connections that a replica has opened to this server. */
+  readonly cut: (replicaId: number) => void;
+  /** This server was removed. */
+  readonly onRemoved: (error: ProglogError) => void;
+}
+
+/**
+ * Tells removed servers that they were removed, and detects it if this server is one of them.
+ *
+ * Replica ids are never reused, and a server gets the cluster id only after the entry that adds it is committed. So a
+ * server with the cluster id that is not in the configuration was removed. Only a leader may decide this, after a
+ * majority has confirmed its leadership, because an earlier leader may not know the newest members.
+ */
+export class Removals {
+  readonly #deps: RemovalsDeps;
+  readonly #removed = new Set<number>();
+  readonly #asking = new Set<number>();
+  /** Servers outside the configuration whose connections were accepted while another server led. */
+  readonly #unchecked = new Set<number>();
+  #members: ReadonlySet<number>;
+  #isReported = false;
+
+  constructor(deps: RemovalsDeps) {
+    this.#deps = deps;
+    this.#members = this.#present();
+    deps.replica.onChange(() => {
+      this.#membersChanged();
+      if (deps.replica.isLeading) this.#cutUnchecked();
+    });
+  }
+
+  /** Why a hello is rejected; undefined if it is accepted. */
+  refuses({ from }: Hello): Refused | undefined {
+    const { clusterId, replicaId, name } = from;
+    // The id can be in #removed although it is a member, if another server used it before it was added.
+    if (clusterId === "" || this.#members.has(replicaId)) return undefined;
+    if (this.#removed.has(replicaId)) {
+      return { refusal: "removed", text: `${name} was removed from the cluster` };
+    }
+    if (!this.#deps.replica.isLeading) {
+      remember(this.#unchecked, replicaId);
+      return undefined;
+    }
+    if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
+    else void this.#ask(replicaId);
+    return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
+  }
+
+  /** Another server has answered our hello. */
+  answered({ replicaId }: ConfigurationMember, answer: HelloAnswer): void {
+    const isTold = answer.kind === "refused" && answer.refusal === "removed";
+    if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
+  }
+
+  /** A leader has all committed entries. An only voter without them has an old copy of its disk, and no other voter notices. */
+  #isOldDisk(committedIndex: number): boolean {
+    const { configuration, lastIndex } = this.#deps.replica.status;
+    const { voters, votersOutgoing } = configuration;
+    return voters.length === 1 && votersOutgoing.length === 0 && committedIndex > lastIndex;
+  }
+
+  /**
+   * Whether this server is the leader, or is in contact with a leader other than `replicaId`. Then it is a member, and a
+   * server that says otherwise has older data, for example because its disk was reset to an earlier state.
+   */
+  #isMemberDespite(replicaId: number): boolean {
+    const { replica } = this.#deps;
+    const { leader } = replica.status;
+    if (leader === 0 || leader === replicaId) return false;
+    return replica.isLeading || replica.members.silentMs(leader) < limits.promotedSilentMs;
+  }
+
+  async #ask(replicaId: number): Promise<void> {
+    if (this.#asking.has(replicaId)) return;
+    this.#asking.add(replicaId);
+    try {
+      await this.#deps.replica.readBarrier();
+      if (!this.#deps.replica.isLeading || this.#members.has(replicaId)) return;
+      remember(this.#removed, replicaId);
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    } finally {
+      this.#asking.delete(replicaId);
+    }
+  }
+
+  /** Only a hello is checked, so these servers must connect again. */
+  #cutUnchecked(): void {
+    for (const replicaId of this.#unchecked) {
+      this.#unchecked.delete(replicaId);
+      if (!this.#members.has(replicaId)) this.#deps.cut(replicaId);
+    }
+  }
+
+  #present(): ReadonlySet<number> {
+    const { configuration } = this.#deps.replica.status;
+    return new Set(membersOf(configuration).map(({ replicaId }) => replicaId));
+  }
+
+  #membersChanged(): void {
+    const before = this.#members;
+    this.#members = this.#present();
+    for (const replicaId of before) {
+      if (this.#members.has(replicaId)) continue;
+      if (replicaId === this.#deps.replica.replicaId) this.#reportOwnRemoval(REMOVED);
+      // The removed server must connect again, and then gets the reason.
+      else this.#deps.cut(replicaId);
+    }
+  }
+
+  #reportOwnRemoval(reason: string): void {
+    if (this.#isReported) return;
+    this.#isReported = true;
+    const text =
+      `${reason}, and cannot rejoin with this data: ` +
+      "to add it as a new server, empty its data directory";
+    this.#deps.onRemoved(new ProglogError("REMOVED", text));
+  }
+}
+
+/** Adds an id, and drops the oldest one above the limit. */
+function remember(ids: Set<number>, replicaId: number): void {
+  ids.add(replicaId);
+  const [oldest] = ids;
+  if (ids.size > limits.peersLearnedMax && oldest !== undefined) ids.delete(oldest);
+}
+
+/**
+ * The answer to an operator who removes the server that receives the command. This server forwards the command to the
+ * leader, and is disconnected before the answer arrives. Instead it learns that it was removed, and answers before it ends.
+ */
+export class OwnRemoval {
+  readonly #clock: Clock;
+  readonly #told = new Deferred<void>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Resolves to the answer of the leader, or to `done` when this server learns of its removal. */
+  async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
+    const told = this.#told.promise.then(() => done);
+    try {
+      return await Promise.race([answer, told]);
+    } catch (error) {
+      const { code, notAppended } = ProglogError.from(error);
+      if (code !== "UNAVAILABLE" || notAppended) throw error;
+      return await Promise.race([told, this.#neverTold(error)]);
+    }
+  }
+
+  /** This server was removed. */
+  told(): void {
+    this.#told.resolve();
+  }
+
+  async #neverTold(cause: unknown): Promise<never> {
+    const { code, message } = ProglogError.from(cause);
+    const text = `${message}. The server may have been removed before it could answer: check with another server`;
+    await sleep(this.#clock, limits.ownRemovalToldMsMax);
+    throw new ProglogError(code, text, { cause });
+  }
+}

@@ -1,0 +1,54 @@
+import { ProglogError } from "#base";
+import type { Observer } from "#base";
+import type { Replica, RetentionRule } from "#cluster/replica";
+
+/**
+ * Applies the retention settings to a new log. After that, the retention is stored in the log, is the same on all servers,
+ * and is changed by `proglog cluster set`. For an existing log, different settings only cause a warning.
+ */
+export async function seedRetention(
+  replica: Replica,
+  wanted: RetentionRule,
+  observer: Observer,
+): Promise<void> {
+  const { retentionBytes, retentionMs } = wanted;
+  if (retentionBytes === 0 && retentionMs === 0) return;
+  const rule = { retentionBytes, retentionMs };
+  if (!isNew(replica)) {
+    warnIfDifferent(replica.retention, rule, observer);
+    return;
+  }
+  if (replica.isLeading) {
+    await replica.setRetention(rule);
+    return;
+  }
+  const stop = replica.onChange(() => {
+    if (!replica.isLeading) return;
+    stop();
+    // An earlier leader may have crashed before it could set the retention.
+    if (!isNew(replica)) {
+      warnIfDifferent(replica.retention, rule, observer);
+      return;
+    }
+    replica.setRetention(rule).catch((caught: unknown) => {
+      const { code, message } = ProglogError.from(caught);
+      observer.log("warn", "retention.not-set", { code, reason: message });
+    });
+  });
+}
+
+/** The log has at most the first entry of its first leader. */
+function isNew({ status }: Replica): boolean {
+  return status.lastIndex <= 1;
+}
+
+function warnIfDifferent(present: RetentionRule, wanted: RetentionRule, observer: Observer): void {
+  const { retentionBytes, retentionMs } = present;
+  if (retentionBytes === wanted.retentionBytes && retentionMs === wanted.retentionMs) return;
+  observer.log("warn", "retention.settings-ignored", {
+    retention_bytes: retentionBytes,
+    retention_ms: retentionMs,
+    reason:
+      "the settings apply to new logs only, and the topic default keeps its retention: to change it, use proglog cluster set",
+  });
+}

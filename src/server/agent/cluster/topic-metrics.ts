@@ -1,0 +1,63 @@
+import type { Labels, Observer } from "#base";
+import type { Partition, TopicTable } from "#storage/log";
+import * as limits from "../limits.ts";
+
+interface Shown {
+  readonly labels: Labels;
+  readonly partition: Partition;
+}
+
+/**
+ * Metrics of topics. There may be 100,000 topics, so only the oldest partitions have metrics of
+ * their own. This choice is stable, and topics that are made by hand are usually older than those
+ * that a program makes for each of its customers.
+ */
+export class TopicMetrics {
+  readonly #topics: () => TopicTable;
+  readonly #observer: Observer;
+  #shown: ReadonlyMap<string, Shown> = new Map();
+
+  constructor(topics: () => TopicTable, observer: Observer) {
+    this.#topics = topics;
+    this.#observer = observer;
+  }
+
+  /** Updates the gauges. */
+  collect(): void {
+    const topics = this.#topics();
+    this.#observer.gauge("topics", topics.size);
+    this.#observer.gauge("topic_partitions", topics.partitionCount);
+    const shown = new Map<string, Shown>();
+    for (const partition of oldestPartitions(topics)) {
+      const { topic, partition: number } = partition;
+      const name = `${topic.name}/${number}`;
+      const labels = this.#shown.get(name)?.labels ?? {
+        topic: topic.name,
+        partition: String(number),
+      };
+      shown.set(name, { labels, partition });
+    }
+    // Those that are gone come first, because the number of series is limited.
+    for (const [name, { labels }] of this.#shown) if (!shown.has(name)) this.#show({ labels });
+    for (const each of shown.values()) this.#show(each);
+    this.#shown = shown;
+  }
+
+  /** Without a partition, removes its metrics. */
+  #show({ labels, partition }: { labels: Labels; partition?: Partition }): void {
+    const bytes = partition?.sizeBytes;
+    this.#observer.gauge("topic_lowest_offset", partition?.lowestOffset, labels);
+    this.#observer.gauge("topic_next_offset", partition?.nextOffset, labels);
+    this.#observer.gauge("topic_bytes", bytes, labels);
+  }
+}
+
+function* oldestPartitions({ all }: TopicTable): Generator<Partition> {
+  let count = 0;
+  for (const topic of all) {
+    for (const partition of topic.partitions) {
+      if (count++ === limits.metricSeriesMax) return;
+      yield partition;
+    }
+  }
+}

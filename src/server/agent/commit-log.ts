@@ -1,0 +1,167 @@
+/** `agent.commitLog`: the topics in the shape that released programs use. The server uses `Topics`. */
+import { DEFAULT_TARGET, topicEpochOf } from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  ProducerIdentity,
+  ReclaimStatus,
+  RecordInput,
+  ServersInfo,
+  TargetedBatch,
+  TopicPartition,
+} from "#base";
+import { findPartition } from "#server/service";
+import type { ListedTopic, PartitionReader, Topics } from "#server/service";
+
+type Reads = Pick<PartitionReader, "lowestOffset" | "highWatermark" | "offsetAtTime" | "onCommit">;
+type Calls = Pick<Topics, "append" | "appendBatch" | "createProducer" | "readBarrier" | "servers">;
+type CommittedTopic = Omit<ListedTopic, "partitionCount">;
+
+/** One partition, to append to and to read. */
+export interface CommitLog
+  extends Reads, Calls, Partial<Pick<Topics, "appendAll" | "reclaimStatus">> {
+  /** The topic's name. */
+  readonly name: string;
+  /** Later topics with the same name have a higher one; undefined for `default`. */
+  readonly topicEpoch?: number | undefined;
+  /** Another number after each erasure of records. Batches that were read before may have them. */
+  readonly erasures?: number;
+  /** Reads are empty from here on. It is below the high watermark while a transaction is open. */
+  readonly stableOffset?: number;
+  /**
+   * Whole batches from `offset` on: about `maxBytes`, but at least one. The first may begin before
+   * `offset`, and the arrays must not be modified. Aborted records and markers are batches without
+   * records. Rejects with `OFFSET_OUT_OF_RANGE` and `DATA_LOSS`.
+   */
+  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
+  /** The same from memory; undefined if the disk would have to be read. */
+  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
+  /**
+   * A partition of a topic besides `default`; undefined if this server does not know it, or not yet.
+   * The same object as long as the topic exists.
+   */
+  partition?(to: TopicPartition): CommitLog | undefined;
+  /** The committed topics besides `default`, in the order of their creation. */
+  topics?(): Iterable<CommittedTopic>;
+  /** One of them, by its `id`. */
+  topicWithId?(id: number): CommittedTopic | undefined;
+}
+
+/** The partition of `default`, with the members for other topics, which their partitions lack. */
+export type ClusterCommitLog = Required<Omit<CommitLog, "topicEpoch">>;
+
+class PartitionLog implements CommitLog {
+  readonly name: string;
+  readonly #topics: Topics;
+  readonly #reader: PartitionReader;
+
+  constructor(topics: Topics, reader: PartitionReader) {
+    this.name = reader.topic;
+    this.#topics = topics;
+    this.#reader = reader;
+  }
+
+  get topicEpoch(): number | undefined {
+    return topicEpochOf(this.#reader.topicId);
+  }
+
+  get lowestOffset(): number {
+    return this.#reader.lowestOffset;
+  }
+
+  get highWatermark(): number {
+    return this.#reader.highWatermark;
+  }
+
+  get stableOffset(): number {
+    return this.#reader.stableOffset;
+  }
+
+  get erasures(): number {
+    return this.#reader.erasures;
+  }
+
+  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
+    return this.#topics.append(record, this.#targeted(options));
+  }
+
+  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
+    return this.#topics.appendBatch(batch, this.#targeted(options));
+  }
+
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity> {
+    return this.#topics.createProducer(name, signal, origin);
+  }
+
+  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]> {
+    return this.#reader.read(offset, maxBytes, signal);
+  }
+
+  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined {
+    return this.#reader.readCached(offset, maxBytes);
+  }
+
+  readBarrier(signal?: AbortSignal): Promise<void> {
+    return this.#topics.readBarrier(signal);
+  }
+
+  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
+    return this.#reader.offsetAtTime(timestampMs, signal);
+  }
+
+  onCommit(listener: () => void): () => void {
+    return this.#reader.onCommit(listener);
+  }
+
+  servers(): ServersInfo {
+    return this.#topics.servers();
+  }
+
+  /** Only the log of `default` appends to the partition in the options. */
+  #targeted(options: AppendOptions): AppendOptions {
+    return this.topicEpoch === undefined ? options : { ...options, to: this.#reader };
+  }
+}
+
+export class AgentCommitLog extends PartitionLog implements ClusterCommitLog {
+  readonly #topics: Topics;
+  readonly #partitions = new WeakMap<PartitionReader, PartitionLog>();
+
+  constructor(topics: Topics) {
+    super(topics, findPartition(topics, DEFAULT_TARGET));
+    this.#topics = topics;
+  }
+
+  partition(to: TopicPartition): CommitLog | undefined {
+    const reader = this.#topics.partition(to);
+    if (reader === undefined || topicEpochOf(reader.topicId) === undefined) return undefined;
+    const log = this.#partitions.get(reader) ?? new PartitionLog(this.#topics, reader);
+    this.#partitions.set(reader, log);
+    return log;
+  }
+
+  topics(): Iterable<CommittedTopic> {
+    return this.#topics.listed.all;
+  }
+
+  topicWithId(id: number): CommittedTopic | undefined {
+    return this.#topics.listed.withId(id);
+  }
+
+  get reclaimStatus(): ReclaimStatus {
+    return this.#topics.reclaimStatus;
+  }
+
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: Parameters<Topics["appendAll"]>[1] = {},
+  ): Promise<readonly AppendedBatch[]> {
+    return this.#topics.appendAll(batches, options);
+  }
+}

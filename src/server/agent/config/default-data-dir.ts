@@ -1,0 +1,99 @@
+import * as fs from "node:fs";
+import { homedir, tmpdir } from "node:os";
+import * as path from "node:path";
+import { asMeant, misconfigured } from "#base";
+import type { Observer } from "#base";
+
+/** Files that every used data directory has. */
+const DATA_FILES = ["meta.json", "logs"] as const;
+const WRITABLE_BY_OTHERS = 0o022;
+
+/**
+ * The data directory of a server without `--data-dir`: `.proglog/data` in the home directory of the user.
+ *
+ * Version 0.1.0 used `proglog` in the temporary directory, which a reboot may empty. Data there is still used, if it
+ * belongs to this user, no other user may write to it, and the home directory has none. Nothing is moved or deleted.
+ * Throws `CONFIGURATION` if the user has no writable home directory.
+ */
+export function defaultDataDir(): string {
+  const durable = durableDataDir();
+  const former = formerDataDir();
+  const hasMoved = durable !== undefined && hasData(durable);
+  if (!hasMoved && hasData(former) && whyNotOurs(former) === undefined) return former;
+  if (durable !== undefined && canBeMade(durable)) return durable;
+  const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
+  throw misconfigured(
+    `there is no default data directory, because this user ${reason}: set --data-dir or PROGLOG_DATA_DIR`,
+  );
+}
+
+/**
+ * Logs a warning if a reboot may delete the data, if data in the former place is not used, or if the name of the
+ * directory has quotes, spaces or `~`, which version 0.1.0 did not remove from the setting.
+ */
+export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
+  if (asMeant(dataDir) !== dataDir || dataDir.startsWith("~")) {
+    const reason =
+      "the name of the directory has quotes, spaces or ~, probably by mistake. Stop the server and rename it";
+    observer.log("warn", "data.odd-name", { directory: dataDir, reason });
+  }
+  const durable = durableDataDir();
+  const former = formerDataDir();
+  const directory = path.resolve(dataDir);
+  if (directory === former) {
+    const better = durable === undefined ? "" : `${durable}, or to `;
+    const reason =
+      "the data is in the temporary directory, which a reboot may empty. Stop the server and move it to " +
+      `${better}the directory in --data-dir`;
+    observer.log("warn", "data.temporary", { directory, reason });
+  } else if (directory === durable && hasData(former)) {
+    const why = whyNotOurs(former) ?? `${durable} has data of its own`;
+    const reason = `the log in the former default directory is not used, because ${why}. To use it, set --data-dir`;
+    observer.log("warn", "data.other-ignored", { directory: former, reason });
+  }
+}
+
+/** Undefined for a user without a home directory. */
+function durableDataDir(): string | undefined {
+  try {
+    const home = homedir();
+    return path.isAbsolute(home) ? path.join(home, ".proglog", "data") : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function formerDataDir(): string {
+  return path.resolve(tmpdir(), "proglog");
+}
+
+function hasData(directory: string): boolean {
+  return DATA_FILES.some((name) => fs.existsSync(path.join(directory, name)));
+}
+
+/**
+ * Why the former directory may not be used; undefined if it may. All users can create files in the temporary directory,
+ * so the checks are stricter than for a directory that the operator has set.
+ */
+function whyNotOurs(directory: string): string | undefined {
+  const user = process.geteuid?.();
+  // On Windows each user has a temporary directory.
+  if (user === undefined) return undefined;
+  const found = fs.lstatSync(directory);
+  if (!found.isDirectory()) return "it is a link, not a directory";
+  if (found.uid !== user) return `it belongs to user ${found.uid}`;
+  if ((found.mode & WRITABLE_BY_OTHERS) !== 0) return "other users may write to it";
+  return undefined;
+}
+
+/** Whether this user can write to the directory, or create it. */
+function canBeMade(directory: string): boolean {
+  try {
+    fs.accessSync(directory, fs.constants.W_OK | fs.constants.X_OK);
+    return true;
+  } catch (error) {
+    const above = path.dirname(directory);
+    const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
+    return isMissing && above !== directory && canBeMade(above);
+  }
+}

@@ -1,0 +1,701 @@
+import { hostname } from "node:os";
+import { DEFAULT_PARTITIONS, ProglogError } from "#base";
+import type { LogLevel } from "#base";
+import * as limits from "../limits.ts";
+import { defaultDataDir } from "./default-data-dir.ts";
+import * as values from "./values.ts";
+import type { ValueSchema } from "./values.ts";
+
+/** The settings of an agent. `SETTINGS` describes each field. */
+export interface AgentConfig {
+  readonly dataDir: string;
+  /** Empty: the name in the data directory, or the host name for a new directory. */
+  readonly nodeName: string;
+  /** Empty: the name in the data directory, or `proglog` for a new directory. */
+  readonly clusterName: string;
+  readonly bindAddr: string;
+  /** 0: any free port. */
+  readonly rpcPort: number;
+  /** 0: no port for HTTP alone; `auto`: any free port. */
+  readonly httpPort: number | "auto";
+  /** 0: off; `auto`: any free port. */
+  readonly healthPort: number | "auto";
+  /** 0: off; `auto`: any free port. */
+  readonly externalPort: number | "auto";
+  /** 0: off; `auto`: any free port; `if-free`: 9092, or off if it is taken. */
+  readonly kafkaPort: number | "auto" | "if-free";
+  /** Create topics that Kafka's clients ask for. */
+  readonly kafkaCreateTopics: boolean;
+  /** The defaults of topics that Kafka's clients create. A retention of 0: no limit. */
+  readonly kafkaTopicPartitions: number;
+  readonly kafkaTopicRetentionMs: number;
+  readonly kafkaTopicRetentionBytes: number;
+  /** In milliseconds. */
+  readonly kafkaGroupDelay: number;
+  /** Empty: Kafka's clients need no password. */
+  readonly kafkaUsersFile: string;
+  /** Serve the console under `/console`. */
+  readonly console: boolean;
+  readonly httpAllowOrigin: readonly string[];
+  /** Host names in lower case, without port; `*` accepts all. */
+  readonly httpAllowHost: readonly string[];
+  readonly insecure: boolean;
+  /** PEM files for connections of clients: certificate, key, and the authorities that sign clients. Empty: none. */
+  readonly serverTlsCertFile: string;
+  readonly serverTlsKeyFile: string;
+  readonly serverTlsCaFile: string;
+  /** The same for connections between servers. */
+  readonly peerTlsCertFile: string;
+  readonly peerTlsKeyFile: string;
+  readonly peerTlsCaFile: string;
+  /** All servers may use the same certificate. */
+  readonly peerTlsShared: boolean;
+  /** Casbin files. Without a model, the built-in one applies; without a policy, there is no access list. */
+  readonly aclModelFile: string;
+  readonly aclPolicyFile: string;
+  readonly aclAudit: "denied" | "all";
+  readonly bootstrap: boolean;
+  /** 0: this server does not wait for others to create a cluster with them. */
+  readonly bootstrapExpect: number;
+  /** In milliseconds. 0: only an operator removes servers. */
+  readonly autopilotRemoveAfter: number;
+  /** Autopilot keeps at least this many voters. */
+  readonly autopilotVotersMin: number;
+  /** Empty: the address that the server listens on. */
+  readonly advertiseRpcAddr: string;
+  readonly advertiseHttpAddr: string;
+  /** Empty: the address that the server gossips on. */
+  readonly advertiseGossipAddr: string;
+  /** Empty: none. Required with `externalPort`. */
+  readonly advertiseExternalAddr: string;
+  /** Empty: the host of the address for gRPC. */
+  readonly advertiseKafkaAddr: string;
+  readonly startJoinAddrs: readonly string[];
+  /** In base64. The first key encrypts, all of them decrypt. Empty: plaintext, on loopback only. */
+  readonly gossipKey: readonly string[];
+  /** Empty: off. */
+  readonly serfRpcAddr: string;
+  /** Empty: no token is required. */
+  readonly serfRpcAuth: string;
+  readonly fsync: "always" | "relaxed";
+  readonly segmentBytes: number;
+  /** Of the topic `default`. 0: no limit, for both. */
+  readonly retentionBytes: number;
+  readonly retentionMs: number;
+  /** Of all topics together. 0: no limit. */
+  readonly retentionTotalBytes: number;
+  /** 0: off. */
+  readonly scrubBytesPerSecond: number;
+  /** 0: no limit. */
+  readonly catchUpBytesPerSecond: number;
+  /** In milliseconds. */
+  readonly compactionInterval: number;
+  /** 0: no limit. */
+  readonly compactionBytesPerSecond: number;
+  /** 0: no limit. */
+  readonly compactionExtraBytesPerHour: number;
+  readonly compactionKeyTableBytes: number;
+  /** `s3://bucket/prefix` or a directory. Empty: none. */
+  readonly archive: string;
+  /** In milliseconds, both. */
+  readonly archiveInterval: number;
+  readonly archiveRetention: number;
+  readonly archiveRestore: boolean;
+  /** Empty: as the variables of AWS say. */
+  readonly archiveEndpoint: string;
+  readonly archiveRegion: string;
+  readonly archiveCredentials: "env" | "aws";
+  /** `default`: as the bucket is set. */
+  readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
+  readonly archiveKmsKey: string;
+  readonly logLevel: LogLevel;
+  /** `auto`: text on a terminal, JSON elsewhere. */
+  readonly logFormat: "auto" | "json" | "text";
+  readonly accessLog: "off" | "errors" | "all";
+  /** Metrics and traces. */
+  readonly telemetry: boolean;
+  /** 0 to 1; `auto`: as `OTEL_TRACES_SAMPLER` says, or 0.01 without that variable. */
+  readonly traceSampling: number | "auto";
+  /** Empty: none. */
+  readonly debugTelemetry: string;
+}
+
+export type SettingName = keyof AgentConfig;
+
+export interface Setting<T> {
+  /** The value's placeholder in the help. Absent for a switch, which takes `true` or `false` or no value. */
+  readonly argument?: string;
+  readonly description: string;
+  readonly schema: ValueSchema<T>;
+  readonly fallback: () => T;
+  /** The default in words, for the help, where the value itself is not clear. */
+  readonly fallbackText?: string;
+  /** The value is the path of a file or a directory. */
+  readonly isPath?: boolean;
+  /** Messages must not contain the value. */
+  readonly isSecret?: boolean;
+  /** A limit beyond which records are deleted. 0 means no limit, and gets a warning. */
+  readonly isRetention?: boolean;
+  /**
+   * For a duration that decides when data is deleted, and has no unit in its name: what happens to a
+   * number without a unit that is less than a second. `30` is rarely meant as milliseconds.
+   */
+  readonly withoutUnit?: "refuse" | "warn";
+}
+
+/**
+ * All settings. The flag, the key in a file and the variable follow from the name: `dataDir` is
+ * `--data-dir`, `data-dir` and `PROGLOG_DATA_DIR`. `docs/configuration.md` is generated from this table.
+ */
+export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Name]> } = {
+  dataDir: {
+    argument: "<directory>",
+    description: "directory for the log and the state of this server",
+    schema: values.text("a path"),
+    isPath: true,
+    fallback: defaultDataDir,
+    fallbackText: "~/.proglog/data",
+  },
+  nodeName: {
+    argument: "<name>",
+    description: "name of this server, a DNS label; it cannot change later",
+    schema: values.dnsLabel,
+    fallback: () => "",
+    fallbackText: "the name in the data directory; for a new one, the host name",
+  },
+  clusterName: {
+    argument: "<name>",
+    description: "name of the cluster; servers connect only to servers with the same cluster name",
+    schema: values.clusterName,
+    fallback: () => "",
+    fallbackText: "the name in the data directory; for a new one, proglog",
+  },
+  bindAddr: {
+    argument: "<host:port>",
+    description:
+      "address for gossip; the ports for clients and health checks listen on the same host",
+    schema: values.address,
+    fallback: () => "127.0.0.1:8401",
+  },
+  rpcPort: {
+    argument: "<port>",
+    description: "port for gRPC, HTTP and the other servers; 0: any free port",
+    schema: values.port,
+    fallback: () => 8400,
+  },
+  httpPort: {
+    argument: "<port>",
+    description: "additional port for HTTP only; 0: off, auto: any free port",
+    schema: values.optionalPort,
+    fallback: () => 0,
+  },
+  healthPort: {
+    argument: "<port>",
+    description:
+      "port for health checks and Prometheus metrics, without TLS; 0: off, auto: any free port",
+    schema: values.optionalPort,
+    fallback: () => 0,
+  },
+  externalPort: {
+    argument: "<port>",
+    description:
+      "additional port for clients outside the network, which get the --advertise-external-addr " +
+      "of each server; 0: off, auto: any free port",
+    schema: values.optionalPort,
+    fallback: () => 0,
+  },
+  kafkaPort: {
+    argument: "<port>",
+    description:
+      "port for Kafka clients; 0: off, auto: any free port, if-free: 9092, or off if it is taken",
+    schema: values.kafkaPort,
+    fallback: () => 0,
+  },
+  kafkaCreateTopics: {
+    description: "create a topic when a Kafka client asks for one that does not exist",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  kafkaTopicPartitions: {
+    argument: "<number>",
+    description:
+      "partitions of a topic that a Kafka client creates on first use, or without stating their number",
+    schema: values.positiveCount(limits.topicPartitionsMax),
+    fallback: () => DEFAULT_PARTITIONS,
+  },
+  kafkaTopicRetentionMs: {
+    argument: "<duration>",
+    description: "retention.ms of a new topic that a Kafka client creates without it, like 7d",
+    schema: values.retentionDuration,
+    isRetention: true,
+    fallback: () => 0,
+    fallbackText: "unlimited",
+  },
+  kafkaTopicRetentionBytes: {
+    argument: "<size>",
+    description:
+      "retention.bytes of a new topic that a Kafka client creates without it, for each partition",
+    schema: values.retentionSize,
+    isRetention: true,
+    fallback: () => 0,
+    fallbackText: "unlimited",
+  },
+  kafkaGroupDelay: {
+    argument: "<duration>",
+    description: "wait for further members before a new Kafka consumer group gets its partitions",
+    schema: values.duration,
+    fallback: () => limits.groupInitialDelayMs,
+    fallbackText: "3s",
+  },
+  console: {
+    description: "serve the console, a web page for topics, records and groups, under /console",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  httpAllowOrigin: {
+    argument: "<origins>",
+    description:
+      "other origins of web pages that may use the HTTP API, separated by commas; *: all",
+    schema: values.origins,
+    fallback: () => [],
+    fallbackText: "none",
+  },
+  httpAllowHost: {
+    argument: "<hosts>",
+    description:
+      "additional host names for HTTP without TLS, like that of a proxy, separated by commas; *: all",
+    schema: values.hosts,
+    fallback: () => [],
+    fallbackText: "only the server's own names and addresses; beyond loopback, also private names",
+  },
+  insecure: {
+    description:
+      "allow plaintext beyond loopback, where every client that reaches a port has all permissions",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  serverTlsCertFile: {
+    argument: "<file>",
+    description:
+      "certificate for clients, in PEM; enables TLS on the RPC, HTTP, external and Kafka ports",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  serverTlsKeyFile: {
+    argument: "<file>",
+    description: "private key of --server-tls-cert-file, in PEM",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  serverTlsCaFile: {
+    argument: "<file>",
+    description:
+      "authorities that sign clients, in PEM; with it, clients must present a certificate",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  peerTlsCertFile: {
+    argument: "<file>",
+    description: "certificate for connections between servers, in PEM",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "--server-tls-cert-file",
+  },
+  peerTlsKeyFile: {
+    argument: "<file>",
+    description: "private key of --peer-tls-cert-file, in PEM",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  peerTlsCaFile: {
+    argument: "<file>",
+    description:
+      "authorities that sign servers, in PEM; if an authority does not sign clients too, all its " +
+      "certificates are accepted as those of servers",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  peerTlsShared: {
+    description: "accept one certificate for all servers; then its key can act as any of them",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  aclModelFile: {
+    argument: "<file>",
+    description: "Casbin model that evaluates --acl-policy-file",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "built in: subject, object and action must be equal",
+  },
+  aclPolicyFile: {
+    argument: "<file>",
+    description:
+      "Casbin policy with the permissions of clients, in lines like: p, root, *, produce",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none: every client has all permissions",
+  },
+  kafkaUsersFile: {
+    argument: "<file>",
+    description:
+      "users and passwords of Kafka clients, in lines of proglog kafka-user; with it, they must " +
+      "authenticate by a password or a certificate",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none: Kafka clients need no password",
+  },
+  aclAudit: {
+    argument: "<denied|all>",
+    description: "decisions of the access list to log: only denied calls, or all calls",
+    schema: values.oneOf("denied", "all"),
+    fallback: () => "denied",
+  },
+  bootstrap: {
+    description:
+      "create a cluster with this server alone, which others can join; without --start-join-addrs this happens anyway",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  bootstrapExpect: {
+    argument: "<number>",
+    description:
+      "create a cluster as soon as this many servers with the same value have found each other; 0: off",
+    schema: values.count(limits.bootstrapExpectMax),
+    fallback: () => 0,
+  },
+  autopilotRemoveAfter: {
+    argument: "<duration>",
+    description:
+      "remove a server from the cluster after it was unreachable for this time, like 3d; 0: never",
+    schema: values.duration,
+    fallback: () => 0,
+  },
+  autopilotVotersMin: {
+    argument: "<number>",
+    description:
+      "with --autopilot-remove-after, never remove a server if fewer voters than this would remain",
+    schema: values.count(limits.raftMembersMax),
+    fallback: () => 3,
+  },
+  advertiseRpcAddr: {
+    argument: "<host:port>",
+    description: "address of --rpc-port for clients and other servers",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "the address that the server listens on",
+  },
+  advertiseHttpAddr: {
+    argument: "<host:port>",
+    description: "address of --http-port for clients",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "the address that the server listens on",
+  },
+  advertiseGossipAddr: {
+    argument: "<host:port>",
+    description: "gossip address for other servers",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "the address that the server listens on",
+  },
+  advertiseExternalAddr: {
+    argument: "<host:port>",
+    description: "address of --external-port for clients outside the network",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  advertiseKafkaAddr: {
+    argument: "<host:port>",
+    description: "address of --kafka-port for Kafka clients",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "the host of the address for gRPC, with this port",
+  },
+  startJoinAddrs: {
+    argument: "<addresses>",
+    description:
+      "gossip addresses of other servers to join, separated by commas; one that answers is enough",
+    schema: values.addresses,
+    fallback: () => [],
+    fallbackText: "the members known from the last run",
+  },
+  gossipKey: {
+    argument: "<keys>",
+    description:
+      "key that encrypts gossip: 16, 24 or 32 bytes in base64; older keys follow after commas. Prefer " +
+      "PROGLOG_GOSSIP_KEY, because other local users can read arguments",
+    schema: values.gossipKeys,
+    isSecret: true,
+    fallback: () => [],
+    fallbackText: "none: gossip in plaintext, on loopback only",
+  },
+  serfRpcAddr: {
+    argument: "<host:port>",
+    description: "loopback address for Serf's tools, like serf members -rpc-addr",
+    schema: values.optionalAddress,
+    fallback: () => "",
+    fallbackText: "off",
+  },
+  serfRpcAuth: {
+    argument: "<token>",
+    description:
+      "token that Serf's tools must send, like serf members -rpc-auth. Prefer " +
+      "PROGLOG_SERF_RPC_AUTH, because other local users can read arguments",
+    schema: values.optionalText("a token"),
+    isSecret: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  fsync: {
+    argument: "<always|relaxed>",
+    description:
+      "always: acknowledge a record after its fsync; relaxed: before it, for development only",
+    schema: values.oneOf("always", "relaxed"),
+    fallback: () => "always",
+  },
+  segmentBytes: {
+    argument: "<size>",
+    description: "size at which a segment file is closed and the next one begins",
+    schema: values.bytes(limits.segmentBytesMin, limits.segmentBytesHighest),
+    fallback: () => limits.segmentBytesMax,
+    fallbackText: "128MiB",
+  },
+  retentionBytes: {
+    argument: "<size>",
+    description:
+      "delete the oldest records of the topic default when it is larger than this. " +
+      "Only for a new log; to change it later, use proglog cluster set",
+    schema: values.retentionSize,
+    isRetention: true,
+    fallback: () => 0,
+    fallbackText: "unlimited",
+  },
+  retentionMs: {
+    argument: "<duration>",
+    description:
+      "delete records of the topic default that are older than this, like 7d. " +
+      "Only for a new log; to change it later, use proglog cluster set",
+    schema: values.retentionDuration,
+    isRetention: true,
+    fallback: () => 0,
+    fallbackText: "unlimited",
+  },
+  retentionTotalBytes: {
+    argument: "<size>",
+    description:
+      "delete the oldest records of all topics when the log is larger than this, whatever their own " +
+      "retention is. The leader's value applies, so give all servers the same",
+    schema: values.retentionSize,
+    isRetention: true,
+    fallback: () => 0,
+    fallbackText: "unlimited",
+  },
+  scrubBytesPerSecond: {
+    argument: "<size>",
+    description:
+      "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",
+    schema: values.bytes(0),
+    fallback: () => limits.scrubBytesPerSecond,
+    fallbackText: "8MiB",
+  },
+  catchUpBytesPerSecond: {
+    argument: "<size>",
+    description:
+      "bytes per second that the leader reads for each server that is behind; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => limits.catchUpBytesPerSecond,
+    fallbackText: "32MiB",
+  },
+  compactionInterval: {
+    argument: "<duration>",
+    description: "time between two searches for partitions to compact",
+    schema: values.durationBetween(limits.compactionIntervalMsMin, limits.compactionIntervalMsMax),
+    withoutUnit: "warn",
+    fallback: () => limits.compaction.intervalMs,
+    fallbackText: "10s",
+  },
+  compactionBytesPerSecond: {
+    argument: "<size>",
+    description: "bytes per second that compaction writes; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => limits.compaction.bytesPerSecond,
+    fallbackText: "8MiB",
+  },
+  compactionExtraBytesPerHour: {
+    argument: "<size>",
+    description:
+      "what compaction may copy of each topic beyond four times its appends; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => 32 * 1024 * 1024,
+    fallbackText: "32MiB",
+  },
+  compactionKeyTableBytes: {
+    argument: "<size>",
+    description: "memory for the keys of a partition; with less, compaction reads it more often",
+    schema: values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
+    fallback: () => limits.compaction.keyTableBytesMax,
+    fallbackText: "48MiB",
+  },
+  archive: {
+    argument: "<location>",
+    description:
+      "copy all committed records to s3://bucket/prefix, or to a directory that all servers share; " +
+      "give all servers the same",
+    schema: values.optionalText("s3://bucket/prefix or a directory"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  archiveInterval: {
+    argument: "<duration>",
+    description:
+      "time between uploads of new records; if all disks are lost, so are the records of about this time",
+    schema: values.durationBetween(limits.archiveIntervalMsMin, limits.archiveIntervalMsMax),
+    fallback: () => 1_000,
+    fallbackText: "1s",
+  },
+  archiveRetention: {
+    argument: "<duration>",
+    description:
+      "how far back a restore can go, like 30d, or unlimited; records that the log still has stay in the archive at any age",
+    schema: values.retentionDuration,
+    isRetention: true,
+    withoutUnit: "refuse",
+    fallback: () => 7 * 86_400_000,
+    fallbackText: "7d",
+  },
+  archiveRestore: {
+    description:
+      "with an empty data directory, restore the archive and continue it; only for a single server",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  archiveEndpoint: {
+    argument: "<url>",
+    description: "URL of the S3 service",
+    schema: values.optionalText("a URL"),
+    fallback: () => "",
+    fallbackText: "AWS_ENDPOINT_URL, or that of AWS",
+  },
+  archiveRegion: {
+    argument: "<region>",
+    description: "region of the bucket",
+    schema: values.optionalText("a region"),
+    fallback: () => "",
+    fallbackText: "AWS_REGION",
+  },
+  archiveCredentials: {
+    argument: "<env|aws>",
+    description:
+      "env: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also roles of pods, containers and instances",
+    schema: values.oneOf("env", "aws"),
+    fallback: () => "env",
+  },
+  archiveEncryption: {
+    argument: "<method>",
+    description:
+      "server-side encryption of uploads: AES256, aws:kms or aws:kms:dsse; default: as the bucket is set",
+    schema: values.oneOf("default", "AES256", "aws:kms", "aws:kms:dsse"),
+    fallback: () => "default",
+  },
+  archiveKmsKey: {
+    argument: "<key>",
+    description: "id or ARN of the key for aws:kms and aws:kms:dsse",
+    schema: values.optionalText("the id or ARN of a key"),
+    fallback: () => "",
+    fallbackText: "the store's own key",
+  },
+  logLevel: {
+    argument: "<debug|info|warn|error>",
+    description: "lowest level of the events that are logged, on standard error",
+    schema: values.oneOf("debug", "info", "warn", "error"),
+    fallback: () => "info",
+  },
+  logFormat: {
+    argument: "<auto|json|text>",
+    description: "format of the log lines; auto: text on a terminal, json elsewhere",
+    schema: values.oneOf("auto", "json", "text"),
+    fallback: () => "auto",
+  },
+  accessLog: {
+    argument: "<off|errors|all>",
+    description: "calls to log: none, only those that failed, or all",
+    schema: values.oneOf("off", "errors", "all"),
+    fallback: () => "off",
+  },
+  telemetry: {
+    description:
+      "collect metrics, and send traces to the address in OTEL_EXPORTER_OTLP_ENDPOINT if it is set",
+    schema: values.flag,
+    fallback: () => true,
+  },
+  traceSampling: {
+    argument: "<ratio>",
+    description:
+      "share of calls to trace, from 0 to 1, where the caller has not decided; auto: as OTEL_TRACES_SAMPLER says",
+    schema: values.ratio,
+    fallback: () => "auto",
+    fallbackText: "auto; without that variable, 0.01",
+  },
+  debugTelemetry: {
+    argument: "<directory>",
+    description: "directory to write all metrics and traces to, for the analysis of a short run",
+    schema: values.optionalText("a path"),
+    isPath: true,
+    // Read here so that it also applies to embedded servers: `npm test -- --debug-telemetry` sets it.
+    fallback: () => process.env["PROGLOG_DEBUG_TELEMETRY"] ?? "",
+    fallbackText: "none",
+  },
+};
+
+/** `dataDir` → `data-dir`: the key in a file, and with two hyphens the flag. */
+export function keyOf(name: string): string {
+  return name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+}
+
+/** `dataDir` → `PROGLOG_DATA_DIR`. */
+export function variableOf(name: string): string {
+  return `PROGLOG_${keyOf(name).replaceAll("-", "_").toUpperCase()}`;
+}
+
+/** The default node name for a new data directory. */
+export function defaultNodeName(): string {
+  return labelOf(hostname());
+}
+
+/** A DNS label made of the first part of a host name. Characters that a label may not have become hyphens. */
+export function labelOf(host: string): string {
+  const first = (host.split(".")[0] ?? "").toLowerCase();
+  const label = first.replace(/[^a-z0-9]+/g, "-").slice(0, 63);
+  return label.replace(/^-+|-+$/g, "") || "proglog";
+}
+
+/** Adds the setting that chooses the address to an `ADDRESS_IN_USE` error. */
+export async function explainTakenAddress<T>(
+  setting: SettingName,
+  listening: Promise<T>,
+): Promise<T> {
+  try {
+    return await listening;
+  } catch (caught) {
+    const { code, message, details } = ProglogError.from(caught);
+    if (code !== "ADDRESS_IN_USE") throw caught;
+    const text = `${message}: choose another with --${keyOf(setting)}`;
+    throw new ProglogError(code, text, { cause: caught, details });
+  }
+}

@@ -1,0 +1,28 @@
+import type { Duplex } from "node:stream";
+import { Quota, reportLimit } from "#base";
+import type { Observer } from "#base";
+import * as limits from "./limits.ts";
+
+/** The connections of clients on all ports, from the moment at which their subject is known. */
+export class ConnectionShares {
+  readonly #quota: Quota;
+  readonly #observer: Observer;
+
+  constructor(connectionsMax: number, observer: Observer) {
+    this.#quota = new Quota(connectionsMax, limits.clientShareOfFree);
+    this.#observer = observer;
+  }
+
+  /** Counts a connection until it is closed. Returns false if the caller must close it. */
+  admit(socket: Duplex, subject: string): boolean {
+    // The ports limit the connections of clients without names.
+    if (subject === "" || socket.destroyed) return true;
+    if (!this.#quota.admits(subject, 1)) {
+      reportLimit(this.#observer, "connections", subject);
+      return false;
+    }
+    this.#quota.add(subject, 1);
+    socket.once("close", () => this.#quota.add(subject, -1));
+    return true;
+  }
+}

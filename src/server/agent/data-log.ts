@@ -1,0 +1,159 @@
+import { access } from "node:fs/promises";
+import * as path from "node:path";
+import { NO_MEMBERS, ProglogError, soleVoter } from "#base";
+import type { Observer } from "#base";
+import { inflateInPieces } from "#storage/compression";
+import { Log, openDataDirectory, syncDirectory } from "#storage/log";
+import type { DataDirectory, Disk } from "#storage/log";
+import { ProducerTable, Replica } from "#cluster/replica";
+import type { ReplicaOptions } from "#cluster/replica";
+import { defaultNodeName } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import type { AgentPorts } from "./dependencies.ts";
+import * as limits from "./limits.ts";
+
+export type DataLogSettings = Pick<
+  AgentConfig,
+  "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"
+>;
+
+/** For a command that opens a directory without the settings of its server. */
+export function offlineSettings(dataDir: string): DataLogSettings {
+  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
+  return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
+}
+
+export interface DataLogOptions {
+  readonly observer?: Observer | undefined;
+  /** Called once if a write or an fsync fails. The log accepts nothing after that. */
+  readonly onFailure?: ((error: ProglogError) => void) | undefined;
+  /** Default: the disk of this machine. Only there the directory is locked. */
+  readonly disk?: Disk | undefined;
+  /** Other servers have the log. If it is missing here, this server starts as damaged and copies it from them. */
+  readonly hasOthers?: boolean | undefined;
+  /** Called with the name of this server if `hasOthers` is false: whether it had others at an earlier start. */
+  readonly hadOthers?: ((name: string) => Promise<boolean>) | undefined;
+  /** With a new directory, wait to join a cluster instead of creating one. */
+  readonly waitsIfNew?: boolean | undefined;
+  /** Reject a directory without a log instead of creating one. */
+  readonly mustExist?: boolean | undefined;
+  /** Create a new log for a restore. The caller completes it with `directory.finishFirstStart`. */
+  readonly restores?: boolean | undefined;
+  /** Change no file. */
+  readonly readOnly?: boolean | undefined;
+  /** Opened by a command, not by a server: the directory may belong to any user. */
+  readonly offline?: boolean | undefined;
+  /** See `LogOptions`. */
+  readonly salvages?: boolean | undefined;
+  readonly ports?: AgentPorts | undefined;
+}
+
+/** The log of a server, opened by this process without the server. */
+export interface DataLog extends AsyncDisposable {
+  readonly directory: DataDirectory;
+  readonly log: Log;
+  readonly producers: ProducerTable;
+  close(): Promise<void>;
+}
+
+/**
+ * Opens the log of a data directory like a server does: takes the lock, truncates incomplete writes of an unclean stop,
+ * and loads the table of producers. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
+ * `DATA_LOSS`.
+ */
+export async function openDataLog(
+  settings: DataLogSettings,
+  options: DataLogOptions = {},
+): Promise<DataLog> {
+  const { observer, onFailure, disk, hasOthers = false, hadOthers } = options;
+  const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
+  const { clock, random } = ports ?? {};
+  if (mustExist) await refuseEmpty(settings.dataDir);
+  const directory = await openDataDirectory(settings.dataDir, {
+    name: settings.nodeName || undefined,
+    clusterName: settings.clusterName || undefined,
+    nameIfNew: defaultNodeName(),
+    disk,
+    readOnly,
+    offline,
+    waitsIfNew,
+    restores: options.restores,
+    random,
+    observer,
+  });
+  try {
+    if (disk === undefined && !readOnly) await warnOfLostNames(directory.path, observer);
+    if (disk === undefined && !directory.isLocked) warnOfNoLock(directory.path, observer);
+    const { name, replicaId, clusterId } = directory.meta;
+    const alone = { configuration: soleVoter({ replicaId, name }), vote: replicaId };
+    const isShared = hasOthers || (await hadOthers?.(name)) === true;
+    const producers = new ProducerTable();
+    const log = await Log.open({
+      directory: directory.logDirectory("default"),
+      state: producers,
+      initial: clusterId === "" ? { configuration: NO_MEMBERS, vote: 0 } : alone,
+      ifMissing: directory.fresh ? "make" : isShared ? "damaged" : "refuse",
+      replicaId,
+      salvages: readOnly || options.salvages === true,
+      segmentBytesMax: settings.segmentBytes,
+      fsync: settings.fsync === "always",
+      scrubBytesPerSecond: settings.scrubBytesPerSecond,
+      disk: directory.disk,
+      ...(clock === undefined ? {} : { clock }),
+      ...(random === undefined ? {} : { random }),
+      ...(observer === undefined ? {} : { observer }),
+      ...(onFailure === undefined ? {} : { onFailure }),
+    });
+    if (options.restores !== true) await directory.finishFirstStart();
+    const close = async (): Promise<void> => {
+      try {
+        await log.close();
+      } finally {
+        await directory.close();
+      }
+    };
+    return { directory, log, producers, close, [Symbol.asyncDispose]: close };
+  } catch (error) {
+    await directory.close();
+    throw error;
+  }
+}
+
+/** Without fsync of directories, a power failure can lose a new file with acknowledged records. */
+async function warnOfLostNames(directory: string, observer: Observer | undefined): Promise<void> {
+  if (await syncDirectory(directory)) return;
+  const reason =
+    "the file system cannot fsync directories, which is common for shared folders of virtual machines: after a " +
+    "power failure, the newest files can be missing, with the records in them";
+  observer?.log("warn", "log.directory-not-synced", { directory, reason });
+}
+
+function warnOfNoLock(directory: string, observer: Observer | undefined): void {
+  const reason =
+    "nothing can be written there. No server has the directory open now, but if one starts before this command " +
+    "has ended, the output may be incomplete";
+  observer?.log("warn", "log.read-without-lock", { directory, reason });
+}
+
+async function refuseEmpty(directory: string): Promise<void> {
+  // Other errors, such as missing permissions, are reported when the directory is opened.
+  const isThere = (name: string): Promise<boolean> =>
+    access(path.join(directory, name)).then(
+      () => true,
+      (error: unknown) => {
+        const { code } = error as NodeJS.ErrnoException;
+        return code !== "ENOENT" && code !== "ENOTDIR";
+      },
+    );
+  if ((await isThere("meta.json")) || (await isThere("logs"))) return;
+  throw new ProglogError("CONFIGURATION", `there is no log in ${directory}`);
+}
+
+/** Starts the replica of an opened log. All appends go through it, with or without a server. */
+export function startReplica(
+  { log, producers, directory }: DataLog,
+  options: Omit<ReplicaOptions, "log" | "producers" | "replicaId" | "name" | "inflate">,
+): Promise<Replica> {
+  const { replicaId } = directory.meta;
+  return Replica.start({ log, producers, replicaId, inflate: inflateInPieces, ...options });
+}

@@ -1,0 +1,41 @@
+/** Shares the ranges of erased records that the log can remember between the administrators of topics. */
+import { DEFAULT_TOPIC, limitError, Quota, sourcesOf } from "#base";
+import * as limits from "./limits.ts";
+
+/** Whether the client that asks for an erasure may administer a topic. */
+export type Administers = (topic: string) => boolean;
+
+interface Table {
+  readonly erasures: { readonly all: readonly { readonly topicId: number }[] };
+  withId(id: number): { readonly name: string } | undefined;
+}
+
+const OWN = "own";
+
+/** The log does not store who has erased a range, so a client answers for all topics that it may administer. */
+export class RangeShares {
+  /** Ranges outlast their topic, so deleting it must not free the share. Only this server knows these names. */
+  readonly #names = new Map<number, string>();
+
+  /** Throws `RESOURCE_EXHAUSTED` unless the share has room for `more` ranges in a topic. */
+  check(table: Table, topicId: number, more: number, administers?: Administers): void {
+    const counts = new Map([[topicId, 0]]);
+    for (const { topicId: id } of table.erasures.all) counts.set(id, (counts.get(id) ?? 0) + 1);
+    for (const id of this.#names.keys()) {
+      if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
+    }
+    // An administrator of the cluster has the share of the one topic. Otherwise, other teams could use it up.
+    const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
+    const quota = new Quota(limits.erasedRangesMax);
+    for (const [id, count] of counts) {
+      const name = table.withId(id)?.name ?? this.#names.get(id);
+      if (name !== undefined) this.#names.set(id, name);
+      // An erasure by key also erases dead letters.
+      const names = name === undefined ? [] : [name, ...sourcesOf(name)];
+      quota.add(id === topicId || names.some((each) => isOwn(each)) ? OWN : "others", count);
+    }
+    if (quota.admits(OWN, more)) return;
+    const message = `the topic has a share of the ranges of erased records, together with the other topics of its administrator. ${quota.of(OWN)} are used, and ${more} more would exceed it: delete old records first`;
+    throw limitError("erased_ranges", message);
+  }
+}

@@ -1,0 +1,261 @@
+/**
+ * Finds the offsets of sought records. Deleted and compacted ones count too, because disks and the archive
+ * keep them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time
+ * would then lack the records of other keys.
+ */
+import { CONSUMERS_LEVEL, isCompressed, membersOf, ProglogError } from "#base";
+import type { ConfigurationMember, Observer } from "#base";
+import { isUnreadable } from "#storage/compression";
+import { eraseRecords, Erasures, isErasable, offsetsOf, topicWithId } from "#storage/log";
+import type { Erasure, Log, OffsetRange, PartitionId, StoredBatch } from "#storage/log";
+import type { Replica } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import { Batches } from "./batches.ts";
+import * as limits from "./limits.ts";
+import { testsOf } from "./sought.ts";
+import type { Sought } from "./sought.ts";
+
+/** See `readArchivedBatches`. */
+export type ArchiveSearch = (
+  wanted: {
+    readonly ranges: readonly Erasure[] | undefined;
+    readonly fromIndex: number;
+    readonly signal: AbortSignal;
+  },
+  take: (batch: StoredBatch) => Promise<void>,
+) => Promise<void>;
+
+export interface SearchDeps {
+  readonly replica: Replica;
+  readonly log: Pick<Log, "committedEntries" | "firstIndex">;
+  readonly calls: PeerCalls;
+  /** Undefined without a continuous archive. */
+  readonly archive: ArchiveSearch | undefined;
+  readonly observer: Observer;
+  /** Aborted with a `ProglogError` when the server stops. */
+  readonly signal: AbortSignal;
+}
+
+/** What another server has found on its disk. */
+interface PeerAnswer {
+  readonly found: readonly (readonly [id: number, partition: number, from: number, to: number])[];
+  readonly problems: readonly string[];
+}
+
+export class Search {
+  /** The sought records that are not erased yet. */
+  readonly found: Erasures = new Erasures();
+  /** Those among them that are neither deleted nor compacted away. */
+  readonly readable: Erasures = new Erasures();
+  /** The places that could not be searched, as sentences for the operator. */
+  readonly problems: Set<string> = new Set();
+  readonly #deps: SearchDeps;
+  readonly #sought: Sought;
+  readonly #testOf: ReturnType<typeof testsOf>;
+  readonly #batches: Batches;
+  /** The offset up to which each partition was read. */
+  readonly #readTo = new Map<PartitionId, number>();
+  /** The removed offsets whose original batches this disk has. */
+  readonly #seen = new Erasures();
+
+  #hasAll = false;
+
+  constructor(deps: SearchDeps, sought: Sought) {
+    this.#deps = deps;
+    this.#sought = sought;
+    this.#testOf = testsOf(sought, deps.replica.topicTable);
+    this.#batches = new Batches(deps.replica, deps.signal);
+  }
+
+  /** The handler of the call `findRemoved`. */
+  static async answer(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
+    const sought = JSON.parse(Buffer.from(payload).toString()) as { readonly kind: string };
+    if (sought.kind !== "key" && sought.kind !== "errors")
+      throw new ProglogError("UNKNOWN_METHOD", "this version does not know that kind of search");
+    // This server must know all removals that the leader knows.
+    await deps.replica.readBarrier(deps.signal);
+    const search = new Search(deps, sought as Sought);
+    await search.#searchDisk();
+    const answer: PeerAnswer = {
+      found: search.found.all.map((each) => [each.topicId, each.partition, each.from, each.to]),
+      problems: [...search.problems],
+    };
+    return Buffer.from(JSON.stringify(answer));
+  }
+
+  /** Searches what readers can get, with open and aborted transactions. A further call continues. */
+  async searchReadable(topicIds: readonly number[] = this.#sought.topicIds): Promise<void> {
+    const { replica } = this.#deps;
+    for (const id of this.#partitionsOf(topicIds)) {
+      const { topicId, partition } = id;
+      const onUnreadable = (error: ProglogError): void => this.#noteUnreadable(id, error);
+      try {
+        const records = replica.partitions.recordsOf(id);
+        const range = { from: this.#readTo.get(id) ?? 0, to: records.highWatermark };
+        for await (const batch of this.#batches.read(records, range, "uncommitted", onUnreadable))
+          await this.#take({ topicId, partition, batch }, records.lowestOffset);
+        this.#readTo.set(id, range.to);
+      } catch (error) {
+        const isDeletedCopy = topicId !== this.#sought.topicIds[0] && !this.#exists(topicId);
+        if (!(error instanceof ProglogError) || !isDeletedCopy) throw error;
+      }
+    }
+  }
+
+  /**
+   * Searches deleted and compacted records. Call it after `searchReadable`, so that no record moves
+   * from one to the other unseen. Only if this disk may lack some does it ask the other servers, and the
+   * archive from the entry `archiveFromIndex` on.
+   */
+  async searchRemoved(archiveFromIndex: number | undefined): Promise<void> {
+    const { replica } = this.#deps;
+    const removed = this.#partitionsOf(this.#sought.topicIds).map((id) => {
+      const to = replica.topicTable.partition(id)?.ownLowestOffset ?? replica.lowestOffset;
+      return { topicId: id.topicId, partition: id.partition, from: 0, to };
+    });
+    await this.#searchDisk();
+    const ranges = removed.flatMap((range) => without(range, this.#seen));
+    // No table remembers a deleted topic of dead letters, so any disk or object can have some.
+    const seeksLetters = this.#sought.kind === "key" && replica.featureLevel >= CONSUMERS_LEVEL;
+    if (ranges.length === 0 && !seeksLetters) return;
+    // If this disk has lost nothing, the others cannot have more, and their absence is no problem.
+    const [firstId = 0] = this.#sought.topicIds;
+    this.#hasAll =
+      ranges.length === 0 &&
+      replica.reclaimStatus.reclaimedBytes === 0 &&
+      this.#deps.log.firstIndex <= Math.max(1, firstId);
+    const others = membersOf(replica.status.configuration).filter(
+      ({ replicaId }) => replicaId !== replica.replicaId,
+    );
+    const searches = others.map((member) => this.#searchServer(member));
+    if (archiveFromIndex !== undefined)
+      searches.push(this.#searchArchive(seeksLetters ? undefined : ranges, archiveFromIndex));
+    for (const outcome of await Promise.allSettled(searches))
+      if (outcome.status === "rejected") throw outcome.reason;
+  }
+
+  async #searchDisk(): Promise<void> {
+    const { log, signal } = this.#deps;
+    const { topicIds } = this.#sought;
+    for await (const stored of log.committedEntries.removedBatches(topicIds)) {
+      signal.throwIfAborted();
+      await this.#take(stored);
+      const { topicId, partition, batch, isCopy } = stored;
+      if (!isCopy && topicIds.includes(topicId))
+        this.#seen.add({ topicId, partition, ...offsetsOf(batch), index: 0 });
+    }
+  }
+
+  async #searchServer(member: ConfigurationMember): Promise<void> {
+    const { calls, signal } = this.#deps;
+    const { name } = member;
+    const payload = Buffer.from(JSON.stringify(this.#sought));
+    let answer: PeerAnswer;
+    try {
+      const options = { signal, timeoutMs: limits.erasureTimeoutMs };
+      const bytes = await calls.call(member, "findRemoved", payload, options);
+      answer = JSON.parse(Buffer.from(bytes).toString()) as PeerAnswer;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (this.#hasAll) return;
+      const isOlder = error.code === "UNKNOWN_METHOD";
+      const why = isOlder ? "its version cannot do that: upgrade it" : error.message;
+      this.#note(
+        `The disk of ${name} was not searched for deleted and compacted records (${why}).`,
+      );
+      return;
+    }
+    for (const [topicId, partition, from, to] of answer.found)
+      this.#add({ topicId, partition }, { from, to });
+    for (const problem of answer.problems) this.#note(problem);
+  }
+
+  async #searchArchive(ranges: readonly Erasure[] | undefined, fromIndex: number): Promise<void> {
+    const { archive, signal, observer } = this.#deps;
+    try {
+      await archive?.({ ranges, fromIndex, signal }, (batch) => this.#take(batch));
+    } catch (error) {
+      if (!(error instanceof ProglogError) || this.#isFull) throw error;
+      if (this.#hasAll) return;
+      const { code, message: reason } = error;
+      // The reason names the bucket, and the administrator of a topic need not know that.
+      observer.log("warn", "archive.failed", { task: "search", code, reason });
+      this.#note(
+        "The archive was not searched for deleted and compacted records: see archive.failed in the leader's log.",
+      );
+    }
+  }
+
+  /** Records from the offset `readableFrom` on count as readable. */
+  async #take(stored: Omit<StoredBatch, "isCopy">, readableFrom = Infinity): Promise<void> {
+    const { topicId, partition, batch } = stored;
+    const id = { topicId, partition };
+    const test = this.#testOf(id.topicId);
+    if (test === undefined || !isErasable(batch)) return;
+    const ranges: { from: number; to: number }[] = [];
+    try {
+      await this.#batches.visit(batch, (record) => {
+        if (!test(record)) return;
+        const { offset } = record;
+        const last = ranges.at(-1);
+        if (last?.to === offset) last.to += 1;
+        else ranges.push({ from: offset, to: offset + 1 });
+      });
+      // An erasure cannot be taken back, and each server must be able to compress the rest again.
+      if (ranges.length > 0 && isCompressed(batch)) await eraseRecords(batch, ranges);
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      const { erasures } = this.#deps.replica.topicTable;
+      const isErased = without({ ...id, ...offsetsOf(batch) }, erasures).length === 0;
+      if (!isErased && this.#exists(id.topicId)) this.#noteUnreadable(id, error);
+      return;
+    }
+    for (const range of ranges) this.#add(id, range, readableFrom);
+  }
+
+  #add({ topicId, partition }: PartitionId, range: OffsetRange, readableFrom = Infinity): void {
+    const { erasures } = this.#deps.replica.topicTable;
+    for (const left of without({ topicId, partition, ...range }, erasures)) {
+      this.found.add({ ...left, index: 0 });
+      const from = Math.max(left.from, readableFrom);
+      if (from < left.to) this.readable.add({ ...left, from, index: 0 });
+    }
+    if (!this.#isFull) return;
+    const message = `the records are in more than ${limits.erasedRangesMax} ranges of offsets, and a log cannot remember so many: erase wider ranges by their offsets`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message, { details: { retryable: "false" } });
+  }
+
+  get #isFull(): boolean {
+    return this.found.count > limits.erasedRangesMax;
+  }
+
+  #noteUnreadable({ topicId, partition }: PartitionId, { message }: ProglogError): void {
+    const name = topicWithId(this.#deps.replica.topicTable, topicId)?.name;
+    this.#note(`In partition ${partition} of ${name}, ${message}.`);
+  }
+
+  #note(problem: string): void {
+    const { problems } = this;
+    problems.add(problems.size < limits.problemsShownMax ? problem : "There are more such places.");
+  }
+
+  #exists(topicId: number): boolean {
+    return topicWithId(this.#deps.replica.topicTable, topicId) !== undefined;
+  }
+
+  #partitionsOf(topicIds: readonly number[]): PartitionId[] {
+    const { topicTable } = this.#deps.replica;
+    return topicIds.flatMap((id) => topicWithId(topicTable, id)?.partitions ?? []);
+  }
+}
+
+/** The parts of a range that `known` lacks. */
+function without(range: Erasure, known: Erasures): Erasure[] {
+  const left: Erasure[] = [];
+  let { from } = range;
+  for (const taken of [...known.within(range, range), { from: range.to, to: range.to }]) {
+    if (taken.from > from) left.push({ ...range, from, to: taken.from });
+    from = taken.to;
+  }
+  return left;
+}

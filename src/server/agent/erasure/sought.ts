@@ -1,0 +1,66 @@
+/** Which records an erasure looks for. Servers send each other a `Sought` as JSON. */
+import { sourcesOf } from "#base";
+import type { RecordCursor } from "#base";
+import { originOfLetter, placeOfError } from "#groups/consumers/driver";
+import type { RecordPlace } from "#groups/consumers/driver";
+import { topicWithId } from "#storage/log";
+import type { TopicTable } from "#storage/log";
+
+export type Sought =
+  /** The records of a key in the first topic, and their dead letters in the others and in deleted topics. */
+  | {
+      readonly kind: "key";
+      readonly topicIds: readonly number[];
+      /** The names that letters can have as their origin; that of the first topic is first. */
+      readonly names: readonly string[];
+      /** In base64. */
+      readonly key: string;
+    }
+  /** In the state of consumers, the errors of erased records of `sourceIds`, and of deleted topics. */
+  | {
+      readonly kind: "errors";
+      readonly topicIds: readonly number[];
+      readonly sourceIds: readonly number[];
+    };
+
+/** Whether the present record of a cursor is sought. */
+export type RecordTest = (record: RecordCursor) => boolean;
+
+/** Returns the test for the records of a topic; undefined if none of them is sought. */
+export function testsOf(
+  sought: Sought,
+  table: TopicTable,
+): (topicId: number) => RecordTest | undefined {
+  const { topicIds } = sought;
+  const isErased = (place: RecordPlace | undefined): boolean =>
+    place !== undefined &&
+    table.erasures.within(place, { from: place.offset, to: place.offset + 1 }).length > 0;
+  const isDeleted = (topicId: number): boolean => topicWithId(table, topicId) === undefined;
+  if (sought.kind === "errors") {
+    const isError: RecordTest = (record) => {
+      const place = placeOfError(record.key());
+      const id = place?.topicId ?? -1;
+      return (sought.sourceIds.includes(id) || isDeleted(id)) && isErased(place);
+    };
+    return (topicId) => (topicIds.includes(topicId) ? isError : undefined);
+  }
+  const key = Buffer.from(sought.key, "base64");
+  const hasKey: RecordTest = ({ bytes, keyStart, keyEnd }) =>
+    keyStart >= 0 && keyEnd - keyStart === key.length && key.compare(bytes, keyStart, keyEnd) === 0;
+  const [topic = ""] = sought.names;
+  const isOrigin = (name: string): boolean =>
+    sought.names.includes(name) ||
+    (table.named(name) === undefined && sourcesOf(name).includes(topic));
+  // Clients can append to a topic of letters too, and two sources can share one.
+  const isLetter: RecordTest = (record) => {
+    const isKeyless = record.keyStart < 0;
+    if (record.headerCount === 0 || !(isKeyless || hasKey(record))) return false;
+    const origin = originOfLetter(record.headers());
+    if (!isOrigin(origin.topic)) return false;
+    return !isKeyless || (origin.isOmitted && isErased(origin));
+  };
+  return (topicId) => {
+    if (topicId === topicIds[0]) return hasKey;
+    return isDeleted(topicId) || topicIds.includes(topicId) ? isLetter : undefined;
+  };
+}

@@ -1,0 +1,229 @@
+/**
+ * In a compacted topic, erasing the last record of a key would make its former value the current one.
+ * A tombstone prevents that. It comes before the erasure, so a failure between the two revives nothing.
+ */
+import { encodeBatch, isTransactionalBatch, ProglogError } from "#base";
+import type { AppendStream, Clock, RecordCursor, RecordInput } from "#base";
+import { isUnreadable } from "#storage/compression";
+import { isErasable } from "#storage/log";
+import type { OffsetRange, Partition } from "#storage/log";
+import type { Replica } from "#cluster/replica";
+import { Batches } from "./batches.ts";
+import * as limits from "./limits.ts";
+
+export interface TombstonesDeps {
+  readonly replica: Replica;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+}
+
+/** The last record of a key in one partition, among those that stay. */
+interface Last {
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly hasValue: boolean;
+}
+
+/** A key of the records to erase. */
+interface Key {
+  /** Its last record among them. */
+  erased: Omit<Last, "hasValue">;
+  readonly staying: Map<Partition, Last>;
+  /** A transaction has a record of it, and may still be open. */
+  isPending: boolean;
+}
+
+/** Appends one batch of tombstones. `stream` passes a hold. */
+export async function appendTombstones(
+  { replica, clock }: TombstonesDeps,
+  { topic, partition }: Partition,
+  tombstones: readonly Pick<RecordInput, "key" | "timestampMs">[],
+  options: { readonly expectedOffset?: number; readonly stream?: AppendStream } = {},
+): Promise<void> {
+  const records = tombstones.map((each) => ({ ...each, value: null }));
+  const batch = encodeBatch(records, { nowMs: Math.floor(clock.now()) });
+  await replica.appendBatch(batch, { to: { topic: topic.name, partition }, ...options });
+}
+
+/** The tombstones for one erasure by offset. */
+export class Tombstones {
+  /** Those that are committed. */
+  count = 0;
+  /** The keys that get none, because an open transaction may give them a newer value. */
+  pendingKeys = 0;
+  readonly #deps: TombstonesDeps;
+  readonly #erasedIn: Partition;
+  readonly #range: OffsetRange;
+  readonly #batches: Batches;
+  /** By their bytes in Latin-1. */
+  readonly #keys = new Map<string, Key>();
+  #keysBytes = 0;
+  /** For each partition, the offset below which all records are final and were read. */
+  readonly #finalTo = new Map<Partition, number>();
+
+  constructor(deps: TombstonesDeps, erasedIn: Partition, range: OffsetRange) {
+    this.#deps = deps;
+    this.#erasedIn = erasedIn;
+    this.#range = range;
+    this.#batches = new Batches(deps.replica, deps.signal);
+  }
+
+  /** Call this before the erasure. */
+  async readKeys(): Promise<void> {
+    await this.#read(this.#erasedIn, this.#range, (record, isFinal) => {
+      if (isFinal) this.#noteErased(record);
+    });
+  }
+
+  /** A key that has moved needs one in each partition with a value of it. */
+  async append(): Promise<void> {
+    if (this.#keys.size === 0) return;
+    const { partitions } = this.#erasedIn.topic;
+    for (const partition of partitions) await this.#catchUp(partition);
+    // The tombstones themselves would look like later records.
+    for (const [name, key] of this.#keys) if (!this.#isCurrent(key)) this.#keys.delete(name);
+    for (const partition of partitions) {
+      while (this.#revivedIn(partition).length > 0) await this.#appendSome(partition);
+    }
+  }
+
+  /** A tombstone must not delete a value that a client has just appended, so it states its offset. */
+  async #appendSome(partition: Partition): Promise<void> {
+    const { replica, clock } = this.#deps;
+    const stream: AppendStream = {};
+    let release: (() => void) | undefined;
+    let cancelTimer: (() => void) | undefined;
+    try {
+      for (let attempt = 0; attempt < limits.tombstoneAttemptsMax; attempt++) {
+        const expectedOffset = await this.#catchUp(partition);
+        this.#dropPending(partition);
+        // Tables order partitions by time, so a newer value in another one must stay the newer record.
+        const tombstones = this.#revivedIn(partition).map((name) => ({
+          key: Buffer.from(name, "latin1"),
+          timestampMs: Math.max(0, this.#keys.get(name)?.erased.timestampMs ?? 0),
+        }));
+        if (tombstones.length === 0) return;
+        try {
+          await appendTombstones(this.#deps, partition, tombstones, { expectedOffset, stream });
+          this.count += tombstones.length;
+          await this.#catchUp(partition);
+          return;
+        } catch (error) {
+          if (!(error instanceof ProglogError) || error.code !== "OFFSET_MISMATCH") throw error;
+          stream.failed = undefined;
+        }
+        const to = { topic: partition.topic.name, partition: partition.partition };
+        release ??= replica.appends.hold({ ...to, except: stream });
+        cancelTimer ??= clock.after(limits.tombstoneHoldMsMax, release);
+      }
+    } finally {
+      cancelTimer?.();
+      release?.();
+    }
+    throw new ProglogError("UNAVAILABLE", "other records always came before the tombstones");
+  }
+
+  #dropPending(partition: Partition): void {
+    for (const [name, { isPending, staying }] of this.#keys) {
+      if (!isPending || staying.get(partition)?.hasValue !== true) continue;
+      this.#keys.delete(name);
+      this.pendingKeys += 1;
+    }
+  }
+
+  /** As tables decide it: by offset within a partition, and by time between partitions. */
+  #isCurrent({ erased, staying }: Key): boolean {
+    return [...staying].every(([partition, last]) =>
+      partition === this.#erasedIn
+        ? last.offset < erased.offset
+        : last.timestampMs <= erased.timestampMs,
+    );
+  }
+
+  /** The keys whose former value is in a partition, as far as they fit into a batch. */
+  #revivedIn(partition: Partition): string[] {
+    const names: string[] = [];
+    let bytes = 0;
+    for (const [name, { staying }] of this.#keys) {
+      if (staying.get(partition)?.hasValue !== true) continue;
+      bytes += name.length + 16;
+      if (names.length > 0 && bytes > limits.tombstoneBatchBytes) break;
+      names.push(name);
+    }
+    return names;
+  }
+
+  /** Reads the records of a partition that are new since the last call, and resolves with their end. */
+  async #catchUp(partition: Partition): Promise<number> {
+    const from = this.#finalTo.get(partition);
+    const { stableOffset, nextOffset: to } = partition;
+    await this.#read(partition, { from: from ?? 0, to }, (record, isFinal) => {
+      const { offset, timestampMs } = record;
+      const name = nameOf(record);
+      const key = this.#keys.get(name);
+      const isErased = partition === this.#erasedIn && isIn(this.#range, offset);
+      if (key === undefined || isErased) return;
+      const hasValue = record.valueStart >= 0;
+      if (!isFinal) key.isPending = true;
+      else if (offset <= (key.staying.get(partition)?.offset ?? -1)) return;
+      // A client has given it a new value meanwhile.
+      else if (from !== undefined && hasValue) this.#keys.delete(name);
+      else key.staying.set(partition, { offset, timestampMs, hasValue });
+    });
+    this.#finalTo.set(partition, stableOffset);
+    return to;
+  }
+
+  #noteErased(record: RecordCursor): void {
+    const name = nameOf(record);
+    const erased = { offset: record.offset, timestampMs: record.timestampMs };
+    if (!this.#keys.has(name)) this.#keysBytes += name.length;
+    this.#keys.set(name, { erased, staying: new Map(), isPending: false });
+    if (this.#keysBytes <= limits.erasedKeysBytesMax) return;
+    const message = `the keys of these records have more than ${limits.erasedKeysBytesMax} bytes`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+
+  /**
+   * Visits the records with a key that are not aborted. Those of transactions behind the stable offset
+   * are not final. Batches that cannot be read are left out, because no table gets past them.
+   */
+  async #read(
+    partition: Partition,
+    range: OffsetRange,
+    visit: (record: RecordCursor, isFinal: boolean) => void,
+  ): Promise<void> {
+    const records = this.#deps.replica.recordsOf(partition);
+    const stable = Math.min(records.stableOffset, range.to);
+    const parts = [
+      [{ from: range.from, to: stable }, undefined],
+      [{ from: Math.max(range.from, stable), to: range.to }, "uncommitted"],
+    ] as const;
+    for (const [part, isolation] of parts) {
+      for await (const batch of this.#batches.read(records, part, isolation, () => undefined)) {
+        if (!isErasable(batch)) continue;
+        const isFinal = isolation === undefined || !isTransactionalBatch(batch);
+        const { lowestOffset } = records;
+        try {
+          await this.#batches.visit(batch, (record) => {
+            const { offset, keyStart } = record;
+            if (keyStart >= 0 && offset >= lowestOffset && isIn(part, offset))
+              visit(record, isFinal);
+          });
+        } catch (error) {
+          if (!isUnreadable(error)) throw error;
+        }
+      }
+    }
+  }
+}
+
+function nameOf({ bytes, keyStart, keyEnd }: RecordCursor): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + keyStart, keyEnd - keyStart).toString(
+    "latin1",
+  );
+}
+
+function isIn({ from, to }: OffsetRange, offset: number): boolean {
+  return from <= offset && offset < to;
+}

@@ -1,0 +1,88 @@
+/** Assembles both kinds of groups: those of consumers, and those of Kafka's clients. */
+import { CONSUMERS_TOPIC, systemClock } from "#base";
+import type { Observer } from "#base";
+import { Consumers } from "#groups/consumers/driver";
+import { Coordinator, GroupService } from "#groups/kafka/driver";
+import { GroupAdmin, GroupMetrics } from "#groups/admin";
+import { decodeAssignment } from "#protocols/kafka";
+import type { Gate, Topics, Transactions, WorkControl } from "#server/service";
+import type { Cluster } from "./cluster/cluster.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import { WorkRouter } from "./work/work-router.ts";
+
+export interface AgentGroups {
+  readonly groups: GroupService;
+  /** Answers the workers of this server, whichever server leads. */
+  readonly work: WorkControl;
+  readonly updateMetrics: () => Promise<void>;
+  /** Call it after the ports are drained, so that the last results of workers are committed. */
+  readonly close: () => void;
+}
+
+export function startGroups(
+  config: Pick<AgentConfig, "kafkaGroupDelay">,
+  cluster: Cluster,
+  topics: Topics & { readonly transactions: Transactions },
+  observer: Observer,
+  gate: Gate | undefined,
+): AgentGroups {
+  const { replica, links, control, appendDrain } = cluster;
+  const clock = systemClock;
+  const onLeaderChange = (listener: () => void): (() => void) => replica.onChange(listener);
+  const consumers = new Consumers({
+    topics,
+    deleteBefore: (offset) =>
+      replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+    changeTopic: (change) => replica.changeTopic({ isOfServer: true, ...change }),
+    mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
+    onLeaderChange,
+    isKafkaGroup: (name) => groups.isKafkaGroup(name),
+    clock,
+    observer,
+  });
+  const { transactions } = topics;
+  const initialDelayMs = config.kafkaGroupDelay;
+  const groups: GroupService = new GroupService(
+    () =>
+      new Coordinator({
+        topics,
+        transactions,
+        consumers,
+        control,
+        onLeaderChange,
+        initialDelayMs,
+        clock,
+        observer,
+      }),
+  );
+  const admin = new GroupAdmin({ topics, consumers, kafka: groups, decodeAssignment });
+  cluster.manageGroups({
+    admin,
+    consumers,
+    rewrite: (topic) => (topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite()),
+  });
+  const table = () => groups.running?.table;
+  const metrics = new GroupMetrics({ topics, consumers, table, decodeAssignment, observer });
+  const work = new WorkRouter({
+    replica,
+    topics,
+    calls: links.calls,
+    consumers,
+    appendDrain,
+    olderServers: (level) => links.below(level),
+    clock,
+    observer,
+  });
+  return {
+    groups,
+    work,
+    updateMetrics: () => {
+      groups.running?.updateUsage();
+      return metrics.update();
+    },
+    close: () => {
+      work.close();
+      consumers.close();
+    },
+  };
+}

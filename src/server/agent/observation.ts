@@ -1,0 +1,155 @@
+import { expectLimits, silentObserver, systemClock } from "#base";
+import type { CallObserver, Clock, Observer, Span } from "#base";
+import { startTelemetry } from "#server/telemetry";
+import type { LineSink, Telemetry, TelemetryOptions } from "#server/telemetry";
+import { LOOPBACK_INCOMPLETE } from "#cluster/transport";
+import type { AgentConfig } from "./config/settings.ts";
+import * as limits from "./limits.ts";
+import { LimitLog } from "./report/limit-log.ts";
+
+/** Options for logs, metrics and traces that are not settings. */
+export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {
+  /** Receives all events and metrics too. */
+  readonly observer?: Observer | undefined;
+  /** Destination of the log lines. `isTTY`: it is a terminal. */
+  readonly logs?: (LineSink & { readonly isTTY?: boolean }) | undefined;
+  /** Version of the package, for metrics and traces. */
+  readonly version?: string | undefined;
+}
+
+/** A server without logs, such as a test server, still reports that its clients can reach another program. */
+const WITHOUT_LOGS: Observer = {
+  ...silentObserver,
+  log: (_level, event, fields) => {
+    if (event !== LOOPBACK_INCOMPLETE) return;
+    process.emitWarning(String(fields?.["reason"]), "ProglogWarning");
+  },
+};
+
+export interface Observation extends Telemetry {
+  readonly limitLog: LimitLog;
+  /** Resolves with the content of `/metrics`; undefined without metrics. */
+  readonly metrics: (() => Promise<string>) | undefined;
+  /** Like `onCollect`, for gauges whose update takes several turns of the event loop. Only `metrics` waits for them. */
+  onScrape(update: () => Promise<void>): void;
+}
+
+/** Starts logs, metrics and traces as the settings say. */
+export function startObservation(
+  config: AgentConfig,
+  instance: string,
+  options: ObservationOptions,
+  clock: Clock = systemClock,
+): Observation {
+  const { logs, version = "", spanExporters, env } = options;
+  const also = options.observer ?? (logs === undefined ? WITHOUT_LOGS : undefined);
+  const telemetry = startTelemetry({
+    logs,
+    logLevel: config.logLevel,
+    logFormat: formatFor(config, logs?.isTTY === true),
+    accessLog: config.accessLog,
+    measures: config.telemetry,
+    traceSampling: config.traceSampling,
+    debugDirectory: config.debugTelemetry,
+    build: { version, runtime: `node ${process.version}` },
+    instance,
+    spanExporters,
+    env,
+  });
+  const all = also === undefined ? telemetry.observer : both(telemetry.observer, also);
+  expectLimits(telemetry.observer);
+  const limitLog = new LimitLog(clock);
+  const log = limitLog.before((level, event, fields) => all.log(level, event, fields));
+  const { render } = telemetry;
+  const updates: (() => Promise<void>)[] = [];
+  const metrics =
+    render &&
+    (async (): Promise<string> => {
+      for (const update of updates) await update();
+      return render();
+    });
+  const onScrape = (update: () => Promise<void>): void => void updates.push(update);
+  return { ...telemetry, observer: { ...all, log }, limitLog, metrics, onScrape };
+}
+
+/** With `auto`: text on a terminal, JSON elsewhere. */
+function formatFor({ logFormat }: AgentConfig, isTTY: boolean): "json" | "text" {
+  if (logFormat !== "auto") return logFormat;
+  return isTTY ? "text" : "json";
+}
+
+function both(first: CallObserver, second: Observer): CallObserver {
+  return {
+    log: (level, event, fields) => {
+      first.log(level, event, fields);
+      second.log(level, event, fields);
+    },
+    count: (name, by, labels) => {
+      first.count(name, by, labels);
+      second.count(name, by, labels);
+    },
+    gauge: (name, value, labels) => {
+      first.gauge(name, value, labels);
+      second.gauge(name, value, labels);
+    },
+    measure: (name, value, labels) => {
+      first.measure(name, value, labels);
+      second.measure(name, value, labels);
+    },
+    begin: (kind, facts) => first.begin(kind, facts),
+  };
+}
+
+/** Wraps an observer to call `onSync` after each fsync of the log. */
+export function hearingSyncs(observer: Observer, onSync: (seconds: number) => void): Observer {
+  return {
+    ...observer,
+    measure: (name, value, labels) => {
+      observer.measure(name, value, labels);
+      if (name === "log_fsync_duration_seconds") onSync(value);
+    },
+  };
+}
+
+interface TracedAppend {
+  readonly span: Span;
+  readonly startedAtMs: number;
+}
+
+/** The spans of waiting appends. Each gets a child span for every fsync of the log, because appends share fsyncs. */
+export class AppendSpans {
+  readonly #clock: Clock;
+  readonly #open = new Set<TracedAppend>();
+
+  constructor(clock: Clock = systemClock) {
+    this.#clock = clock;
+  }
+
+  /** An fsync has ended. An append that arrived during it gets a child span from its own start. */
+  synced(seconds: number): void {
+    if (this.#open.size === 0) return;
+    const startedAtMs = this.#clock.now() - seconds * 1_000;
+    for (const append of this.#open) {
+      append.span.child("log.fsync", {}, Math.max(startedAtMs, append.startedAtMs)).end();
+    }
+  }
+
+  /** Returns the span of `begin`, or undefined if `limits.tracedAppendsMax` appends are already traced. */
+  begin(begin: () => Span | undefined): Span | undefined {
+    if (this.#open.size >= limits.tracedAppendsMax) return undefined;
+    const span = begin();
+    if (span === undefined) return undefined;
+    const append = { span, startedAtMs: this.#clock.now() };
+    this.#open.add(append);
+    const { traceId, traceparent } = span;
+    return {
+      traceId,
+      traceparent,
+      child: (name, fields, startedAtMs) => span.child(name, fields, startedAtMs),
+      end: (error) => {
+        this.#open.delete(append);
+        span.end(error);
+      },
+    };
+  }
+}

@@ -1,0 +1,46 @@
+import { ProglogError, systemClock } from "#base";
+import type { Observer } from "#base";
+import { recoverAlone } from "#cluster/replica";
+import { offlineSettings, openDataLog } from "./data-log.ts";
+
+/** The result of `recoverDataLog`. */
+export interface RecoveredLog {
+  readonly name: string;
+  readonly clusterId: string;
+  /** Names of the members before. */
+  readonly before: readonly string[];
+  readonly lowest: number;
+  readonly next: number;
+  readonly damagedRecords: number;
+}
+
+/**
+ * Makes the stopped server of a data directory the only voter of a new cluster with its records, even if the log is
+ * damaged. Acknowledged records that only other servers have are lost. Throws `LOCKED` if a server has the directory
+ * open, `CONFIGURATION` if it has no log, and the errors of `openDataLog`.
+ */
+export async function recoverDataLog(dataDir: string, observer?: Observer): Promise<RecoveredLog> {
+  // With `hasOthers`, lost data is marked as damaged instead of being an error.
+  const options = { mustExist: true, hasOthers: true, offline: true, salvages: true, observer };
+  await using data = await openDataLog(offlineSettings(dataDir), options);
+  const { directory, log } = data;
+  const { name, replicaId } = directory.meta;
+  if (directory.meta.clusterId === "") {
+    const text = `the server of ${dataDir} has not joined a cluster yet: start it with --bootstrap instead`;
+    throw new ProglogError("CONFIGURATION", text);
+  }
+  const clusterId = await directory.leaveCluster();
+  const { before } = await recoverAlone(log, { name, replicaId }, systemClock.now());
+  const damagedRecords = log.damage.reduce(
+    (sum, range) => sum + range.toOffset - range.fromOffset,
+    0,
+  );
+  return {
+    name,
+    clusterId,
+    damagedRecords,
+    before: before.map((member) => member.name).toSorted(),
+    lowest: log.lowestOffset,
+    next: log.nextOffset,
+  };
+}

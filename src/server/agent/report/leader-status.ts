@@ -1,0 +1,65 @@
+import { isError, ProglogError } from "#base";
+import type { Clock, ClusterStatus } from "#base";
+import * as limits from "../limits.ts";
+
+/** The leader and the term that a server knows. */
+type Leadership = Pick<ClusterStatus, "leader" | "term">;
+
+interface Question extends Leadership {
+  /** Resolves with the answer, or when callers have waited long enough. */
+  readonly patience: Promise<void>;
+}
+
+/**
+ * The leader's answer to `GetStatus`, for a follower. A dead leader does not answer for many seconds, so
+ * callers wait only briefly, and then get the previous answer. At most one call to a leader is open.
+ */
+export class LeaderStatus {
+  readonly #ask: () => Promise<ClusterStatus>;
+  readonly #clock: Clock;
+  #open: Question | undefined;
+  #last: { readonly status: ClusterStatus; readonly atMs: number } | undefined;
+
+  constructor(ask: () => Promise<ClusterStatus>, clock: Clock) {
+    this.#ask = ask;
+    this.#clock = clock;
+  }
+
+  async refresh(known: Leadership): Promise<void> {
+    if (this.#open === undefined || !isSame(this.#open, known)) this.#open = this.#begin(known);
+    await this.#open.patience;
+  }
+
+  /** Undefined unless this leader has answered recently. */
+  of(known: Leadership): ClusterStatus | undefined {
+    const last = this.#last;
+    if (last === undefined || !isSame(last.status, known)) return undefined;
+    return this.#clock.monotonic() - last.atMs <= limits.leaderStatusAgeMsMax
+      ? last.status
+      : undefined;
+  }
+
+  #begin({ leader, term }: Leadership): Question {
+    const patience = new Promise<void>((resolve, reject) => {
+      const cancel = this.#clock.after(limits.leaderStatusWaitMs, resolve);
+      const end = (status: ClusterStatus | undefined): void => {
+        cancel();
+        resolve();
+        if (this.#open?.patience !== patience) return;
+        this.#open = undefined;
+        // If the leader is unreachable, `GetStatus` answers with the status of this server.
+        const isOfLeader = status?.answeredBy === leader;
+        this.#last = isOfLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
+      };
+      this.#ask().then(end, (error: unknown) => {
+        if (isError(error) && !(error instanceof ProglogError)) reject(error);
+        end(undefined);
+      });
+    });
+    return { leader, term, patience };
+  }
+}
+
+function isSame(a: Leadership, b: Leadership): boolean {
+  return a.leader === b.leader && a.term === b.term;
+}

@@ -1,0 +1,80 @@
+import { LIMIT_REACHED, remedyFor } from "#base";
+import type { Clock, Fields, Observer, SharedLimit } from "#base";
+import * as limits from "../limits.ts";
+
+/** A limit that has refused or dropped something lately. */
+export interface ReachedLimit {
+  readonly limit: SharedLimit;
+  /** Since the last quiet time of the length of the window. */
+  readonly count: number;
+  readonly isDrop: boolean;
+  /** Of the last case. */
+  readonly subject: string;
+}
+
+interface History {
+  latest: ReachedLimit;
+  atMs: number;
+  /** The subjects with an event in the interval that began at `loggedAtMs`. */
+  readonly logged: Set<string>;
+  loggedAtMs: number;
+  omitted: number;
+}
+
+/** Limits the rate of `limit.reached`, and keeps its cases for the status. */
+export class LimitLog {
+  readonly #clock: Clock;
+  readonly #byLimit = new Map<SharedLimit, History>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** A log function that passes all other events unchanged. */
+  before(log: Observer["log"]): Observer["log"] {
+    return (level, event, fields) => {
+      const passed = event === LIMIT_REACHED ? this.#note(fields ?? {}) : fields;
+      if (passed !== undefined || event !== LIMIT_REACHED) log(level, event, passed);
+    };
+  }
+
+  recent(): ReachedLimit[] {
+    const nowMs = this.#clock.monotonic();
+    return [...this.#byLimit.values()]
+      .filter((history) => isRecent(history, nowMs))
+      .map(({ latest }) => latest);
+  }
+
+  /** Returns the fields of the event; undefined if it is omitted. */
+  #note(fields: Fields): Fields | undefined {
+    const nowMs = this.#clock.monotonic();
+    const limit = fields["limit"] as SharedLimit;
+    const subject = String(fields["subject"]);
+    const known = this.#byLimit.get(limit);
+    const earlier = known !== undefined && isRecent(known, nowMs) ? known.latest : undefined;
+    const isDrop = fields["dropped"] !== undefined || earlier?.isDrop === true;
+    const latest = { limit, count: (earlier?.count ?? 0) + 1, isDrop, subject };
+    const history = known ?? { latest, atMs: 0, logged: new Set(), loggedAtMs: nowMs, omitted: 0 };
+    this.#byLimit.set(limit, history);
+    history.latest = latest;
+    history.atMs = nowMs;
+    const { logged } = history;
+    if (nowMs - history.loggedAtMs >= limits.limitLogIntervalMs) {
+      history.loggedAtMs = nowMs;
+      logged.clear();
+    }
+    // By subject, so that the flood of one does not hide the loss of another.
+    if (logged.has(subject) || logged.size >= limits.limitSubjectsLoggedMax) {
+      history.omitted += 1;
+      return undefined;
+    }
+    logged.add(subject);
+    const omitted = history.omitted || undefined;
+    history.omitted = 0;
+    return Object.assign({}, fields, { omitted, remedy: remedyFor(limit) });
+  }
+}
+
+function isRecent({ latest, atMs }: History, nowMs: number): boolean {
+  return nowMs - atMs <= (latest.isDrop ? limits.statusDropsWindowMs : limits.statusWindowMs);
+}

@@ -1,0 +1,74 @@
+import type { Clock, DurationCounts } from "#base";
+import type { Series, Telemetry } from "#server/telemetry";
+import * as limits from "../limits.ts";
+
+/** What has happened within `limits.statusWindowMs`. */
+export interface Recent {
+  readonly appends: number;
+  readonly slowAppends: number;
+  readonly refusedAppends: number;
+  readonly fsyncs: number;
+  readonly slowFsyncs: number;
+}
+
+/** Reads the metrics of a server for its status. */
+export class Readings {
+  readonly series: (name: string) => readonly Series[];
+  readonly #clock: Clock;
+  /** Totals at earlier calls of `recent`, the oldest first. */
+  #samples: { readonly atMs: number; readonly totals: Recent }[] = [];
+
+  constructor(read: Telemetry["read"], clock: Clock) {
+    this.series = read;
+    this.#clock = clock;
+    this.recent();
+  }
+
+  sum(name: string): number {
+    return this.series(name).reduce((sum, { value }) => sum + value, 0);
+  }
+
+  durations(name: string): DurationCounts {
+    const { bounds = [], counts = [] } = this.series(name)[0]?.distribution ?? {};
+    return { boundsMs: bounds.map((seconds) => seconds * 1_000), counts: Array.from(counts) };
+  }
+
+  /** Without a timer, so it covers only the time since the first call within the window. */
+  recent(): Recent {
+    const atMs = this.#clock.monotonic();
+    const totals = this.#totals();
+    this.#samples = this.#samples.filter((each) => atMs - each.atMs <= limits.statusWindowMs);
+    const lastMs = this.#samples.at(-1)?.atMs ?? -Infinity;
+    if (atMs - lastMs >= limits.statusSampleIntervalMs) this.#samples.push({ atMs, totals });
+    const before = this.#samples[0]?.totals ?? totals;
+    return {
+      appends: totals.appends - before.appends,
+      slowAppends: totals.slowAppends - before.slowAppends,
+      refusedAppends: totals.refusedAppends - before.refusedAppends,
+      fsyncs: totals.fsyncs - before.fsyncs,
+      slowFsyncs: totals.slowFsyncs - before.slowFsyncs,
+    };
+  }
+
+  #totals(): Recent {
+    const appends = this.durations("append_duration_seconds");
+    const fsyncs = this.durations("log_fsync_duration_seconds");
+    const failures = this.series("append_failures_total");
+    return {
+      appends: countAbove(appends, -1),
+      slowAppends: countAbove(appends, limits.slowAppendMs),
+      refusedAppends:
+        failures.find(({ labels }) => labels["code"] === "RESOURCE_EXHAUSTED")?.value ?? 0,
+      fsyncs: countAbove(fsyncs, -1),
+      slowFsyncs: countAbove(fsyncs, limits.slowFsyncMs),
+    };
+  }
+}
+
+/** `ms` is one of the bounds, or below all durations. */
+function countAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
+  return counts.reduce(
+    (sum, count, at) => ((boundsMs[at] ?? Infinity) > ms ? sum + count : sum),
+    0,
+  );
+}

@@ -1,0 +1,161 @@
+import { ProglogError, systemClock } from "#base";
+import type { Clock, ClusterStatus, MemberStatus, ServerStatus, StatusWarning } from "#base";
+import type { Telemetry } from "#server/telemetry";
+import type { Cluster } from "../cluster/cluster.ts";
+import type { AgentConfig } from "../config/settings.ts";
+import type { DataLog } from "../data-log.ts";
+import * as limits from "../limits.ts";
+import type { Status } from "../status.ts";
+import { LeaderStatus } from "./leader-status.ts";
+import type { ReachedLimit } from "./limit-log.ts";
+import { Readings } from "./readings.ts";
+import { differencesOf, warningsOf } from "./warnings.ts";
+
+export interface ServerReportDeps {
+  readonly config: AgentConfig;
+  readonly version: string;
+  readonly status: Pick<Status, "readiness">;
+  readonly log: Pick<DataLog["log"], "space" | "admission">;
+  readonly cluster: Pick<Cluster, "control" | "replica">;
+  readonly read: Telemetry["read"];
+  readonly reached: () => readonly ReachedLimit[];
+  /** Updates the gauges of consumer groups. */
+  readonly updateGroups: () => Promise<void>;
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * The status of a server for people: the answers of this server and of the leader to `GetStatus`, with
+ * some metrics. Its cost does not depend on the number of topics.
+ */
+export class ServerReport {
+  readonly #deps: ServerReportDeps;
+  readonly #clock: Clock;
+  readonly #readings: Readings;
+  readonly #leader: LeaderStatus;
+  readonly #startedAtMs: number;
+  readonly #recordsAtStart: number;
+  /** When the gauges of groups may be updated again; Infinity during an update. */
+  #groupsDueAtMs = 0;
+
+  constructor(deps: ServerReportDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    this.#readings = new Readings(deps.read, this.#clock);
+    this.#leader = new LeaderStatus(() => deps.cluster.control.ask("GetStatus", {}), this.#clock);
+    this.#startedAtMs = this.#clock.monotonic();
+    this.#recordsAtStart = this.#committedRecords;
+  }
+
+  /** The warnings of this server, for its answer to `GetStatus`. */
+  async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
+    const { config, status, log, cluster } = this.#deps;
+    // An idle log does not read its free space by itself.
+    log.admission();
+    cluster.replica.appends.reportTables();
+    cluster.replica.compaction.collect();
+    if (own.leader === own.answeredBy) await this.#refreshGroups();
+    const { readiness } = status;
+    const nowMs = this.#clock.now();
+    return warningsOf(own, {
+      config,
+      readiness,
+      space: log.space,
+      readings: this.#readings,
+      reached: this.#deps.reached(),
+      nowMs,
+    });
+  }
+
+  async status(): Promise<ServerStatus> {
+    const { cluster, log, version } = this.#deps;
+    const { leader, term, decides } = cluster.replica;
+    if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
+    // After the wait, because there may be another leader now.
+    const own = await cluster.control.ownStatus();
+    const isLeader = own.leader === own.answeredBy;
+    const ofLeader = isLeader ? own : this.#leader.of(own);
+    const warnings = [...(own.warnings ?? [])];
+    if (!isLeader && ofLeader !== undefined) {
+      warnings.push(...(ofLeader.warnings ?? []), ...differencesOf(own, ofLeader));
+    }
+    const readings = this.#readings;
+    return {
+      clusterName: own.clusterName,
+      clusterId: own.clusterId,
+      server: own.answeredBy,
+      version,
+      uptimeMs: Math.floor(this.#clock.monotonic() - this.#startedAtMs),
+      leader: own.leader || null,
+      term: own.term,
+      commitIndex: own.commitIndex,
+      members: membersOf(own, ofLeader),
+      topics: own.storage?.topics ?? 0,
+      partitions: own.storage?.partitions ?? 0,
+      disk: {
+        logBytes: own.storage?.sizeBytes ?? 0,
+        freeBytes: Math.min(log.space.freeBytes, Number.MAX_SAFE_INTEGER),
+        reserveBytes: log.space.reserveBytes,
+      },
+      activity: {
+        appendedRecords: Math.max(0, this.#committedRecords - this.#recordsAtStart),
+        appendedBytes: readings.sum("log_written_bytes_total"),
+        readRecords: readings.sum("read_records_total"),
+        appendLatency: readings.durations("append_duration_seconds"),
+        fsyncTime: readings.durations("log_fsync_duration_seconds"),
+      },
+      archive: ofLeader?.archive ?? own.archive ?? null,
+      warnings: warnings.sort((a, b) => rankOf(a) - rankOf(b)),
+    };
+  }
+
+  get #committedRecords(): number {
+    const { highWatermark, topicTable } = this.#deps.cluster.replica;
+    return highWatermark + topicTable.appliedRecords;
+  }
+
+  /** The gauges are as old as the previous request, which may be hours ago. A slow update is for a later answer. */
+  #refreshGroups(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#clock.after(limits.statusGroupsWaitMs, resolve);
+      void this.#updateGroups().finally(() => {
+        cancel();
+        resolve();
+      });
+    });
+  }
+
+  /** The time of an update grows with the groups, so the pause after it does too. */
+  async #updateGroups(): Promise<void> {
+    const startedAtMs = this.#clock.monotonic();
+    if (startedAtMs < this.#groupsDueAtMs) return;
+    this.#groupsDueAtMs = Infinity;
+    try {
+      await this.#deps.updateGroups();
+    } catch (error) {
+      // The previous values stay until the next update.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+    const endedAtMs = this.#clock.monotonic();
+    this.#groupsDueAtMs = endedAtMs + (endedAtMs - startedAtMs) / limits.statusGroupsTimeRatio;
+  }
+}
+
+function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): MemberStatus[] {
+  const { members, commitIndex } = ofLeader ?? own;
+  return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs }) => {
+    const isKnown = ofLeader !== undefined && silentMs !== undefined;
+    return {
+      name,
+      role,
+      isLeader,
+      rpcAddress,
+      behindEntries: isKnown ? Math.max(0, commitIndex - (matchedIndex ?? 0)) : null,
+      silentMs: isKnown ? Math.floor(silentMs) : null,
+    };
+  });
+}
+
+function rankOf({ severity }: StatusWarning): number {
+  return severity === "critical" ? 0 : 1;
+}

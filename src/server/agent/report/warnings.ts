@@ -1,0 +1,341 @@
+/**
+ * What needs an operator's attention, in words. The conditions are those of `deploy/prometheus-rules.yaml`,
+ * as far as one server can see them without a history. Messages name their server, because followers
+ * pass on those of the leader.
+ */
+import { CONSUMERS_TOPIC, remedyFor } from "#base";
+import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
+import type { AgentConfig } from "../config/settings.ts";
+import * as limits from "../limits.ts";
+import type { Readiness } from "../status.ts";
+import type { ReachedLimit } from "./limit-log.ts";
+import type { Readings } from "./readings.ts";
+
+/** What a server knows besides its answer to `GetStatus`. */
+export interface ServerFacts {
+  readonly config: Pick<
+    AgentConfig,
+    "fsync" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
+  >;
+  readonly readiness: Readiness;
+  readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
+  readonly readings: Pick<Readings, "series" | "sum" | "recent">;
+  readonly reached: readonly ReachedLimit[];
+  /** Since 1970. */
+  readonly nowMs: number;
+}
+
+type Warnings = Generator<StatusWarning, void>;
+
+const DAY_MS = 86_400_000;
+
+/** The files that a server loads again, by the beginning of their metrics and log events. */
+const RELOADED: Readonly<Record<string, string>> = {
+  policy: "access list",
+  server_tls: "certificates for clients",
+  peer_tls: "certificates for other servers",
+  kafka_users: "file of Kafka users",
+};
+
+export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
+  const name = status.answeredBy;
+  return [
+    ...ofMembers(status, facts),
+    ...ofDisk(status, facts),
+    ...ofSpeed(name, facts),
+    ...ofLimits(name, facts),
+    ...ofFiles(name, facts),
+    ...ofOrigins(name, facts),
+    ...(status.leader === name ? [...ofArchive(status, facts), ...ofClients(facts)] : []),
+  ];
+}
+
+/** Settings of a follower that differ from those of the leader, and should not. */
+export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warnings {
+  const both = `${own.answeredBy} and the leader ${leader.answeredBy}`;
+  const limit = leader.storage?.retentionTotalBytes;
+  if (limit !== undefined && limit !== own.storage?.retentionTotalBytes) {
+    yield warning(
+      "retention-differs",
+      `${both} differ in retention-total-bytes, so another leader may delete more records.`,
+      "Give all servers the same value.",
+    );
+  }
+  if ((own.archive === undefined) !== (leader.archive === undefined)) {
+    yield warning(
+      "archive-differs",
+      `Only one of ${both} has an archive, so it is not written while the other one leads.`,
+      "Give all servers the same --archive.",
+    );
+  }
+}
+
+function* ofMembers(status: ClusterStatus, { readiness }: ServerFacts): Warnings {
+  const { answeredBy, leader, members, commitIndex } = status;
+  if (leader === "" && members.length > 0) {
+    yield critical(
+      "no-leader",
+      `${answeredBy} knows no leader, so it cannot append records.`,
+      "An election takes about a second. If this stays, start servers until a majority of the voters runs and is connected.",
+    );
+  } else if (!readiness.ready) {
+    yield warning(
+      "not-ready",
+      `${answeredBy} is not ready: ${readiness.reason}.`,
+      "Use another server meanwhile. If this stays, read the last lines of its log.",
+    );
+  }
+  if (leader !== answeredBy) return;
+  for (const { name, role, silentMs = 0, matchedIndex = commitIndex } of members) {
+    if (silentMs >= limits.memberSilentMs) {
+      const effect = role === "voter" ? ", so the cluster tolerates one failure less" : "";
+      yield warning(
+        "member-silent",
+        `${name} has not answered the leader for ${duration(silentMs)}${effect}.`,
+        `Start it, or check its network. If it is lost for good, run proglog cluster remove ${name}.`,
+      );
+    } else if (commitIndex - matchedIndex > limits.memberBehindEntries) {
+      yield warning(
+        "member-behind",
+        `${name} is ${counted(commitIndex - matchedIndex, "entry", "entries")} behind the leader.`,
+        "If it does not catch up, check its disk and its network.",
+      );
+    }
+  }
+}
+
+function* ofDisk({ answeredBy: name, damaged }: ClusterStatus, facts: ServerFacts): Warnings {
+  const { freeBytes, reserveBytes } = facts.space;
+  const free = `The disk of ${name} has ${size(freeBytes)} free.`;
+  const makeRoom = "Enlarge the disk, or keep fewer records with --retention-total-bytes.";
+  if (freeBytes < reserveBytes) {
+    yield critical(
+      "disk-full",
+      `${free} Appends are rejected until it has ${size(reserveBytes)}.`,
+      makeRoom,
+    );
+  } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
+    yield warning(
+      "disk-low",
+      `${free} Below ${size(reserveBytes)}, appends are rejected.`,
+      makeRoom,
+    );
+  }
+  if (damaged) {
+    yield warning(
+      "repairing",
+      `${name} has lost entries that it had acknowledged, and does not vote until they are repaired.`,
+      "The repair is automatic. If this stays, look for replica.repair-failed in its log.",
+    );
+  }
+  const ranges = facts.readings.sum("log_scrub_damaged_ranges_total");
+  if (ranges > 0) {
+    yield critical(
+      "damage",
+      `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.`,
+      "The disk returns other bytes than were written: replace it. proglog log verify shows where.",
+    );
+  }
+  if (facts.config.fsync === "relaxed") {
+    yield warning(
+      "fsync-relaxed",
+      `${name} acknowledges records before they are on its disk, so a power failure can lose them.`,
+      "Remove --fsync relaxed, unless this is a test.",
+    );
+  }
+}
+
+function* ofSpeed(name: string, { readings }: ServerFacts): Warnings {
+  const { appends, slowAppends, refusedAppends, fsyncs, slowFsyncs } = readings.recent();
+  const isOften = (slow: number, all: number): boolean =>
+    slow >= limits.slowCountMin && slow > all * limits.slowRatio;
+  if (refusedAppends > 0) {
+    yield warning(
+      "appends-refused",
+      `${name} has rejected ${counted(refusedAppends, "append")} in the last minutes, because a disk or a table is full, or too many wait.`,
+      "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
+    );
+  }
+  if (isOften(slowFsyncs, fsyncs)) {
+    yield warning(
+      "fsync-slow",
+      `${slowFsyncs} of the last ${counted(fsyncs, "fsync")} of ${name} took longer than ${limits.slowFsyncMs} ms.`,
+      "Every append waits for an fsync: use a faster disk, or one that is not shared.",
+    );
+  } else if (isOften(slowAppends, appends)) {
+    yield warning(
+      "appends-slow",
+      `${slowAppends} of the last ${counted(appends, "append")} at ${name} took longer than ${limits.slowAppendMs} ms.`,
+      "Check the disks and the processors of all servers, and the network between them.",
+    );
+  }
+}
+
+function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
+  for (const { limit, count, isDrop, subject } of reached) {
+    const what = isDrop
+      ? `dropped ${counted(count, "item")} in the last hours`
+      : `rejected ${counted(count, "request")} in the last minutes`;
+    yield warning(
+      "limit-reached",
+      `${name} has ${what} at the limit ${limit}, most recently of the client ${subject}.`,
+      `${remedyFor(limit)} The event limit.reached in its log has the details.`,
+    );
+  }
+}
+
+function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
+  for (const { labels, value } of readings.series("tls_certificate_not_after_timestamp_seconds")) {
+    const leftMs = value * 1_000 - nowMs;
+    if (leftMs >= limits.certificateWarningMs) continue;
+    const role = labels["files"] === "peer_tls" ? "peer" : "server";
+    const isAuthority = labels["kind"] === "authority";
+    const what = `${isAuthority ? "An authority" : "The certificate"} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
+    const advice = "Replace the file. The server loads it without a restart.";
+    yield leftMs > 0
+      ? warning("certificate-expires", `${what} expires in ${duration(leftMs)}.`, advice)
+      : critical("certificate-expired", `${what} has expired.`, advice);
+  }
+  for (const [files, what] of Object.entries(RELOADED)) {
+    if (readings.sum(`${files}_reload_failed`) === 0) continue;
+    yield warning(
+      "reload-failed",
+      `${name} has rejected a change of its ${what}, and uses the previous version.`,
+      `The event ${files}.refused in its log names the file and the reason.`,
+    );
+  }
+}
+
+/** A browser presents its certificate for the requests of any page. */
+function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
+  if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
+  yield warning(
+    "any-origin",
+    `${name} allows web pages of every origin, so any page in a browser with a client certificate can act as that client.`,
+    "Replace * in --http-allow-origin by the origins of your pages.",
+  );
+}
+
+function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnings {
+  if (archive === undefined) return;
+  const { state, lagMs, problem } = archive;
+  const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
+  if (state === "stopped") {
+    yield critical(
+      "archive-stopped",
+      `The archive has a problem that retries do not solve${reason}`,
+      "Correct the cause. Until then, new records may have no copy outside of the cluster.",
+    );
+  } else if (state === "retrying") {
+    yield warning(
+      "archive-failing",
+      `The leader has a problem with the archive${reason}`,
+      "The leader retries. If this stays, check the store and its credentials.",
+    );
+  } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
+    yield warning(
+      "archive-behind",
+      `The archive lacks the records of the last ${duration(lagMs)}.`,
+      "If it does not catch up, the connection to the store is slower than the appends.",
+    );
+  }
+}
+
+/** Only the leader has these gauges. */
+function* ofClients({ readings }: ServerFacts): Warnings {
+  for (const { labels, value } of readings.series("table_used_ratio")) {
+    if (value < limits.tableNearlyFullRatio) continue;
+    const table = labels["table"] ?? "";
+    yield warning(
+      "table-nearly-full",
+      `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,
+      remedyFor(table as SharedTable),
+    );
+  }
+  const openMs = readings.sum("transaction_oldest_age_seconds") * 1_000;
+  if (openMs > limits.transactionLongMs) {
+    yield warning(
+      "transaction-open",
+      `A transaction has been open for ${duration(openMs)}, and holds back the readers of its partitions.`,
+      "proglog transaction list shows it. If its producer is gone, end it with proglog transaction abort.",
+    );
+  }
+  const dueMs = readings.sum("compaction_oldest_due_seconds") * 1_000;
+  if (dueMs > limits.compactionLateMs) {
+    yield warning(
+      "compaction-behind",
+      `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
+      "Search the leader's log for compaction.stopped. Without that, raise --compaction-bytes-per-second.",
+    );
+  }
+  if (readings.sum("consumer_state_damaged") > 0) {
+    yield critical(
+      "consumer-state-damaged",
+      `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
+      `If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups.`,
+    );
+  }
+  const deferred = readings.sum("compaction_deferred_topics");
+  if (deferred > 0) {
+    yield warning(
+      "compaction-deferred",
+      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because rounds copy much more than clients append.`,
+      "The leader's log names each in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
+    );
+  }
+  const stuck = worstGroup(
+    readings,
+    "consumer_group_oldest_age_seconds",
+    limits.consumerStuckMs / 1_000,
+  );
+  if (stuck !== undefined) {
+    yield warning(
+      "consumer-stuck",
+      `The group ${stuck.group} has not finished a record of ${stuck.topic} for ${duration(stuck.value * 1_000)}.${stuck.others}`,
+      "proglog group describe shows the error: correct the handler, or skip the record.",
+    );
+  }
+  const dead = worstGroup(readings, "consumer_group_dead_records", 0);
+  if (dead !== undefined) {
+    yield warning(
+      "dead-letters",
+      `The group ${dead.group} has ${counted(dead.value, "dead letter")} of ${dead.topic}.${dead.others}`,
+      "Read them, correct the cause, and send them again with proglog group redrive.",
+    );
+  }
+}
+
+/** The group with the largest value above a limit, and a sentence if it is not the only one. */
+function worstGroup(readings: ServerFacts["readings"], gauge: string, limit: number) {
+  const above = readings.series(gauge).filter(({ value }) => value > limit);
+  const [worst, next] = above.sort((a, b) => b.value - a.value);
+  if (worst === undefined) return undefined;
+  const { group = "", topic = "" } = worst.labels;
+  const others = next === undefined ? "" : " Other groups are affected too.";
+  return { group, topic, value: worst.value, others };
+}
+
+function warning(code: string, message: string, advice: string): StatusWarning {
+  return { code, severity: "warning", message, advice };
+}
+
+function critical(code: string, message: string, advice: string): StatusWarning {
+  return { code, severity: "critical", message, advice };
+}
+
+function counted(count: number, one: string, many = `${one}s`): string {
+  return `${String(count).replace(/\B(?=(\d{3})+$)/g, ",")} ${count === 1 ? one : many}`;
+}
+
+function duration(ms: number): string {
+  if (ms >= 2 * DAY_MS) return counted(Math.floor(ms / DAY_MS), "day");
+  if (ms >= 7_200_000) return counted(Math.floor(ms / 3_600_000), "hour");
+  if (ms >= 120_000) return counted(Math.floor(ms / 60_000), "minute");
+  return counted(Math.floor(ms / 1_000), "second");
+}
+
+function size(bytes: number): string {
+  return bytes >= 2 ** 30
+    ? `${(bytes / 2 ** 30).toFixed(1)} GiB`
+    : `${Math.floor(bytes / 2 ** 20)} MiB`;
+}

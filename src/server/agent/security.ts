@@ -1,0 +1,327 @@
+import { isIP } from "node:net";
+import type { Duplex } from "node:stream";
+import type { SecureContextOptions } from "node:tls";
+import {
+  ANY_PEER,
+  Authorizer,
+  DEFAULT_MODEL,
+  ExpiryWatch,
+  identityOf,
+  openTlsFiles,
+  parsePolicy,
+  Passwords,
+  Reloaded,
+  Users,
+} from "#server/auth";
+import type { IdentityRules, Policy, TlsMaterial } from "#server/auth";
+import { decodeText, ProglogError } from "#base";
+import type { Observer } from "#base";
+import type { Authentication } from "#protocols/kafka";
+import { Gate } from "#server/service";
+import type { TlsListenerOptions } from "#cluster/transport";
+import { keyOf } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import * as limits from "./limits.ts";
+
+export interface SecurityOptions {
+  /** The cluster name in the data directory. Certificates of servers must have it. */
+  readonly clusterName: string;
+  /** The server name in the data directory. Absent: the own certificate is not compared with it. */
+  readonly name?: string | undefined;
+  readonly logName: string;
+  readonly observer: Observer;
+}
+
+/** The contents of the files, read again when they change. */
+interface Files {
+  server?: Reloaded<TlsMaterial>;
+  peer?: Reloaded<TlsMaterial>;
+  policy?: Reloaded<Policy>;
+  users?: Reloaded<Users>;
+  /** Reports when the certificates expire. */
+  readonly ends: ExpiryWatch[];
+}
+
+/** The certificates, authorities and access list of a server. They follow changes of their files. */
+export class Security implements Disposable {
+  /** Absent: clients are not identified, and every client has all permissions. */
+  readonly gate: Gate | undefined;
+  /** Identifies Kafka's clients. Absent: they need no password. */
+  readonly kafkaLogin: Authentication | undefined;
+  readonly #authorizer: Authorizer;
+  readonly #files: Files;
+  readonly #clusterName: string;
+  readonly #allowsSharedPeers: boolean;
+  /** `--server-tls-ca-file` and `--peer-tls-ca-file` are the same file. */
+  readonly #hasOneCaFile: boolean;
+  /**
+   * With an access list but without TLS, other servers cannot be identified, and any of them could read all records. So
+   * none is connected or accepted.
+   */
+  readonly rejectsPeers: boolean;
+  /** Replaced when certificates or authorities change. */
+  #rules: IdentityRules;
+  #peerContext: SecureContextOptions | undefined;
+
+  private constructor(config: AgentConfig, options: SecurityOptions, files: Files) {
+    const { observer, clusterName } = options;
+    this.#files = files;
+    this.#clusterName = clusterName;
+    this.#allowsSharedPeers = config.peerTlsShared;
+    this.rejectsPeers = files.policy !== undefined && files.server === undefined;
+    this.#hasOneCaFile = config.serverTlsCaFile === config.peerTlsCaFile;
+    this.#rules = this.#readRules();
+    this.#peerContext = this.#readPeerContext();
+    this.#authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy });
+    const hasOthers = config.startJoinAddrs.length > 0;
+    this.kafkaLogin = files.users && authenticationBy(files.users, this.#authorizer, observer);
+    this.#warnIfNotAccepted(options, hasOthers);
+    this.onRenewal(() => {
+      this.#rules = this.#readRules();
+      this.#peerContext = this.#readPeerContext();
+      this.#warnIfNotAccepted(options, hasOthers);
+    });
+    if (config.peerTlsShared) {
+      const reason =
+        "every holder of the shared certificate's key can act as any server of the cluster";
+      observer.log("warn", "peer.names-not-proved", { reason });
+    }
+    if (files.policy === undefined && config.serverTlsCaFile === "") return;
+    const auditAll = config.aclAudit === "all";
+    this.gate = new Gate({ authorizer: this.#authorizer, observer, auditAll });
+  }
+
+  /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
+  static async open(config: AgentConfig, options: SecurityOptions): Promise<Security> {
+    const files: Files = { ends: [] };
+    // Also for files that are not configured: an alert needs a value to compare.
+    for (const name of ["policy", "server_tls", "peer_tls", "kafka_users"]) {
+      options.observer.gauge(`${name}_reload_failed`, 0);
+    }
+    try {
+      if (config.serverTlsCertFile !== "") {
+        files.server = await openTlsFiles(pathsOf(config, "server"), "server", options);
+        files.ends.push(new ExpiryWatch("server", files.server, options));
+      }
+      if (config.peerTlsCertFile !== "") {
+        files.peer = await openTlsFiles(pathsOf(config, "peer"), "peer", options);
+        files.ends.push(new ExpiryWatch("peer", files.peer, options));
+      }
+      if (config.aclPolicyFile !== "") files.policy = await openPolicy(config, options);
+      if (config.kafkaUsersFile !== "") files.users = await openUsers(config, options);
+      return new Security(config, options, files);
+    } catch (error) {
+      closeAll(files);
+      throw namingSetting(config, error);
+    }
+  }
+
+  /** Whether the certificate for clients has a host among its DNS names or addresses. */
+  certifies(host: string): boolean {
+    const certificate = this.#files.server?.value.certificate;
+    const address = host.replace(/^\[(.*)\]$/, "$1");
+    if (isIP(address) !== 0) return certificate?.checkIP(address) !== undefined;
+    // OpenSSL takes a name with a leading dot as a pattern, and Node throws for some other characters.
+    return /^\w[\w.-]*$/.test(host) && certificate?.checkHost(host) !== undefined;
+  }
+
+  /** For listeners; undefined without TLS. */
+  get tls(): TlsListenerOptions | undefined {
+    const { context } = this;
+    if (context === undefined) return undefined;
+    const peer = this.#files.peer === undefined ? undefined : () => this.#peerContext ?? context;
+    return { context, asksForCertificate: context.ca !== undefined, peerContext: peer };
+  }
+
+  /** For the port of Kafka's clients: those with a password need no certificate. */
+  get kafkaTls(): TlsListenerOptions | undefined {
+    return this.tls && { ...this.tls, isCertificateOptional: this.kafkaLogin !== undefined };
+  }
+
+  /** For connections of clients. Trusts the authorities of servers too, because both share one port. */
+  get context(): SecureContextOptions | undefined {
+    const { server, peer } = this.#files;
+    return server && believing(server.value, peer?.value);
+  }
+
+  /** For connections that this server opens to others. */
+  get dialContext(): SecureContextOptions | undefined {
+    return this.#peerContext ?? this.context;
+  }
+
+  /**
+   * The name of the server of this cluster that the certificate at the other end identifies; "any" if
+   * all servers share it and that is allowed; undefined if it does not identify a server.
+   */
+  peerOf(socket: Duplex): { readonly name: string } | "any" | undefined {
+    const { identity } = this.#authorizer.callerOf(socket);
+    if (identity.kind !== "peer") return undefined;
+    return identity.name === ANY_PEER ? "any" : { name: identity.name };
+  }
+
+  /** The command that creates a certificate for the server with this name, for error messages. */
+  remedyFor(name: string): string {
+    const whose = `--name ${name} --cluster-name ${this.#clusterName} --host <address>`;
+    return `create one with proglog certs issue --kind peer ${whose}`;
+  }
+
+  /** Calls back after certificates or authorities have changed. */
+  onRenewal(listener: () => void): void {
+    this.#files.server?.onChange(listener);
+    this.#files.peer?.onChange(listener);
+  }
+
+  close(): void {
+    closeAll(this.#files);
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  /** Logs a warning if other servers would reject the certificate, because they log the reason only on their side. */
+  #warnIfNotAccepted({ name, observer }: SecurityOptions, hasOthers: boolean): void {
+    const files = this.#files.peer ?? this.#files.server;
+    if (name === undefined || files === undefined) return;
+    const { certificate, chain } = files.value;
+    const identity = identityOf(certificate, this.#rules, chain);
+    const isPeer = identity.kind === "peer";
+    // A server without others needs no certificate for them.
+    if (isPeer ? [name, ANY_PEER].includes(identity.name) : !hasOthers) return;
+    const problem = isPeer
+      ? `it is that of ${identity.name}, and this server is ${name}`
+      : `it does not identify a server of this cluster: ${this.remedyFor(name)}`;
+    const reason = `other servers will reject the certificate of this server, because ${problem}`;
+    observer.log("warn", "peer.names-another", { reason });
+  }
+
+  #readRules(): IdentityRules {
+    const { server, peer } = this.#files;
+    const ofClients = server?.value.authorities ?? [];
+    const ofPeers = peer?.value.authorities ?? [];
+    return {
+      clusterName: this.#clusterName,
+      // If both settings name the same file, it is still read twice. A new authority must not count as one for servers
+      // only, in the time between the two reads.
+      clientAuthorities: this.#hasOneCaFile ? [...ofClients, ...ofPeers] : ofClients,
+      peerAuthorities: ofPeers,
+      allowsSharedPeers: this.#allowsSharedPeers,
+    };
+  }
+
+  #readPeerContext(): SecureContextOptions | undefined {
+    const { server, peer } = this.#files;
+    return peer && believing(peer.value, server?.value);
+  }
+}
+
+function believing(shown: TlsMaterial, other: TlsMaterial | undefined): SecureContextOptions {
+  const ca = [...authoritiesOf(shown), ...(other === undefined ? [] : authoritiesOf(other))];
+  return ca.length === 0 ? shown.options : { ...shown.options, ca };
+}
+
+function authoritiesOf({ options: { ca } }: TlsMaterial): (string | Buffer)[] {
+  return Array.isArray(ca) ? ca : ca === undefined ? [] : [ca];
+}
+
+function pathsOf(config: AgentConfig, role: "server" | "peer") {
+  const [certFile, keyFile, caFile] =
+    role === "server"
+      ? [config.serverTlsCertFile, config.serverTlsKeyFile, config.serverTlsCaFile]
+      : [config.peerTlsCertFile, config.peerTlsKeyFile, config.peerTlsCaFile];
+  return { certFile, keyFile, caFile };
+}
+
+function openPolicy(config: AgentConfig, options: SecurityOptions): Promise<Reloaded<Policy>> {
+  const { aclModelFile, aclPolicyFile } = config;
+  const files = {
+    model: `--${keyOf("aclModelFile")} ${aclModelFile}`,
+    policy: `--${keyOf("aclPolicyFile")} ${aclPolicyFile}`,
+  };
+  let previous: Policy | undefined;
+  return Reloaded.open({
+    ...options,
+    name: "policy",
+    paths: [aclPolicyFile, ...(aclModelFile === "" ? [] : [aclModelFile])],
+    load: async ([policy = Buffer.alloc(0), model]) => {
+      const lines = decodeText(policy, files.policy, "CONFIGURATION");
+      const modelText =
+        model === undefined ? DEFAULT_MODEL : decodeText(model, files.model, "CONFIGURATION");
+      previous = await parsePolicy(modelText, lines, previous, files);
+      await warnOfUnmatched(previous, aclPolicyFile, options);
+      return previous;
+    },
+  });
+}
+
+function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloaded<Users>> {
+  const { kafkaUsersFile: path } = config;
+  const name = `--${keyOf("kafkaUsersFile")} ${path}`;
+  return Reloaded.open({
+    ...options,
+    name: "kafka_users",
+    paths: [path],
+    load: ([bytes = Buffer.alloc(0)]) => {
+      const users = Users.parse(decodeText(bytes, name, "CONFIGURATION"), name);
+      const reason = `${name} has no user, so no password is accepted: add lines with proglog kafka-user`;
+      if (users.isEmpty) options.observer.log("warn", "kafka.users-emptied", { reason });
+      return users;
+    },
+  });
+}
+
+function authenticationBy(
+  users: Reloaded<Users>,
+  authorizer: Authorizer,
+  observer: Observer,
+): Authentication {
+  const passwords = new Passwords(users, observer);
+  return {
+    certified: (socket) => {
+      const caller = authorizer.callerOf(socket);
+      return caller.identity.kind === "client" ? caller : undefined;
+    },
+    named: (socket, user) => authorizer.callerNamed(socket, user),
+    mechanisms: (isEncrypted) => passwords.mechanisms(isEncrypted),
+    begin: (mechanism) => passwords.begin(mechanism),
+    onChange: (listener) => passwords.onChange(listener),
+  };
+}
+
+/** A line without effect is not an error, because it can be for a log that another version of the server has. */
+async function warnOfUnmatched(
+  policy: Policy,
+  file: string,
+  { observer, logName }: SecurityOptions,
+): Promise<void> {
+  const unmatched = await policy.unmatchedLines(logName);
+  for (const { line, reason } of unmatched.slice(0, limits.policyWarningsMax)) {
+    observer.log("warn", "policy.line-unmatched", { file, line, reason });
+  }
+  const more = unmatched.length - limits.policyWarningsMax;
+  if (more > 0) {
+    const reason = `${more} further lines match no request`;
+    observer.log("warn", "policy.line-unmatched", { file, reason });
+  }
+}
+
+const FILE_SETTINGS = [
+  ...(["serverTlsCertFile", "serverTlsKeyFile", "serverTlsCaFile"] as const),
+  ...(["peerTlsCertFile", "peerTlsKeyFile", "peerTlsCaFile"] as const),
+  ...(["aclModelFile", "aclPolicyFile", "kafkaUsersFile"] as const),
+];
+
+/** Puts the setting in front of errors that begin with the path of its file. */
+function namingSetting(config: AgentConfig, caught: unknown): unknown {
+  if (!(caught instanceof ProglogError)) return caught;
+  const { code, message } = caught;
+  const setting = FILE_SETTINGS.find(
+    (name) => config[name] !== "" && message.startsWith(config[name]),
+  );
+  if (setting === undefined) return caught;
+  return new ProglogError(code, `--${keyOf(setting)} ${message}`, { cause: caught });
+}
+
+function closeAll({ server, peer, policy, users, ends }: Files): void {
+  for (const files of [...ends, server, peer, policy, users]) files?.close();
+}

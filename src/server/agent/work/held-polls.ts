@@ -1,0 +1,219 @@
+/**
+ * The polls that wait on a follower. The leader accepts few calls of a follower, so none may wait there. Instead, one
+ * poll of each group asks again when the topic grows, and after a while, because retries and expiries are not seen here.
+ */
+import { limitError, onAbort, Quota, reported } from "#base";
+import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
+import type { Topics } from "#server/service";
+import * as limits from "../limits.ts";
+
+type PollTopics = Pick<Topics, "named" | "partition">;
+
+/** A poll from before its first question to its answer. */
+export class HeldPoll {
+  readonly #group: PollGroup;
+  readonly #onLeave: () => void;
+  #resume: ((isTurn: boolean) => void) | undefined;
+  #isEnded = false;
+
+  constructor(group: PollGroup, onLeave: () => void) {
+    this.#group = group;
+    this.#onLeave = onLeave;
+    group.polls += 1;
+  }
+
+  /** Whether the call was repeated, so that this one must take no lease any more. */
+  get isEnded(): boolean {
+    return this.#isEnded;
+  }
+
+  /** After an answer without leases. Resolves with true when the poll should ask again, and with false at its end. */
+  turn(last: WorkResponse, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    if (this.#isEnded || waitMs <= 0 || signal?.aborted === true) return Promise.resolve(false);
+    const group = this.#group;
+    return new Promise((resolve) => {
+      const end = (): void => this.resume(false);
+      const cancel = group.clock.after(waitMs, end);
+      const release = onAbort(signal, end);
+      this.#resume = (isTurn) => {
+        cancel();
+        release();
+        resolve(isTurn);
+      };
+      group.wait(this, last.lagRecords);
+    });
+  }
+
+  resume(isTurn: boolean): void {
+    const resume = this.#resume;
+    this.#resume = undefined;
+    this.#group.waiting.delete(this);
+    resume?.(isTurn);
+  }
+
+  end(): void {
+    this.#isEnded = true;
+    this.resume(false);
+  }
+
+  /** `mayBeMore`: it got leases or an error, which the others of its group may get too. */
+  leave(mayBeMore: boolean): void {
+    this.#onLeave();
+    this.#group.left(mayBeMore);
+  }
+}
+
+class PollGroup {
+  readonly clock: Clock;
+  /** The one that has asked the longest ago is the first. */
+  readonly waiting: Set<HeldPoll> = new Set<HeldPoll>();
+  /** Those that wait, and those that are asking the leader. */
+  polls = 0;
+  /** Something has changed since the running questions were sent. */
+  #isDue = false;
+  #hasLag = false;
+  #quietTicks = 0;
+
+  constructor(clock: Clock) {
+    this.clock = clock;
+  }
+
+  wait(poll: HeldPoll, lagRecords: number): void {
+    this.waiting.add(poll);
+    this.#hasLag = lagRecords > 0;
+    if (this.#isDue) this.changed();
+  }
+
+  left(mayBeMore: boolean): void {
+    this.polls -= 1;
+    // Two for one, so that a burst reaches many workers within few commits.
+    if (mayBeMore) this.wake(2);
+    else if (this.#isDue) this.changed();
+  }
+
+  changed(): void {
+    if (this.polls > this.waiting.size) this.#isDue = true;
+    else this.wake(1);
+  }
+
+  tick(): void {
+    // Without unfinished records, only an operator can give the group work that does not come from its topic.
+    if (this.#hasLag || ++this.#quietTicks >= limits.idlePollTicks) this.changed();
+  }
+
+  wake(count: number): void {
+    this.#isDue = false;
+    this.#quietTicks = 0;
+    let left = count;
+    for (const poll of this.waiting) {
+      if (left-- === 0) return;
+      poll.resume(true);
+    }
+  }
+}
+
+/** The groups of one topic, which share their listeners. */
+class PollTopic {
+  readonly groups = new Map<string, PollGroup>();
+  #topicId: number | undefined;
+  #unsubscribes: (() => void)[] = [];
+
+  /** Listens to the partitions that the topic has now. */
+  follow(topics: PollTopics, topic: string): void {
+    const { id, partitionCount = 0 } = topics.named(topic) ?? {};
+    if (id !== this.#topicId) this.close();
+    this.#topicId = id;
+    for (let partition = this.#unsubscribes.length; partition < partitionCount; partition++) {
+      const reader = topics.partition({ topic, partition });
+      if (reader === undefined) return;
+      this.#unsubscribes.push(reader.onCommit(() => this.#grew()));
+    }
+  }
+
+  close(): void {
+    for (const unsubscribe of this.#unsubscribes) unsubscribe();
+    this.#unsubscribes = [];
+  }
+
+  #grew(): void {
+    for (const group of this.groups.values()) group.changed();
+  }
+}
+
+export class HeldPolls {
+  readonly #topics: PollTopics;
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  readonly #byTopic = new Map<string, PollTopic>();
+  readonly #byRequest = new Map<string, HeldPoll>();
+  readonly #quota = new Quota(limits.heldPollsMax);
+  #cancelTick: (() => void) | undefined;
+
+  constructor(topics: PollTopics, clock: Clock, observer: Observer) {
+    this.#observer = observer;
+    this.#topics = topics;
+    this.#clock = clock;
+  }
+
+  /** Call it before the first question, so that no record is missed. Throws `RESOURCE_EXHAUSTED`. */
+  enter(request: WorkRequest, subject: string): HeldPoll {
+    if (!this.#quota.admits(subject, 1)) {
+      const message = `too many workers of this client wait for records; the server has room for ${limits.heldPollsMax} of all clients: use fewer workers with a higher concurrency`;
+      const full = limitError("consumer_polls", message, { notAppended: true });
+      throw reported(this.#observer, full, subject);
+    }
+    const topic = this.#byTopic.get(request.topic) ?? new PollTopic();
+    this.#byTopic.set(request.topic, topic);
+    topic.follow(this.#topics, request.topic);
+    const group = topic.groups.get(request.group) ?? new PollGroup(this.#clock);
+    topic.groups.set(request.group, group);
+    const key = keyOf(request, subject);
+    const poll = new HeldPoll(group, () => {
+      this.#quota.add(subject, -1);
+      if (this.#byRequest.get(key) === poll) this.#byRequest.delete(key);
+    });
+    this.#quota.add(subject, 1);
+    if (request.requestId !== "") this.#byRequest.set(key, poll);
+    this.#cancelTick ??= this.#clock.after(limits.pollRepeatMs, () => this.#tick());
+    return poll;
+  }
+
+  /** Ends the poll that a call repeats, if it waits here. */
+  endRepeated(request: WorkRequest, subject: string): void {
+    if (this.#byRequest.size > 0) this.#byRequest.get(keyOf(request, subject))?.end();
+  }
+
+  /** Lets the polls of each group ask again, all or one. */
+  wake(count: number): void {
+    for (const { groups } of this.#byTopic.values()) {
+      for (const group of groups.values()) group.wake(count);
+    }
+  }
+
+  close(): void {
+    this.#cancelTick?.();
+    for (const topic of this.#byTopic.values()) topic.close();
+  }
+
+  /** Groups are forgotten only here, so that a worker's next poll finds the listeners in place. */
+  #tick(): void {
+    for (const [name, topic] of this.#byTopic) {
+      for (const [groupName, group] of topic.groups) {
+        if (group.polls === 0) topic.groups.delete(groupName);
+        else group.tick();
+      }
+      if (topic.groups.size > 0) topic.follow(this.#topics, name);
+      else {
+        topic.close();
+        this.#byTopic.delete(name);
+      }
+    }
+    const again = (): void => this.#tick();
+    this.#cancelTick =
+      this.#byTopic.size === 0 ? undefined : this.#clock.after(limits.pollRepeatMs, again);
+  }
+}
+
+function keyOf({ topic, group, worker, requestId }: WorkRequest, subject: string): string {
+  return JSON.stringify([subject, topic, group, worker, requestId]);
+}

@@ -1,0 +1,171 @@
+import { setMaxListeners } from "node:events";
+import {
+  CONSUMERS_LEVEL,
+  CONSUMERS_TOPIC,
+  isInternalName,
+  ProglogError,
+  silentObserver,
+} from "#base";
+import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
+import { checkWorkRequest } from "#groups/consumers/driver";
+import { LeaderWait, needsUpgrade } from "#cluster/replica";
+import type { AppendGate, OlderServers, Replica } from "#cluster/replica";
+import { isPoll } from "#server/service";
+import type { Topics, WorkCaller, WorkControl } from "#server/service";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+import { HeldPolls } from "./held-polls.ts";
+import type { HeldPoll } from "./held-polls.ts";
+import { WorkReceiver, WorkSender } from "./work-link.ts";
+import type { WorkLeader } from "./work-link.ts";
+
+export interface WorkRouterDeps {
+  readonly replica: Pick<Replica, "decides" | "leader" | "levelRefusal" | "notLeader" | "onChange">;
+  readonly topics: Pick<Topics, "named" | "partition">;
+  readonly calls: Pick<PeerCalls, "call" | "handle">;
+  /** Answers while this server leads. */
+  readonly consumers: WorkControl;
+  /** Completes forwarded calls before this server is removed. */
+  readonly appendDrain: AppendGate;
+  readonly olderServers: OlderServers;
+  readonly clock: Clock;
+  readonly observer?: Observer | undefined;
+}
+
+/** Brings the calls of this server's workers to the leader, also if that changes while they wait. */
+export class WorkRouter implements WorkControl {
+  readonly #deps: WorkRouterDeps;
+  readonly #sender: WorkSender;
+  readonly #receiver: WorkReceiver;
+  readonly #polls: HeldPolls;
+  readonly #unsubscribe: () => void;
+  readonly #wait: LeaderWait;
+  /** The last known leader, unless it is this server. */
+  #leader: (WorkLeader & { readonly replace: () => void }) | undefined;
+
+  constructor(deps: WorkRouterDeps) {
+    this.#deps = deps;
+    const { calls, topics, clock, replica, observer = silentObserver } = deps;
+    this.#sender = new WorkSender(calls, observer);
+    const local: WorkControl = { work: (request, caller) => this.#decide(request, caller) };
+    this.#receiver = new WorkReceiver(calls, local, clock);
+    this.#polls = new HeldPolls(topics, clock, observer);
+    this.#wait = new LeaderWait(replica, clock);
+    this.#unsubscribe = replica.onChange(() => this.#followLeader());
+  }
+
+  async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
+    const { replica, appendDrain, clock } = this.#deps;
+    const { subject, signal } = caller;
+    // The leader does not see the wait of a forwarded call.
+    if (!replica.decides) checkWorkRequest(request);
+    const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
+    this.#polls.endRepeated(request, subject);
+    let asked = request;
+    let poll: HeldPoll | undefined;
+    let mayBeMore = true;
+    let failsAtMs: number | undefined;
+    try {
+      for (;;) {
+        const { decides } = replica;
+        if (decides) {
+          poll?.leave(false);
+          poll = undefined;
+        } else if (isPoll(request)) poll ??= this.#polls.enter(request, subject);
+        const refusal = decides ? undefined : appendDrain.enter();
+        if (refusal !== undefined) throw refusal;
+        try {
+          if (decides) return await this.#decide(asked, caller);
+          const response = await this.#forward(asked, caller).finally(() => appendDrain.leave());
+          if (poll === undefined || response.leases.length > 0) return response;
+          failsAtMs = undefined;
+          if (!(await poll.turn(response, endMs - clock.monotonic(), signal))) {
+            mayBeMore = false;
+            return response;
+          }
+          // A topic that is created again meanwhile would silently get a new group.
+          asked = Object.assign({}, asked, { topicEpoch: response.topicEpoch });
+        } catch (caught) {
+          failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
+          if (!mayRepeat(request, caught) || clock.monotonic() >= failsAtMs) throw caught;
+          // Also without a change, because a connection may be back.
+          await this.#wait.moved(this.#wait.changes, limits.pollRepeatMs, signal);
+          if (poll?.isEnded === true) throw caught;
+        }
+        signal?.throwIfAborted();
+        const waitMs = Math.max(0, Math.floor(endMs - clock.monotonic()));
+        asked = Object.assign({}, asked, { waitMs });
+      }
+    } finally {
+      poll?.leave(mayBeMore && signal?.aborted !== true);
+    }
+  }
+
+  close(): void {
+    this.#unsubscribe();
+    this.#polls.close();
+    this.#receiver.close();
+  }
+
+  #decide(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
+    const { replica, topics, consumers } = this.#deps;
+    if (!replica.decides) throw replica.notLeader();
+    const refusal = replica.levelRefusal(CONSUMERS_LEVEL);
+    if (refusal !== undefined) throw refusal;
+    if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
+    return consumers.work(request, caller);
+  }
+
+  async #forward(request: WorkRequest, { subject, signal }: WorkCaller): Promise<WorkResponse> {
+    const { replica, olderServers } = this.#deps;
+    let leaderName = "";
+    try {
+      return await this.#sender.send(request, subject, () => {
+        signal?.throwIfAborted();
+        this.#followLeader();
+        if (this.#leader === undefined || replica.leader === undefined) throw replica.notLeader();
+        leaderName = this.#leader.member.name;
+        return this.#leader;
+      });
+    } catch (caught) {
+      if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
+      const others = olderServers(CONSUMERS_LEVEL).map(({ name }) => name);
+      throw needsUpgrade(CONSUMERS_LEVEL, [...new Set([leaderName, ...others])]);
+    }
+  }
+
+  #followLeader(): void {
+    const { replica, clock } = this.#deps;
+    const { decides } = replica;
+    const member = decides ? undefined : replica.leader;
+    if (member === undefined && !decides) return;
+    const former = this.#leader;
+    if (member?.replicaId === former?.member.replicaId) return;
+    // A leader that has handed over still answers. One that is cut off would hold the calls for seconds.
+    if (former !== undefined) clock.after(limits.leaderWaitMs, former.replace);
+    const controller = new AbortController();
+    setMaxListeners(0, controller.signal);
+    this.#leader = member && {
+      member,
+      replaced: controller.signal,
+      replace: () => controller.abort(),
+    };
+    this.#polls.wake(decides ? Infinity : 1);
+  }
+}
+
+/** Whether another leader could answer, and the call cannot report its results twice. */
+function mayRepeat({ results, requestId }: WorkRequest, caught: unknown): boolean {
+  if (!(caught instanceof ProglogError) || caught.details["retryable"] === "false") return false;
+  if (caught.code !== "NOT_LEADER" && caught.code !== "UNAVAILABLE") return false;
+  return caught.notAppended || requestId !== "" || results.length === 0;
+}
+
+function nameTaken(): ProglogError {
+  return new ProglogError(
+    "TOPIC_EXISTS",
+    `consumers store their state in the topic "${CONSUMERS_TOPIC}", but a user's topic has that name: ` +
+      "copy its records to another topic with proglog export and import, then delete it",
+    { details: { topic: CONSUMERS_TOPIC }, notAppended: true },
+  );
+}

@@ -1,0 +1,219 @@
+import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
+import { TLSSocket } from "node:tls";
+import { formatAddress, ProglogError } from "#base";
+import { identityOf } from "./identity.ts";
+import type { Identity, IdentityRules } from "./identity.ts";
+import { ANY_LOG, namesOf } from "./policy/policy.ts";
+import type { Action, Policy } from "./policy/policy.ts";
+import type { Current } from "./reloaded.ts";
+
+const ANONYMOUS = "anonymous";
+
+export interface AuthorizerOptions {
+  /** Called for each connection, since certificate authorities can be replaced. */
+  readonly rules: () => IdentityRules;
+  /** If absent, every client may do everything. */
+  readonly policy?: Current<Policy> | undefined;
+}
+
+/** Decisions about one list of actions, by topic. */
+type Decisions = Map<string, ProglogError | undefined>;
+
+/** Topics whose decisions are kept for one caller. */
+const TOPICS_KEPT_MAX = 1_000;
+
+/** The identity of the client at the other end of a connection, and its permissions. */
+export class AuthorizedCaller {
+  readonly identity: Identity;
+  /** The client's address: `address:port`. */
+  readonly peer: string;
+  readonly #policy: Current<Policy> | undefined;
+  /** Decisions of one version of the policy, by list of actions. */
+  readonly #decisions = new Map<readonly Action[], Decisions>();
+  #version = 0;
+
+  constructor(identity: Identity, peer: string, policy: Current<Policy> | undefined) {
+    this.identity = identity;
+    this.peer = peer;
+    this.#policy = policy;
+  }
+
+  /**
+   * The client's name in log lines, and the owner of its producers. A certificate may have the name
+   * that stands for clients without one, so it gets a text that no common name can be.
+   */
+  get subject(): string {
+    const { kind, subject } = this.identity;
+    return kind === "client" && subject === ANONYMOUS ? `CN=${subject}` : subject;
+  }
+
+  /**
+   * Returns why the caller may do none of these actions on a log, or undefined if it may do at
+   * least one of them, or if the list is empty. Decisions are cached by the identity of the list,
+   * which must not change.
+   */
+  refusal(actions: readonly Action[], log: string): ProglogError | undefined {
+    const version = this.#policy?.version ?? 0;
+    if (version !== this.#version) {
+      this.#version = version;
+      this.#decisions.clear();
+    }
+    let known = this.#decisions.get(actions);
+    if (known === undefined || known.size >= TOPICS_KEPT_MAX) {
+      known = new Map();
+      this.#decisions.set(actions, known);
+    }
+    if (known.has(log)) return known.get(log);
+    const refusal = actions.length === 0 ? undefined : this.#decide(actions, log);
+    known.set(log, refusal);
+    return refusal;
+  }
+
+  /** Like `refusal`, but only if the caller may do none of these actions on any topic. */
+  refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
+    const refusal = this.refusal(actions, log);
+    if (refusal === undefined) return undefined;
+    const isAllowed = this.#ask(actions, (policy, subject, action) =>
+      policy.allowsSomewhere(subject, action),
+    );
+    if (isAllowed !== false) return isAllowed === true ? undefined : refusal;
+    return this.#notPermitted(actions, "any topic");
+  }
+
+  /**
+   * Whether the caller has one of these actions by a line that names the topic, or by one for all topics
+   * if no line can deny. Ask this only if `refusal` has allowed it.
+   */
+  isAllowedByName(actions: readonly Action[], topic: string): boolean {
+    if (this.#policy === undefined) return true;
+    return (
+      this.#ask(actions, (policy, subject, action) =>
+        policy.allowsByName(subject, topic, action),
+      ) === true
+    );
+  }
+
+  /** Whether a line denies one of these actions for this topic in particular. See `PolicyEnforcer.deniesObject`. */
+  isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean {
+    if (this.#policy?.value.isAllowOnly !== false) return false;
+    return (
+      this.#ask(actions, (policy, subject, action) =>
+        policy.deniesObject(subject, topic, action, derived),
+      ) !== false
+    );
+  }
+
+  #decide(actions: readonly Action[], log: string): ProglogError | undefined {
+    const { identity } = this;
+    if (identity.kind === "unidentified") return refused("UNAUTHENTICATED", identity.reason);
+    if (identity.kind === "peer") {
+      const sentence = `${identity.subject} is a server of the cluster, not a client`;
+      return refused("PERMISSION_DENIED", sentence);
+    }
+    if (this.#policy === undefined) return undefined;
+    if (identity.kind === "anonymous") return refused("UNAUTHENTICATED", identity.reason);
+    const { subject } = identity;
+    const answer = this.#ask(actions, (policy, _, action) =>
+      isAllowed(policy, subject, log, action),
+    );
+    if (answer === true) return undefined;
+    if (answer === undefined) {
+      return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
+    }
+    return this.#notPermitted(actions, log);
+  }
+
+  /** The book's sentence, with `*` for the log. If lines can deny, the message names the log. */
+  #notPermitted(actions: readonly Action[], log: string): ProglogError {
+    const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
+    const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
+    return refused("PERMISSION_DENIED", sentence);
+  }
+
+  /** Whether the policy says yes for one of the actions; undefined if it cannot answer. */
+  #ask(
+    actions: readonly Action[],
+    question: (policy: Policy, subject: string, action: Action) => boolean,
+  ): boolean | undefined {
+    const policy = this.#policy?.value;
+    const { kind, subject } = this.identity;
+    if (policy === undefined || kind !== "client") return undefined;
+    // If a policy allows everything that no line denies, a policy without the newer action
+    // `monitor` could not deny it.
+    const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
+    try {
+      return actions.some((action) => isNamed(action) && question(policy, subject, action));
+    } catch (error) {
+      // Casbin failed on a line that no trial had evaluated. Its message is not for clients.
+      if (!(error instanceof ProglogError)) throw error;
+      return undefined;
+    }
+  }
+}
+
+/** `backup` reads every topic, so no line that is older than this action may grant it. */
+function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
+  return namesOf(log, policy).some(
+    (name) =>
+      policy.allows(subject, name, action) &&
+      (action !== "backup" || policy.namesAction(subject, name, action)),
+  );
+}
+
+/** Identifies the client of each connection and decides about its permissions. */
+export class Authorizer {
+  readonly #options: AuthorizerOptions;
+  readonly #callers = new WeakMap<Duplex, AuthorizedCaller>();
+
+  constructor(options: AuthorizerOptions) {
+    this.#options = options;
+  }
+
+  callerOf(socket: Duplex): AuthorizedCaller {
+    const known = this.#callers.get(socket);
+    if (known !== undefined) return known;
+    const peer = addressOf(socket);
+    const caller = new AuthorizedCaller(this.#identify(socket), peer, this.#options.policy);
+    this.#callers.set(socket, caller);
+    return caller;
+  }
+
+  /** A client that has authenticated by a password on this connection. */
+  callerNamed(socket: Duplex, subject: string): AuthorizedCaller {
+    return this.callerAt(subject, addressOf(socket));
+  }
+
+  /** A client by its `AuthorizedCaller.subject`, which another server has verified. */
+  callerAt(subject: string, peer: string): AuthorizedCaller {
+    const identity: Identity = { kind: "client", subject: subject.replace(/^CN=/, "") };
+    return new AuthorizedCaller(identity, peer, this.#options.policy);
+  }
+
+  /**
+   * Calls the listener after each change of the policy. Returns a function that unsubscribes it.
+   */
+  onChange(listener: () => void): () => void {
+    return this.#options.policy?.onChange(listener) ?? ((): void => undefined);
+  }
+
+  #identify(socket: Duplex): Identity {
+    if (!(socket instanceof TLSSocket)) return anonymous("no transport security being used");
+    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
+    if (certificate === undefined) return anonymous("no client certificate");
+    return identityOf(certificate, this.#options.rules());
+  }
+}
+
+function addressOf(socket: Duplex): string {
+  const { remoteAddress = "unknown", remotePort = 0 } = socket as Partial<Socket>;
+  return formatAddress(remoteAddress, remotePort);
+}
+
+function anonymous(reason: string): Identity {
+  return { kind: "anonymous", subject: ANONYMOUS, reason };
+}
+
+function refused(code: "UNAUTHENTICATED" | "PERMISSION_DENIED", sentence: string): ProglogError {
+  return new ProglogError(code, sentence, { notAppended: true });
+}

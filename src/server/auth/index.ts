@@ -1,0 +1,41 @@
+/**
+ * # server/auth: identity and permissions
+ *
+ * A caller is identified by its certificate, or on the Kafka port by a password (SASL). A Casbin model
+ * and its policy decide what it may do. Certificates, users and the policy are read again when their
+ * files change. Clusters without an authority of their own can issue certificates here.
+ *
+ * Invariants:
+ * - A server is never a client, and a client never a server, whatever their names are.
+ * - A certificate that could be read in two ways is rejected.
+ * - Files that cannot be used are reported once, and the previous ones stay in force.
+ * - A decision holds for one version of the policy.
+ * - A server without certificates for clients and without a policy does no work here for a call.
+ *
+ * Not in this folder: which call needs which permission (one table in `service`), revocation lists
+ * (issue short-lived certificates, and remove the name from the policy), and tokens.
+ */
+export { Authorizer } from "./authorizer.ts";
+export {
+  createAuthority,
+  issueCertificate,
+  type CertificateKind,
+  type IssueOptions,
+  type KeyPairPem,
+} from "./issue-certificate.ts";
+export { ExpiryWatch } from "./expiry.ts";
+export {
+  ANY_PEER,
+  identityOf,
+  isClientName,
+  isClusterName,
+  type IdentityRules,
+} from "./identity.ts";
+export { readAnyPair, readAuthorities, readPair, type PemPair, type PemSource } from "./pem.ts";
+export { DEFAULT_MODEL } from "./policy/default-model.ts";
+export { parsePolicy, type Policy } from "./policy/policy.ts";
+export { Reloaded } from "./reloaded.ts";
+export { Passwords } from "./sasl.ts";
+export { isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
+export { userLine, Users } from "./users.ts";
+export { createPkcs12 } from "./pkcs12.ts";

@@ -1,0 +1,164 @@
+/**
+ * Reads certificates and keys in PEM. If a file cannot be used, the error says what it contains
+ * instead. Servers and clients use the same functions.
+ */
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import type { KeyObject } from "node:crypto";
+import { createSecureContext } from "node:tls";
+import { misconfigured, ProglogError } from "#base";
+
+/** The content of a file, or of an option that holds the same text. */
+export interface PemSource {
+  /** For error messages: a path, or the name of the option. */
+  readonly name: string;
+  readonly bytes: Uint8Array;
+}
+
+/** A certificate with its key, checked to belong together. */
+export interface PemPair {
+  readonly certificate: X509Certificate;
+  /** The other certificates of the same file: those of intermediate authorities. */
+  readonly chain: readonly X509Certificate[];
+  readonly key: KeyObject;
+  /** For a TLS context. */
+  readonly pem: { readonly cert: string; readonly key: string };
+}
+
+/** OpenSSL reads certificates under all three names. */
+const CERTIFICATE = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;
+const CERTIFICATE_BEGIN = /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----/g;
+const BLOCK_NAME = /-----BEGIN ([A-Z0-9 ]{1,40})-----/;
+const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|^Proc-Type: 4,ENCRYPTED/m;
+/** DER of a PKCS #12 archive begins with version 3, that of PKCS #7 with its object identifier. */
+const PKCS12_START = Buffer.from([0x02, 0x01, 0x03]);
+const PKCS7_START = Buffer.from([0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07]);
+
+/** All certificates of a source, in its order: at least one. Throws `CONFIGURATION`. */
+export function readCertificates(source: PemSource): X509Certificate[] {
+  const text = pemText(source, "a certificate");
+  const blocks = text.match(CERTIFICATE) ?? [];
+  // In a truncated file, a certificate has a beginning without an end.
+  if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
+    throw misconfigured(`${source.name} is cut off in a certificate`);
+  }
+  if (blocks.length === 0)
+    throw misconfigured(`${source.name} has ${contentOf(text)}, no certificate`);
+  return blocks.map((block, at) => {
+    try {
+      return new X509Certificate(block);
+    } catch (cause) {
+      const which = blocks.length === 1 ? "a certificate" : `a certificate (number ${at + 1})`;
+      throw misconfigured(`${source.name} has ${which} that cannot be read: it is damaged`, cause);
+    }
+  });
+}
+
+/** A certificate and its key for TLS, which may be in the same file. Throws `CONFIGURATION`. */
+export function readPair(cert: PemSource, key: PemSource): PemPair {
+  const pair = readAnyPair(cert, key);
+  try {
+    createSecureContext(pair.pem);
+  } catch (cause) {
+    throw misconfigured(`${cert.name}, ${key.name}: ${ProglogError.from(cause).message}`, cause);
+  }
+  return pair;
+}
+
+/** Like `readPair`, also for an authority, whose certificate Bun rejects in a TLS context. */
+export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
+  const [certificate, ...chain] = readCertificates(cert) as [X509Certificate, ...X509Certificate[]];
+  const keyText = pemText(key, "a private key");
+  const keyObject = readKey(key.name, keyText);
+  if (!certificate.checkPrivateKey(keyObject)) {
+    const isLater = chain.some((other) => other.checkPrivateKey(keyObject));
+    throw misconfigured(
+      isLater
+        ? `the first certificate in ${cert.name} is not that of the key in ${key.name}: move it to the front`
+        : `${key.name} is not the key of the certificate in ${cert.name}`,
+    );
+  }
+  const pem = { cert: pemText(cert, "a certificate"), key: keyText };
+  return { certificate, chain, key: keyObject, pem };
+}
+
+/**
+ * The certificates of trusted authorities. Throws `CONFIGURATION` if one of them is not an
+ * authority's. With `allowsSelfSigned`, a server's self-signed certificate may be trusted itself,
+ * and one usable certificate is enough.
+ */
+export function readAuthorities(
+  source: PemSource,
+  { allowsSelfSigned = false }: { readonly allowsSelfSigned?: boolean } = {},
+): X509Certificate[] {
+  const certificates = readCertificates(source);
+  const isUsable = (certificate: X509Certificate): boolean =>
+    certificate.ca || (allowsSelfSigned && certificate.checkIssued(certificate));
+  const isEnough = allowsSelfSigned
+    ? certificates.some(isUsable)
+    : certificates.every((certificate) => isUsable(certificate));
+  if (isEnough) return certificates;
+  const wrong = certificates.find((certificate) => !isUsable(certificate));
+  const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);
+  throw misconfigured(
+    `${source.name} has a certificate that is not an authority's (${subject}): give the certificate of the authority that signed it`,
+  );
+}
+
+function readKey(name: string, text: string): KeyObject {
+  if (ENCRYPTED_KEY.test(text)) {
+    const remedy = `openssl pkey -in ${name} -out <new file>`;
+    throw misconfigured(
+      `${name} is protected by a passphrase, which is not supported: remove it with ${remedy}`,
+    );
+  }
+  try {
+    return createPrivateKey(text);
+  } catch (cause) {
+    if (text.includes("PRIVATE KEY-----")) {
+      throw misconfigured(
+        `${name} has a private key that cannot be read: it is damaged or cut off`,
+        cause,
+      );
+    }
+    throw misconfigured(`${name} has ${contentOf(text)}, no private key`, cause);
+  }
+}
+
+/**
+ * The text of a source without a byte-order mark. It is decoded as `latin1`, because comments may
+ * have any encoding. Throws `CONFIGURATION` for binary files, with the command that converts them
+ * if there is one.
+ */
+function pemText({ name, bytes: given }: PemSource, wanted: string): string {
+  const bytes = Buffer.from(given.buffer, given.byteOffset, given.byteLength);
+  const utf8 = bytes.subarray(0, 3).equals(Buffer.from("\ufeff")) ? bytes.subarray(3) : bytes;
+  const text = utf8.toString("latin1");
+  if (text.trim() === "") throw misconfigured(`${name} is empty: it needs ${wanted} in PEM`);
+  if (bytes[0] === 0x30 && bytes[1] !== undefined && bytes[1] >= 0x80) {
+    throw misconfigured(`${name} ${derProblem(name, bytes, wanted)}`);
+  }
+  if (text.includes("\0")) {
+    const isUtf16 = /^(?:\xff\xfe|\xfe\xff|-\0-\0|\0-\0-)/.test(text);
+    const what = isUtf16 ? "is UTF-16 text: save it as UTF-8" : "is a binary file";
+    throw misconfigured(`${name} ${what}; it needs ${wanted} in PEM`);
+  }
+  return text;
+}
+
+function derProblem(name: string, bytes: Buffer, wanted: string): string {
+  const start = bytes.subarray(0, 24);
+  if (start.includes(PKCS7_START)) {
+    return `is in PKCS #7, not PEM: convert it with openssl pkcs7 -inform der -print_certs -in ${name}`;
+  }
+  if (start.includes(PKCS12_START)) {
+    return `is a PKCS #12 archive, not PEM: convert it with openssl pkcs12 -nodes -in ${name}`;
+  }
+  const command = wanted === "a certificate" ? "x509" : "pkey";
+  return `is in DER, not PEM: convert it with openssl ${command} -inform der -in ${name}`;
+}
+
+/** Describes what a text contains instead of the expected block. */
+function contentOf(text: string): string {
+  const [, block] = BLOCK_NAME.exec(text) ?? [];
+  return block === undefined ? "no PEM block" : `"${block}" in PEM`;
+}

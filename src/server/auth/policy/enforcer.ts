@@ -1,0 +1,233 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Adapter, Enforcer, Model } from "casbin";
+import { DEFAULT_TOPIC, isTopicName, misconfigured, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { Action } from "./fields.ts";
+import { LineIndex } from "./line-index.ts";
+import type { Line, Request } from "./line-index.ts";
+import type { PolicyLine } from "./lines.ts";
+import type { PolicyModel } from "./model.ts";
+import { samplesOf } from "./pattern-samples.ts";
+
+type Match = (name: string, pattern: string) => boolean;
+/** Answers in place of one of Casbin's functions for patterns. */
+type MatchRule = (match: Match, name: string, pattern: string) => boolean;
+
+/** Patterns for all names, in the notation of any of Casbin's functions. */
+const EVERY_NAME = /^\^?\.?[*+]+\$?$/;
+const QUOTED = /(?<=["'])[^"']+(?=["'])/g;
+
+/** Casbin with a model and its lines, of which it evaluates only those that can match. */
+export class PolicyEnforcer {
+  readonly #enforcer: Enforcer;
+  readonly #lines: readonly Line[];
+  readonly #model: PolicyModel;
+  readonly #index: LineIndex;
+  readonly #bySubject: LineIndex;
+  #matchRule: MatchRule | undefined;
+  /** A line that allows ends the evaluation. */
+  readonly #endsAtAllow: boolean;
+  /** Sets the lines that Casbin evaluates. */
+  readonly #show: (lines: readonly Line[]) => void;
+
+  private constructor(
+    enforcer: Enforcer,
+    model: PolicyModel,
+    index: LineIndex,
+    bySubject: LineIndex,
+  ) {
+    const assertion = model.casbin.model.get("p")?.get("p");
+    this.#enforcer = enforcer;
+    this.#lines = assertion?.policy ?? [];
+    this.#model = model;
+    this.#index = index;
+    this.#bySubject = bySubject;
+    this.#endsAtAllow = model.isAllowOnly || model.order !== "none";
+    this.#show = (lines) => {
+      if (assertion !== undefined) assertion.policy = lines as Line[];
+    };
+    // `addFunction` does not replace a function of Casbin.
+    const { fm } = enforcer as unknown as { fm: { getFunctions(): Map<string, Match> } };
+    for (const [title, match] of fm.getFunctions()) {
+      if (!title.includes("Match")) continue;
+      const ruled: Match = (name, pattern) =>
+        this.#matchRule?.(match, name, pattern) ?? match(name, pattern);
+      fm.getFunctions().set(title, ruled);
+    }
+  }
+
+  /** Rejects with `CONFIGURATION` if Casbin cannot load the lines. */
+  static async load(model: PolicyModel, lines: readonly PolicyLine[]): Promise<PolicyEnforcer> {
+    try {
+      const enforcer = await load(model.casbin, lines);
+      const ordered = model.casbin.model.get("p")?.get("p")?.policy ?? [];
+      const index = await LineIndex.build(ordered, model);
+      return new PolicyEnforcer(
+        enforcer,
+        model,
+        index,
+        await LineIndex.build(ordered, model, true),
+      );
+    } catch (cause) {
+      throw misconfigured(
+        `Casbin cannot load the policy: ${ProglogError.from(cause).message}`,
+        cause,
+      );
+    }
+  }
+
+  /** Throws `CONFIGURATION` if Casbin cannot evaluate a line for this request. */
+  decide(request: Request): boolean {
+    return this.#enforce(request, this.#index.candidates(request))[0];
+  }
+
+  /**
+   * Whether there is a topic for which the subject has the action, also one that does not exist yet.
+   * Casbin decides only about names, so this tries the names and patterns in the subject's lines.
+   * False after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
+   */
+  allowsSomewhere(subject: string, action: Action): boolean {
+    const { matcher, fields, request: parts } = this.#model;
+    let linesLeft = limits.policyLinesTriedMax;
+    const allows = (object: string, some?: readonly Line[]): boolean => {
+      const request: Request = [subject, object, action];
+      const lines = some ?? this.#index.candidates(request);
+      const allowsAs = (sample: string): boolean =>
+        (linesLeft -= lines.length) >= 0 &&
+        this.#enforce(request, lines, standingFor(object, sample))[0];
+      if (isTopicName(object)) return allowsAs(object);
+      // A model that only compares names takes a pattern for a name, which no topic can have.
+      const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
+      return (
+        isPattern &&
+        samplesOf(object)
+          .slice(0, some && 1)
+          .some(allowsAs)
+      );
+    };
+    // A matcher can add to a name, as in `keyMatch(r.obj, r.sub + "-*")`.
+    const inMatcher = matcher.match(QUOTED) ?? [];
+    const added = matcher.includes("+") ? inMatcher : [];
+    const formsOf = (name: string): string[] => [
+      name,
+      ...added.flatMap((text) => [name + text, text + name]),
+    ];
+    const common = [DEFAULT_TOPIC, ...inMatcher, ...(isTopicName(subject) ? formsOf(subject) : [])];
+    if (["any-topic", ...common].some((name) => allows(name))) return true;
+    const column = fields.indexOf(parts[1].replace("r_", "p_"));
+    return this.#bySubject.candidates([subject, "", action]).some((line) => {
+      const names = column === -1 ? line : formsOf(line[column] as string);
+      return [...names, ...(line.join().match(QUOTED) ?? [])].some(
+        (name) => linesLeft > 0 && allows(name, [line]) && allows(name),
+      );
+    });
+  }
+
+  /**
+   * Whether a line allows the request that names its object, or that is for all objects in a policy
+   * where no line can deny. Throws like `decide`.
+   */
+  allowsByName(request: Request): boolean {
+    const [, object] = request;
+    const rule: MatchRule = (match, name, pattern) =>
+      name === object
+        ? pattern === object || (this.#model.isAllowOnly && EVERY_NAME.test(pattern))
+        : match(name, pattern);
+    const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request), rule);
+    return isAllowed && line.length > 0;
+  }
+
+  /**
+   * Whether an allowing line matches the request because it names the action: it matches no other
+   * action in its place, and a pattern in it has the action as a word. Throws like `decide`.
+   */
+  namesAction(request: Request): boolean {
+    const [subject, object, action] = request;
+    const effect = this.#model.fields.indexOf("p_eft");
+    const rule: MatchRule = (match, name, pattern) =>
+      (name !== action || pattern.split(/[()|^$]/).includes(action)) && match(name, pattern);
+    return this.#index.candidates(request).some((line) => {
+      if (line[effect] === "deny") return false;
+      // If lines can deny, Casbin may report only the match of a line that does.
+      const tried = this.#model.isAllowOnly || effect === -1 ? line : line.with(effect, "deny");
+      const matches = (name: string): boolean =>
+        this.#enforce([subject, object, name as Action], [tried], rule)[1].length > 0;
+      return matches(action) && !matches("unnamed-action");
+    });
+  }
+
+  /**
+   * Whether a line denies the request because of its object. A line that also matches `default`, such as
+   * a last line that denies everything, does not count, unless it misses `derived`: a topic with copies of
+   * the object's records. Throws like `decide`.
+   */
+  deniesObject(request: Request, derived: string = DEFAULT_TOPIC): boolean {
+    if (this.#model.isAllowOnly) return false;
+    const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request));
+    if (isAllowed || line.length === 0) return false;
+    const [subject, , action] = request;
+    return [DEFAULT_TOPIC, derived].some(
+      (other) => this.#enforce([subject, other, action], [line])[1].length === 0,
+    );
+  }
+
+  /** Whether a decision evaluates few lines, so that it does not hold up the event loop. */
+  isQuick(request: Request): boolean {
+    return this.#index.candidates(request).length <= limits.policyLinesPerTurn;
+  }
+
+  /** Evaluates all lines, in several turns, to find those that Casbin cannot evaluate. */
+  async tryAll(request: Request): Promise<void> {
+    for (let from = 0; from < this.#lines.length; from += limits.policyLinesPerTurn) {
+      const some = this.#lines.slice(from, from + limits.policyLinesPerTurn);
+      if (this.#enforce(request, some)[0] && this.#endsAtAllow) return;
+      await nextTurn();
+    }
+  }
+
+  /** The decision, and the line that made it: empty if none did. */
+  #enforce(request: Request, lines: readonly Line[], rule?: MatchRule): [boolean, Line] {
+    this.#show(lines);
+    this.#matchRule = rule;
+    try {
+      return this.#enforcer.enforceExSync(...request);
+    } catch (cause) {
+      throw misconfigured(`the model cannot decide: ${ProglogError.from(cause).message}`, cause);
+    }
+  }
+}
+
+/**
+ * Lets a pattern stand for one of its names. It matches itself, so that its own line applies even if the
+ * sample is wrong, and the patterns that match the sample.
+ */
+function standingFor(object: string, sample: string): MatchRule {
+  return (match, name, pattern) =>
+    name === object ? pattern === object || match(sample, pattern) : match(name, pattern);
+}
+
+/**
+ * Lets Casbin order the lines by priority itself. The roles are built in turns of the event loop.
+ */
+async function load(model: Model, lines: readonly PolicyLine[]): Promise<Enforcer> {
+  const { newEnforcer, PolicyOp } = await import("casbin");
+  const enforcer = await newEnforcer(model);
+  enforcer.enableAutoBuildRoleLinks(false);
+  enforcer.setAdapter({
+    loadPolicy: () => {
+      for (const { section, fields } of lines) {
+        model.model.get(section.charAt(0))?.get(section)?.policy.push(fields);
+      }
+      return Promise.resolve();
+    },
+  } as Partial<Adapter> as Adapter);
+  await enforcer.loadPolicy();
+  for (const [name, { policy }] of model.model.get("g") ?? []) {
+    for (let from = 0; from < policy.length; from += limits.policyLinesPerTurn) {
+      const some = policy.slice(from, from + limits.policyLinesPerTurn);
+      await enforcer.buildIncrementalRoleLinks(PolicyOp.PolicyAdd, name, some);
+      await nextTurn();
+    }
+  }
+  return enforcer;
+}

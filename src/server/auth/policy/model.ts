@@ -1,0 +1,89 @@
+import type { Model } from "casbin";
+import { misconfigured, ProglogError } from "#base";
+import { problemOfExpression } from "./expressions.ts";
+
+/** Casbin's effects, as it stores them: `p.eft` is `p_eft`. */
+const ALLOW_ONLY = "some(where (p_eft == allow))";
+const PRIORITY = "priority(p_eft) || deny";
+const SUBJECT_PRIORITY = "subjectPriority(p_eft) || deny";
+
+/** A Casbin model that can be evaluated with a subject, an object and an action. */
+export interface PolicyModel {
+  readonly casbin: Model;
+  /** The names of the request's parts, such as `r_sub`, `r_obj`, `r_act`. */
+  readonly request: readonly [subject: string, object: string, action: string];
+  /** The names of the fields of a `p` line, such as `p_sub`. */
+  readonly fields: readonly string[];
+  /** Without white space. */
+  readonly matcher: string;
+  /** What expressions can call: Casbin's functions and the role definitions. */
+  readonly functions: ReadonlySet<string>;
+  /** The effect ignores lines that deny, so that a line can only add permissions. */
+  readonly isAllowOnly: boolean;
+  /** The first line that matches decides: in the order of the file, of priorities, or of roles. */
+  readonly order: "none" | "priority" | "subject";
+}
+
+/**
+ * Reads a Casbin model. Rejects with `CONFIGURATION` if Casbin cannot evaluate it here, or would
+ * ignore a part of it without an error.
+ */
+export async function parseModel(text: string): Promise<PolicyModel> {
+  const { FunctionMap, newModelFromString } = await import("casbin");
+  let casbin: Model;
+  try {
+    casbin = newModelFromString(text);
+  } catch (cause) {
+    throw misconfigured(`the model: ${ProglogError.from(cause).message}`, cause);
+  }
+  const [request, policy, effect, matcher] = ["r", "p", "e", "m"].map((name) =>
+    casbin.model.get(name)?.get(name),
+  );
+  if (!request || !policy || !effect || !matcher) {
+    throw misconfigured("the model lacks a request, a policy, an effect or a matcher");
+  }
+  const [subject, object, action, ...others] = request.tokens;
+  if (!subject || !object || !action || others.length > 0) {
+    const count = request.tokens.length;
+    throw misconfigured(
+      `the model's request has ${count} parts, not 3: a subject, an object, an action`,
+    );
+  }
+  const roles = [...(casbin.model.get("g") ?? [])];
+  for (const [name, { value }] of roles) {
+    const count = roleFieldsOf(value);
+    if (count === 2 || count === 3) continue;
+    throw misconfigured(`the model's role definition ${name} has ${count} fields, not 2 or 3`);
+  }
+  if (effect.value === SUBJECT_PRIORITY && !casbin.model.get("g")?.has("g")) {
+    throw misconfigured("the model's effect subjectPriority needs a role definition g");
+  }
+  if (/^\s*\[constraint_definition\]/m.test(text)) {
+    throw misconfigured(
+      "the model has a [constraint_definition], which Casbin for Node.js ignores",
+    );
+  }
+  const builtIn = FunctionMap.loadFunctionMap().getFunctions() as ReadonlyMap<string, unknown>;
+  const functions = new Set([...builtIn.keys(), ...roles.map(([name]) => name)]);
+  const problem = problemOfExpression(matcher.value, functions);
+  if (problem !== undefined) throw misconfigured(`the model's matcher ${problem}`);
+  return {
+    casbin,
+    request: [subject, object, action],
+    fields: policy.tokens,
+    matcher: matcher.value.replaceAll(/\s/g, ""),
+    functions,
+    isAllowOnly: effect.value === ALLOW_ONLY,
+    order:
+      effect.value === PRIORITY
+        ? "priority"
+        : effect.value === SUBJECT_PRIORITY
+          ? "subject"
+          : "none",
+  };
+}
+
+/** The number of fields of a role definition: `_, _` has two. */
+export function roleFieldsOf(definition: string): number {
+  return definition.split("_").length - 1;
+}

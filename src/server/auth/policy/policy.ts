@@ -1,0 +1,275 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { misconfigured, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import { shown } from "../untrusted-text.ts";
+import { PolicyEnforcer } from "./enforcer.ts";
+import { isOnlyMatchedByPattern } from "./expressions.ts";
+import type { Action } from "./fields.ts";
+import type { Request } from "./line-index.ts";
+import { parseLines } from "./lines.ts";
+import type { PolicyLine } from "./lines.ts";
+import { parseModel } from "./model.ts";
+import type { PolicyModel } from "./model.ts";
+import { findUnmatchedLines } from "./warnings.ts";
+import type { UnmatchedLine } from "./warnings.ts";
+
+export { ACTIONS, type Action } from "./fields.ts";
+
+/** Lines of a new policy that are tried before it is used. */
+const TRIALS_MAX = 20;
+/** A subject that probably no line names, so that a decision about it evaluates all lines. */
+const UNKNOWN_SUBJECT = "unknown subject";
+
+/** One version of an access list. */
+export interface Policy {
+  /** Lines can only add permissions; there are none that deny. */
+  readonly isAllowOnly: boolean;
+  /** The model compares the log's name with patterns, in which `*` already stands for every log. */
+  readonly matchesObjectByPattern: boolean;
+  /** A line names the action `monitor`, which is newer than the others. */
+  readonly namesMonitor: boolean;
+  /** What Casbin decides. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
+  allows(subject: string, object: string, action: Action): boolean;
+  /** See `PolicyEnforcer` for these four. They throw like `allows`. */
+  allowsSomewhere(subject: string, action: Action): boolean;
+  allowsByName(subject: string, object: string, action: Action): boolean;
+  namesAction(subject: string, object: string, action: Action): boolean;
+  deniesObject(subject: string, object: string, action: Action, derived?: string): boolean;
+  /** Requests that were decided recently. */
+  readonly decided: Iterable<Request>;
+  /** Lines that no request for this log can match: they are probably mistakes. */
+  unmatchedLines(log: string): Promise<readonly UnmatchedLine[]>;
+}
+
+/** Means every log in the lines of a policy, as in the book's `p, root, *, produce`. */
+export const ANY_LOG = "*";
+
+/** Without lines, Casbin would evaluate the matcher with empty fields, and some models would allow everything. */
+const DENY_ALL: Policy = {
+  isAllowOnly: true,
+  matchesObjectByPattern: false,
+  namesMonitor: false,
+  allows: () => false,
+  allowsSomewhere: () => false,
+  allowsByName: () => false,
+  namesAction: () => false,
+  deniesObject: () => false,
+  decided: [],
+  unmatchedLines: () => Promise.resolve([]),
+};
+
+/**
+ * The names of a log in requests to the policy. The book's model compares names with `==`, and its
+ * policy names `*`, so both the log and `*` are tried. That is not done if lines can deny: a line
+ * that denies `default` does not match `*`, so it would be evaded. The same applies to a pattern
+ * that excludes the log.
+ */
+export function namesOf(
+  log: string,
+  { isAllowOnly, matchesObjectByPattern }: Pick<Policy, "isAllowOnly" | "matchesObjectByPattern">,
+): readonly string[] {
+  return isAllowOnly && !matchesObjectByPattern ? [log, ANY_LOG] : [log];
+}
+
+/**
+ * Creates a policy from a Casbin model and its lines. It decides like Casbin with the same two
+ * files. Rejects with `CONFIGURATION` if that is not possible, or if Casbin would silently ignore a
+ * part of them.
+ *
+ * The work is spread over turns of the event loop: with thousands of lines it takes longer than an
+ * election timeout. Recent decisions of the previous version are made in advance, because all
+ * clients need them as soon as the new version is in force. Errors begin with the file's name, if
+ * `files` has it.
+ */
+export async function parsePolicy(
+  modelText: string,
+  policyText: string,
+  previous?: Policy,
+  files: { readonly model?: string; readonly policy?: string } = {},
+): Promise<Policy> {
+  const model = await inFile(files.model, parseModel(modelText));
+  return inFile(files.policy, makePolicy(model, policyText, previous));
+}
+
+async function makePolicy(
+  model: PolicyModel,
+  policyText: string,
+  previous: Policy | undefined,
+): Promise<Policy> {
+  const lines = await parseLines(policyText, model);
+  // Removing the last line must take effect. An empty file is more likely one that was truncated.
+  if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
+    const remedy =
+      previous === undefined ? "" : ": to deny everything, leave a comment in the file";
+    throw misconfigured(`the policy has no line${remedy}`);
+  }
+  if (lines.length === 0) return DENY_ALL;
+  const enforcer = await PolicyEnforcer.load(model, lines);
+  if (model.order === "subject") checkSubjectOrder(model);
+  await tryLines(enforcer, model, lines);
+  const policy = new CasbinPolicy(enforcer, model, lines);
+  await policy.prepare(previous?.decided ?? []);
+  return policy;
+}
+
+/** Adds the file to an error. */
+async function inFile<T>(file: string | undefined, reading: Promise<T>): Promise<T> {
+  try {
+    return await reading;
+  } catch (caught) {
+    if (file === undefined || !(caught instanceof ProglogError)) throw caught;
+    throw misconfigured(`${file}: ${caught.message}`, caught);
+  }
+}
+
+/**
+ * Whether a line names the action `monitor`. Clients, their roles and logs may have the same name.
+ */
+function isMonitorNamed(model: PolicyModel, lines: readonly PolicyLine[]): boolean {
+  const { request, fields: columns, matcher } = model;
+  const [subject, object, action] = request;
+  const isComparedWith = (part: string, column: string): boolean =>
+    [`${part}==${column}`, `${column}==${part}`, `(${part},${column}`].some((condition) =>
+      matcher.includes(condition),
+    );
+  const canBeAction = columns.map(
+    (column) =>
+      isComparedWith(action, column) ||
+      !(isComparedWith(subject, column) || isComparedWith(object, column)),
+  );
+  return lines.some(({ section, fields }) =>
+    fields.some((field, at) => {
+      if (!/\bmonitor\b/.test(field)) return false;
+      return section === "p" ? canBeAction[at] : matcher.includes(`${section}(${action},`);
+    }),
+  );
+}
+
+class CasbinPolicy implements Policy {
+  readonly isAllowOnly: boolean;
+  readonly matchesObjectByPattern: boolean;
+  readonly namesMonitor: boolean;
+  readonly unmatchedLines: Policy["unmatchedLines"];
+  readonly #enforcer: PolicyEnforcer;
+  readonly #decisions = new Map<
+    string,
+    { readonly request: Request; readonly isAllowed: boolean }
+  >();
+  /** The answers to the other questions, which are not prepared for the next version. */
+  readonly #answers = new Map<string, boolean>();
+
+  constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {
+    const { isAllowOnly, matcher, request } = model;
+    this.unmatchedLines = (log) => findUnmatchedLines(model, lines, namesOf(log, this));
+    this.namesMonitor = isMonitorNamed(model, lines);
+    this.isAllowOnly = isAllowOnly;
+    this.matchesObjectByPattern = isOnlyMatchedByPattern(matcher, request[1]);
+    this.#enforcer = enforcer;
+  }
+
+  get decided(): Iterable<Request> {
+    return [...this.#decisions.values()].map(({ request }) => request);
+  }
+
+  allows(subject: string, object: string, action: Action): boolean {
+    // A subject can have spaces, and an object is what a client sends. No subject has a line break.
+    const key = `${action} ${subject}\n${object}`;
+    const known = this.#decisions.get(key);
+    if (known !== undefined) return known.isAllowed;
+    if (this.#decisions.size >= limits.policyDecisionsMax) this.#decisions.clear();
+    const request: Request = [subject, object, action];
+    const isAllowed = this.#enforcer.decide(request);
+    this.#decisions.set(key, { request, isAllowed });
+    return isAllowed;
+  }
+
+  allowsSomewhere(subject: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.allowsSomewhere(subject, action);
+    return this.#answer(`somewhere ${action} ${subject}`, ask);
+  }
+
+  allowsByName(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean =>
+      namesOf(object, this).some((name) => this.#enforcer.allowsByName([subject, name, action]));
+    return this.#answer(`named ${action} ${subject}\n${object}`, ask);
+  }
+
+  namesAction(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.namesAction([subject, object, action]);
+    return this.#answer(`action ${action} ${subject}\n${object}`, ask);
+  }
+
+  deniesObject(subject: string, object: string, action: Action, derived?: string): boolean {
+    const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action], derived);
+    return this.#answer(`denied ${action} ${subject}\n${derived ?? ""}\n${object}`, ask);
+  }
+
+  #answer(key: string, ask: () => boolean): boolean {
+    if (this.#answers.size >= limits.policyDecisionsMax) this.#answers.clear();
+    const answer = this.#answers.get(key) ?? ask();
+    this.#answers.set(key, answer);
+    return answer;
+  }
+
+  /**
+   * Makes decisions in advance, except slow ones: most clients of the previous version may be gone.
+   */
+  async prepare(requests: Iterable<Request>): Promise<void> {
+    let count = 0;
+    for (const request of requests) {
+      if (++count % limits.policyDecisionsPerTurn === 0) await nextTurn();
+      if (!this.#enforcer.isQuick(request)) continue;
+      try {
+        this.allows(...request);
+      } catch (error) {
+        // Ignored here: the client's next call causes the same error and is denied.
+        if (!(error instanceof ProglogError)) throw error;
+      }
+    }
+  }
+}
+
+/**
+ * Casbin orders lines by the position of their subjects in the role hierarchy. A subject without a
+ * position leaves the order of all lines undefined, and a line that denies could be evaluated too
+ * late.
+ */
+function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
+  const lines = casbin.getPolicy("p", "p");
+  const [effect, subject, domain] = ["p_eft", "p_sub", "p_dom"].map((name) => fields.indexOf(name));
+  if (!lines.some((line) => line[effect ?? -1] === "deny")) return;
+  const places = casbin.getSubjectHierarchyMap(casbin.getPolicy("g", "g"));
+  for (const line of lines) {
+    const name = line[subject ?? -1] ?? "";
+    if (places.has(casbin.getNameWithDomain(line[domain ?? -1] ?? "", name))) continue;
+    const remedy = "give it one by a line such as g, <subject>, <role>";
+    throw misconfigured(
+      `the subject ${shown(name)} has no position in the role hierarchy; ${remedy}`,
+    );
+  }
+}
+
+/** Finds errors that the matcher reports only during an evaluation, such as a broken pattern. */
+async function tryLines(
+  enforcer: PolicyEnforcer,
+  model: PolicyModel,
+  lines: readonly PolicyLine[],
+): Promise<void> {
+  const trials = new Map<string, Request>();
+  const columns = model.request.map((part, at) => {
+    const column = model.fields.indexOf(part.replace("r_", "p_"));
+    return column === -1 ? at : column;
+  });
+  for (const { section, fields } of lines.slice(0, TRIALS_MAX)) {
+    const [subject = "", object = "", action = ""] =
+      section === "p" ? columns.map((column) => fields[column]) : [];
+    for (const name of [subject, UNKNOWN_SUBJECT]) {
+      trials.set([name, object, action].join("\n"), [name, object, action as Action]);
+    }
+  }
+  for (const request of trials.values()) {
+    if (request[0] === UNKNOWN_SUBJECT || !enforcer.isQuick(request))
+      await enforcer.tryAll(request);
+    else enforcer.decide(request);
+  }
+}

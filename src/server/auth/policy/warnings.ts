@@ -1,0 +1,169 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { isTopicName } from "#base";
+import { isClientName } from "../identity.ts";
+import * as limits from "../limits.ts";
+import { shown } from "../untrusted-text.ts";
+import { ACTIONS } from "./fields.ts";
+import type { PolicyLine } from "./lines.ts";
+import type { PolicyModel } from "./model.ts";
+import { splitMatcher } from "./terms.ts";
+
+/** A line that no request can match, so that it allows and denies nothing. */
+export interface UnmatchedLine {
+  /** Counted from 1. */
+  readonly line: number;
+  readonly reason: string;
+}
+
+/** A part of the request: 0 is the subject, 1 the object, 2 the action. */
+type Part = 0 | 1 | 2;
+
+/** A condition of the matcher that compares one part of the request with one field of a line. */
+interface Condition {
+  readonly part: Part;
+  readonly field: number;
+  /** Whether some request meets it with this value in the field. */
+  readonly canHold: (value: string) => boolean;
+}
+
+type Match = (requested: string, value: string) => unknown;
+
+/**
+ * Finds lines that no request can match, such as those with an unknown action, and with `*` where
+ * the matcher compares names. `objects`: names that are asked for and that no topic needs to have.
+ * Conditions that are not understood count as met, so a line that can match is never reported. The
+ * work is spread over turns of the event loop.
+ */
+export async function findUnmatchedLines(
+  model: PolicyModel,
+  lines: readonly PolicyLine[],
+  objects: readonly string[],
+): Promise<UnmatchedLine[]> {
+  const alternatives = await conditionsOf(model, lines, objects);
+  const found: UnmatchedLine[] = [];
+  for (const [at, { section, fields, number }] of lines.entries()) {
+    if ((at + 1) % limits.policyLinesPerTurn === 0) await nextTurn();
+    if (section !== "p") continue;
+    const failed = alternatives.map((conditions) =>
+      conditions.find(({ field, canHold }) => !canHold(fields[field] ?? "")),
+    );
+    const [first] = failed;
+    if (first === undefined || failed.includes(undefined)) continue;
+    const reason = reasonOf(first.part, fields[first.field] ?? "", objects);
+    found.push({ line: number, reason });
+  }
+  return found;
+}
+
+/** One list for each side of an `||` in the matcher; a line needs all conditions of one of them. */
+async function conditionsOf(
+  model: PolicyModel,
+  lines: readonly PolicyLine[],
+  objects: readonly string[],
+): Promise<Condition[][]> {
+  const { FunctionMap } = await import("casbin");
+  const functions = FunctionMap.loadFunctionMap().getFunctions() as ReadonlyMap<string, Match>;
+  const requested = [undefined, objects, ACTIONS] as const;
+  const conditionOf = (text: string): Condition | undefined => {
+    const [, left = "", right = ""] = /^(\w+)==(\w+)$/.exec(text) ?? [];
+    const [, by = "==", first = left, second = right] =
+      /^(\w+)\((\w+),(\w+)(?:,\w+)?\)$/.exec(text) ?? [];
+    const isTurned = by === "==" && model.request.includes(second);
+    const part = model.request.indexOf(isTurned ? second : first) as Part | -1;
+    const field = model.fields.indexOf(isTurned ? first : second);
+    if (part === -1 || field === -1) return undefined;
+    const isRole = model.casbin.model.get("g")?.has(by) === true;
+    const names = requested[part];
+    if (names === undefined) {
+      const roles = isRole ? rolesOf(lines, by) : new Set<string>();
+      const canHold = (value: string): boolean => roles.has(value) || isClientName(value);
+      return by === "==" || isRole ? { part, field, canHold } : undefined;
+    }
+    if (part === 1 && !isRole) {
+      // A pattern can match the name of some topic.
+      if (by !== "==") return undefined;
+      return { part, field, canHold: (value) => isTopicName(value) || objects.includes(value) };
+    }
+    if (isRole) {
+      const topics = part === 1 ? topicsWithRole(lines, by) : [];
+      const reachable = reachableFrom(lines, by, [...names, ...topics]);
+      const isTopic = (value: string): boolean => part === 1 && isTopicName(value);
+      return { part, field, canHold: (value) => isTopic(value) || reachable.has(value) };
+    }
+    const match = by === "==" ? equals : functions.get(by);
+    if (match === undefined || !/^==$|Match\d?$/.test(by)) return undefined;
+    return {
+      part,
+      field,
+      canHold: remembering((value) => names.some((name) => match(name, value))),
+    };
+  };
+  const sides = splitMatcher(model);
+  // A side without a field of the policy, such as that of a superuser, does not depend on the
+  // lines.
+  const ofLines = sides.filter((side) =>
+    model.fields.some((field) => side.some((text) => text.includes(field))),
+  );
+  return (ofLines.length === 0 ? [[]] : ofLines).map((side) =>
+    side.map(conditionOf).filter((condition) => condition !== undefined),
+  );
+}
+
+const equals: Match = (requested, value) => requested === value;
+
+/** Caches results: thousands of lines have few different values, and matching a pattern is slow. */
+function remembering(test: (value: string) => boolean): (value: string) => boolean {
+  const known = new Map<string, boolean>();
+  return (value) => {
+    const before = known.get(value);
+    if (before !== undefined) return before;
+    let result = true;
+    try {
+      result = test(value);
+    } catch {
+      // Casbin cannot evaluate it, which is reported elsewhere.
+    }
+    known.set(value, result);
+    return result;
+  };
+}
+
+function rolesOf(lines: readonly PolicyLine[], definition: string): Set<string> {
+  const assigned = lines.filter(({ section }) => section === definition);
+  return new Set(assigned.map(({ fields }) => fields[1] ?? ""));
+}
+
+function topicsWithRole(lines: readonly PolicyLine[], definition: string): string[] {
+  return lines
+    .filter(({ section }) => section === definition)
+    .map(({ fields }) => fields[0] ?? "")
+    .filter(isTopicName);
+}
+
+/** The names themselves, and all roles that they have directly or through others. */
+function reachableFrom(
+  lines: readonly PolicyLine[],
+  definition: string,
+  names: readonly string[],
+): Set<string> {
+  const roles = new Map<string, string[]>();
+  for (const { section, fields } of lines) {
+    const [name = "", role = ""] = fields;
+    if (section === definition) roles.set(name, [...(roles.get(name) ?? []), role]);
+  }
+  const found = new Set(names);
+  for (const name of found) for (const role of roles.get(name) ?? []) found.add(role);
+  return found;
+}
+
+function reasonOf(part: Part, value: string, objects: readonly string[]): string {
+  const [log = ""] = objects;
+  const isStar = value === "*";
+  if (part === 1) {
+    const remedy = isStar ? `, and "*" is only a name in this matcher: write ${log}` : "";
+    return `no topic can have the name ${shown(value)}${remedy}`;
+  }
+  if (part === 2) return `there is no action ${shown(value)}; there are ${ACTIONS.join(", ")}`;
+  const remedy = isStar ? ": write a name, or use keyMatch in the matcher" : "";
+  return `no client can have the name ${shown(value)}${remedy}`;
+}

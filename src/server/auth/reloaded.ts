@@ -1,0 +1,171 @@
+import { readFile, stat } from "node:fs/promises";
+import { isShortage, ProglogError, silentObserver, systemClock } from "#base";
+import type { Clock, Observer } from "#base";
+import * as limits from "./limits.ts";
+
+export interface ReloadedOptions<T> {
+  /** The prefix of events and metrics: `policy` gives `policy.reloaded` and `policy.refused`. */
+  readonly name: string;
+  readonly paths: readonly string[];
+  /** Converts the contents of the files, in the order of the paths. Throws if they are invalid. */
+  readonly load: (contents: readonly Buffer[]) => T | Promise<T>;
+  readonly clock?: Clock | undefined;
+  readonly observer?: Observer | undefined;
+}
+
+/** A value that can be replaced. */
+export interface Current<T> {
+  readonly value: T;
+  /** Increases with each new value. */
+  readonly version: number;
+  /** Calls back after each new value. Returns a function that unsubscribes. */
+  onChange(listener: (value: T) => void): () => void;
+}
+
+/**
+ * A value that is loaded from files, and loaded again when they change. The files are checked with
+ * `stat`, because file notifications miss the way in which Kubernetes replaces files (it swaps a
+ * symbolic link above the directory). A change is read after two checks with the same result, so
+ * that files that are replaced one after the other are read together. If the new files are invalid,
+ * that is reported once, and the old value stays.
+ */
+export class Reloaded<T> implements Current<T>, Disposable {
+  readonly #options: ReloadedOptions<T>;
+  readonly #observer: Observer;
+  readonly #clock: Clock;
+  readonly #listeners = new Set<(value: T) => void>();
+  #value: T;
+  #version = 1;
+  /** The signature of the files when they were last read, successfully or not. */
+  #seen: string;
+  #changed: string | undefined;
+  #cancel: (() => void) | undefined;
+  #closed = false;
+
+  private constructor(options: ReloadedOptions<T>, value: T, seen: string) {
+    this.#options = options;
+    this.#observer = options.observer ?? silentObserver;
+    this.#clock = options.clock ?? systemClock;
+    this.#value = value;
+    this.#seen = seen;
+    this.#wait();
+  }
+
+  /** Rejects with `CONFIGURATION` if the files are invalid at the start. */
+  static async open<T>(options: ReloadedOptions<T>): Promise<Reloaded<T>> {
+    const seen = await signatureOf(options.paths);
+    try {
+      return new Reloaded(options, await readAndLoad(options), seen);
+    } catch (cause) {
+      throw new ProglogError("CONFIGURATION", reasonOf(cause), { cause });
+    }
+  }
+
+  get value(): T {
+    return this.#value;
+  }
+
+  get version(): number {
+    return this.#version;
+  }
+
+  onChange(listener: (value: T) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Checks the files once. Never rejects because of their contents. */
+  async check(): Promise<void> {
+    const signature = await signatureOf(this.#options.paths);
+    if (signature === this.#seen) {
+      this.#changed = undefined;
+      return;
+    }
+    if (signature !== this.#changed) {
+      this.#changed = signature;
+      return;
+    }
+    this.#changed = undefined;
+    await this.#reload(signature);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#cancel?.();
+    this.#listeners.clear();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  async #reload(signature: string): Promise<void> {
+    const { name, paths } = this.#options;
+    let value: T;
+    try {
+      value = await readAndLoad(this.#options);
+    } catch (caught) {
+      if (this.#closed) return;
+      if (isShortage(caught)) {
+        // The files may be valid: the next check reads them again.
+        this.#changed = signature;
+        return;
+      }
+      this.#seen = signature;
+      this.#observer.count(`${name}_reload_failures_total`);
+      this.#observer.gauge(`${name}_reload_failed`, 1);
+      const reason = reasonOf(caught);
+      this.#observer.log("error", `${name}.refused`, { reason, kept: "the previous files" });
+      return;
+    }
+    if (this.#closed) return;
+    this.#seen = signature;
+    this.#value = value;
+    this.#version += 1;
+    this.#observer.count(`${name}_reloads_total`);
+    this.#observer.gauge(`${name}_reload_failed`, 0);
+    this.#observer.log("info", `${name}.reloaded`, { files: paths.join(" ") });
+    for (const listener of this.#listeners) listener(value);
+  }
+
+  #wait(): void {
+    if (this.#closed) return;
+    this.#cancel = this.#clock.after(limits.fileCheckIntervalMs, () => {
+      void this.check().then(() => this.#wait());
+    });
+  }
+}
+
+async function readAndLoad<T>({ paths, load }: ReloadedOptions<T>): Promise<T> {
+  return load(await Promise.all(paths.map(readBounded)));
+}
+
+async function readBounded(path: string): Promise<Buffer> {
+  try {
+    const { size } = await stat(path);
+    if (size <= limits.configFileBytesMax) return await readFile(path);
+  } catch (cause) {
+    // The caller recognises it by its code, and its message already has the path.
+    if (isShortage(cause)) throw cause;
+    throw new Error(`${path} cannot be read: ${ProglogError.from(cause).message}`, { cause });
+  }
+  throw new Error(`${path} has more than ${limits.configFileBytesMax} bytes`);
+}
+
+/** Changes when a file is modified, replaced, deleted or created. */
+async function signatureOf(paths: readonly string[]): Promise<string> {
+  const parts = paths.map(async (path) => {
+    try {
+      const { dev, ino, size, mtimeNs, ctimeNs } = await stat(path, { bigint: true });
+      return `${dev}:${ino}:${size}:${mtimeNs}:${ctimeNs}`;
+    } catch (error) {
+      return (error as NodeJS.ErrnoException).code ?? "unreadable";
+    }
+  });
+  return (await Promise.all(parts)).join(" ");
+}
+
+function reasonOf(caught: unknown): string {
+  const { message } = ProglogError.from(caught);
+  return message.replace(/\s+/g, " ").slice(0, limits.errorTextCharsMax);
+}

@@ -1,0 +1,160 @@
+import { randomBytes, timingSafeEqual } from "node:crypto";
+import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
+import type { Observer } from "#base";
+import * as limits from "./limits.ts";
+import type { Current } from "./reloaded.ts";
+import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
+import { shown } from "./untrusted-text.ts";
+import { saltedPassword, SCRAM_HASHES } from "./users.ts";
+import type { ScramMechanism, User, Users } from "./users.ts";
+
+/** The answer to a message of a client. */
+export interface SaslStep {
+  readonly answer: Uint8Array;
+  /** The authenticated user, after the last message. */
+  readonly user?: string | undefined;
+}
+
+/** One authentication. */
+export interface SaslExchange {
+  /** The user that the client claims to be; empty before the first message. */
+  readonly claimed: string;
+  /**
+   * Rejects with `UNAUTHENTICATED`. The message is for the log, because it says more than a client may
+   * know.
+   */
+  next(message: Uint8Array): Promise<SaslStep>;
+  /** Whether the user still exists with the same password. */
+  isCurrent(): boolean;
+}
+
+type InTurn = <T>(work: () => Promise<T>, name: string) => Promise<T>;
+
+const NONCE_BYTES = 18;
+const PLAIN_MECHANISM = "SCRAM-SHA-256";
+
+/** Authenticates the users of a file by their passwords (SASL, RFC 4422). */
+export class Passwords {
+  readonly #users: Current<Users>;
+  /** PBKDF2 shares Node's thread pool with the files of the log. */
+  readonly #turns = new Semaphore(limits.passwordChecksMax);
+  readonly #observer: Observer;
+
+  constructor(users: Current<Users>, observer: Observer = silentObserver) {
+    this.#observer = observer;
+    this.#users = users;
+  }
+
+  /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    return this.#users.onChange(listener);
+  }
+
+  /** PLAIN sends the password itself, so it is offered on encrypted connections only. */
+  mechanisms(isEncrypted: boolean): readonly string[] {
+    return [...Object.keys(SCRAM_HASHES), ...(isEncrypted ? ["PLAIN"] : [])];
+  }
+
+  /** `mechanism` must be one of `mechanisms`. */
+  begin(mechanism: string): SaslExchange {
+    return mechanism === "PLAIN"
+      ? new PlainLogin(this.#users, (work, name) => this.#inTurn(work, name))
+      : new ScramLogin(this.#users, mechanism as ScramMechanism);
+  }
+
+  /** Turns go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
+  async #inTurn<T>(work: () => Promise<T>, name: string): Promise<T> {
+    if (!this.#turns.mayWait(name, limits.passwordChecksWaitingMax)) {
+      reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
+      throw refused("too many passwords are being checked");
+    }
+    return this.#turns.run(work, name);
+  }
+}
+
+abstract class Login implements SaslExchange {
+  protected readonly users: Current<Users>;
+  protected user: User | undefined;
+  claimed = "";
+
+  constructor(users: Current<Users>) {
+    this.users = users;
+  }
+
+  abstract next(message: Uint8Array): Promise<SaslStep>;
+
+  isCurrent(): boolean {
+    return (
+      this.user !== undefined && this.users.value.find(this.user.name)?.line === this.user.line
+    );
+  }
+
+  /** Unknown users take the same steps as known ones until here. */
+  protected accept(isRight: boolean, answer: string): SaslStep {
+    if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
+    if (!isRight) throw refused(`the password of ${this.user.name} is wrong`);
+    // The file may have changed since the first message.
+    if (!this.isCurrent()) throw refused(`the password of ${this.user.name} has changed`);
+    return { answer: Buffer.from(answer), user: this.user.name };
+  }
+}
+
+class ScramLogin extends Login {
+  readonly #mechanism: ScramMechanism;
+  #exchange: ScramExchange | undefined;
+
+  constructor(users: Current<Users>, mechanism: ScramMechanism) {
+    super(users);
+    this.#mechanism = mechanism;
+  }
+
+  next(message: Uint8Array): Promise<SaslStep> {
+    return Promise.resolve(Buffer.from(message).toString()).then((text) => this.#next(text));
+  }
+
+  #next(text: string): SaslStep {
+    if (this.#exchange !== undefined) {
+      const answer = this.#exchange.finish(text);
+      return this.accept(answer !== undefined, answer ?? "");
+    }
+    const opening = readOpening(text);
+    this.claimed = opening.user;
+    this.user = this.users.value.find(opening.user);
+    const standIn = this.users.value.standIn(opening.user, this.#mechanism);
+    const keys = this.user?.keys[this.#mechanism] ?? standIn;
+    const nonce = randomBytes(NONCE_BYTES).toString("base64");
+    this.#exchange = new ScramExchange(SCRAM_HASHES[this.#mechanism], keys, opening, nonce);
+    return { answer: Buffer.from(this.#exchange.challenge) };
+  }
+}
+
+/** RFC 4616. */
+class PlainLogin extends Login {
+  readonly #inTurn: InTurn;
+
+  constructor(users: Current<Users>, inTurn: InTurn) {
+    super(users);
+    this.#inTurn = inTurn;
+  }
+
+  async next(message: Uint8Array): Promise<SaslStep> {
+    const [identity = "", name = "", password = "", ...more] = Buffer.from(message)
+      .toString()
+      .split("\0");
+    if (name === "" || password === "" || more.length > 0) {
+      throw refused("the PLAIN message is malformed");
+    }
+    this.claimed = name;
+    if (identity !== "" && identity !== name) throw refused("a client cannot act as another user");
+    this.user = this.users.value.find(name);
+    const standIn = this.users.value.standIn(name, PLAIN_MECHANISM);
+    const keys = this.user?.keys[PLAIN_MECHANISM] ?? standIn;
+    const salted = await this.#inTurn(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
+    const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);
+    return this.accept(timingSafeEqual(storedKey, keys.storedKey), "");
+  }
+}
+
+function refused(sentence: string): ProglogError {
+  return new ProglogError("UNAUTHENTICATED", sentence);
+}

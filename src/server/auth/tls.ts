@@ -1,0 +1,97 @@
+import type { X509Certificate } from "node:crypto";
+import type { SecureContextOptions } from "node:tls";
+import { misconfigured, systemClock } from "#base";
+import type { Clock, Observer } from "#base";
+import { readAuthorities, readPair } from "./pem.ts";
+import { Reloaded } from "./reloaded.ts";
+
+/** Files in PEM. */
+export interface TlsPaths {
+  readonly certFile: string;
+  readonly keyFile: string;
+  /** The authorities that sign clients' certificates. Empty: clients need no certificate. */
+  readonly caFile: string;
+}
+
+/** The use of a certificate: servers present one to clients, and peers use one at both ends. */
+export type TlsRole = "server" | "peer";
+
+/** A certificate with its key and the trusted authorities, checked to belong together. */
+export interface TlsMaterial {
+  readonly certificate: X509Certificate;
+  /** The other certificates of the same file: those of intermediate authorities. */
+  readonly chain: readonly X509Certificate[];
+  readonly authorities: readonly X509Certificate[];
+  /** For a TLS context; `ca` is absent if there is no authority. */
+  readonly options: SecureContextOptions;
+}
+
+const SERVER_AUTH = "1.3.6.1.5.5.7.3.1";
+const CLIENT_AUTH = "1.3.6.1.5.5.7.3.2";
+const USAGES: Readonly<Record<TlsRole, readonly string[]>> = {
+  server: [SERVER_AUTH],
+  peer: [SERVER_AUTH, CLIENT_AUTH],
+};
+
+/** Opens the files, and reads them again when they change. Rejects with `CONFIGURATION`. */
+export function openTlsFiles(
+  paths: TlsPaths,
+  role: TlsRole,
+  options: { readonly clock?: Clock | undefined; readonly observer?: Observer | undefined } = {},
+): Promise<Reloaded<TlsMaterial>> {
+  const { certFile, keyFile, caFile } = paths;
+  const clock = options.clock ?? systemClock;
+  return Reloaded.open({
+    ...options,
+    name: `${role}_tls`,
+    paths: [certFile, keyFile, ...(caFile === "" ? [] : [caFile])],
+    load: (contents) => loadTlsMaterial(paths, contents, role, clock.now()),
+  });
+}
+
+/**
+ * Checks what Node would report only at a handshake, or never: that each file has the expected
+ * contents, that key and certificate belong together, and that the certificate is valid now and for
+ * this role. Throws `CONFIGURATION` with a message that names the file.
+ */
+export function loadTlsMaterial(
+  { certFile, keyFile, caFile }: TlsPaths,
+  [certPem = Buffer.alloc(0), keyPem = Buffer.alloc(0), caPem]: readonly Buffer[],
+  role: TlsRole,
+  nowMs: number,
+): TlsMaterial {
+  const pair = readPair({ name: certFile, bytes: certPem }, { name: keyFile, bytes: keyPem });
+  checkValidity(certFile, pair.certificate, nowMs);
+  checkUsage(certFile, pair.certificate, role);
+  const authorities = caPem === undefined ? [] : readAuthorities({ name: caFile, bytes: caPem });
+  const ca = authorities.map((authority) => authority.toString());
+  const options = { ...pair.pem, ...(caPem === undefined ? {} : { ca }) };
+  return { certificate: pair.certificate, chain: pair.chain, authorities, options };
+}
+
+function checkValidity(file: string, certificate: X509Certificate, nowMs: number): void {
+  const { validFrom, validTo } = certificate;
+  if (nowMs < Date.parse(validFrom))
+    throw misconfigured(`${file} is not valid before ${validFrom}`);
+  if (nowMs > Date.parse(validTo)) throw misconfigured(`${file} expired on ${validTo}`);
+}
+
+/** Whether a client can present it. */
+export function isClientCertificate(certificate: X509Certificate): boolean {
+  return !certificate.ca && isValidFor(certificate, [CLIENT_AUTH]);
+}
+
+function isValidFor(certificate: X509Certificate, needed: readonly string[]): boolean {
+  // Despite its name, this property has the extended key usages. Without any, a certificate is
+  // valid for all uses.
+  const usages = certificate.keyUsage as string[] | undefined;
+  return usages === undefined || needed.every((usage) => usages.includes(usage));
+}
+
+function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
+  // Deno has the names of the basic usages there. A wrong certificate then fails at the handshake.
+  const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
+  if (isUnknown === true || isValidFor(certificate, USAGES[role])) return;
+  const ends = role === "server" ? "servers" : "both ends of a connection";
+  throw misconfigured(`${file} has a certificate that is not valid for ${ends}`);
+}

@@ -1,0 +1,352 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  assert,
+  DEFAULT_TOPIC,
+  isDerivedName,
+  isInternalName,
+  ProglogError,
+  withFields,
+  withoutHint,
+} from "#base";
+import type { TopicLookup } from "#base";
+import * as limits from "../limits.ts";
+import type { HiddenTopics, SortedTopics } from "./hidden-topics.ts";
+import { OPERATIONS } from "./permissions.ts";
+import type { Action, Permission } from "./permissions.ts";
+
+/** The client of a connection. One action of a list is enough. */
+export interface Caller {
+  /** The name for log lines, in ASCII. */
+  readonly subject: string;
+  /** The client's `address:port`. */
+  readonly peer: string;
+  /** The reason why the caller has none of these actions for a topic; undefined if it has one. */
+  refusal(actions: readonly Action[], topic: string): ProglogError | undefined;
+  /** The same, but only if the caller has none of them for any topic. */
+  refusalEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
+  /** Whether a line for this topic allows one, or a line for all topics where no line can deny. */
+  isAllowedByName(actions: readonly Action[], topic: string): boolean;
+  /** Whether a line denies one for this topic in particular, or for it as the source of `derived`. */
+  isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
+}
+
+/** What decides about the permission for a consumer group. */
+export interface GroupClaims {
+  /** The topics that it reads. A list is the same object as long as it gets no further topic. */
+  readonly topics: readonly Iterable<string>[];
+  /** Empty if it is not known. */
+  readonly owner: string;
+  /** Whether the group is its owner's if it has no topics. Otherwise, any consumer can take it. */
+  readonly isTaken: boolean;
+}
+
+/** A line for the log. */
+export interface Decision {
+  readonly outcome: "allowed" | "denied" | "revoked";
+  readonly caller: Caller | undefined;
+  readonly method: string;
+  readonly topic: string;
+  readonly group?: string | undefined;
+  readonly error?: ProglogError | undefined;
+}
+
+/** What all calls share. */
+export interface AccessContext {
+  readonly auditAll: boolean;
+  /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
+  consumers: WeakMap<Iterable<string>, Set<string>>;
+  hidden: HiddenTopics;
+  /** Undefined until the log is open. */
+  topics: TopicLookup | undefined;
+  /** See `sourcesOf` of `base`. Open calls are checked again if the topic gets its first source. */
+  sourcesOf(topic: string): readonly string[];
+  report(decision: Decision): void;
+}
+
+/** In the log, for a caller that may use no topic. */
+const ANY_TOPIC = "*";
+
+/** A caller remembers its decisions by the list. */
+const ALONE: Readonly<Record<Action, readonly Action[]>> = {
+  produce: ["produce"],
+  consume: ["consume"],
+  monitor: ["monitor"],
+  administer: ["administer"],
+  backup: ["backup"],
+};
+
+const UNKNOWN_CALLER: Caller = {
+  subject: "",
+  peer: "",
+  refusal: () => denied("the caller of this connection is unknown"),
+  refusalEverywhere: () => denied("the caller of this connection is unknown"),
+  isAllowedByName: () => false,
+  isDeniedFor: () => true,
+};
+
+/**
+ * The permission of one call or request, by the rules of `permissions.ts`. Only its first denial is
+ * logged, because it can name thousands of topics. Methods that begin with `allows` log nothing.
+ */
+export class CallAccess {
+  readonly caller: Caller;
+  readonly #context: AccessContext;
+  readonly #permission: Permission | undefined;
+  readonly #method: string;
+  /** The last topic that the caller was allowed to use. */
+  #topic: string | undefined;
+  #hasReported = false;
+
+  constructor(
+    context: AccessContext,
+    caller: Caller | undefined,
+    permission: Permission | undefined,
+    method: string,
+  ) {
+    this.caller = caller ?? UNKNOWN_CALLER;
+    this.#context = context;
+    this.#permission = permission;
+    this.#method = method;
+  }
+
+  /** Whether the caller has the permission for all groups, as an operator of the cluster. */
+  get allowsAllGroups(): boolean {
+    return this.#permission?.scope === "group" && this.#has(this.#permission.operators);
+  }
+
+  get allowsSomething(): boolean {
+    return this.#refusalEverywhere() === undefined;
+  }
+
+  /**
+   * Why the call is denied whatever it is about: the caller may use no topic or group in this way. The
+   * topics and groups that it names must be checked as well.
+   */
+  refusalAtStart(): ProglogError | undefined {
+    const error = this.#refusalEverywhere();
+    // Health checks are frequent, and allowed topics and groups are logged when they are known.
+    if (this.#permission?.scope === "cluster") this.#report("denied", DEFAULT_TOPIC, error);
+    else if (error !== undefined) this.#report("denied", ANY_TOPIC, error);
+    return error;
+  }
+
+  /** For a part of the same call that needs another permission. */
+  withPermission(permission: Permission): CallAccess {
+    return new CallAccess(this.#context, this.caller, permission, this.#method);
+  }
+
+  /** Why the caller may not use the topic; undefined if it may. An empty name means `default`. */
+  refusal(name: string): ProglogError | undefined {
+    const topic = name || DEFAULT_TOPIC;
+    const error = this.#refusalFor(this.#permission, topic);
+    if (error !== undefined || topic !== this.#topic) this.#report("denied", topic, error);
+    if (error === undefined) this.#topic = topic;
+    return error;
+  }
+
+  /** Throws unless the caller may use the topic. */
+  check(topic: string): void {
+    const refusal = this.refusal(topic);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  allows(topic: string): boolean {
+    return this.#refusalFor(this.#permission, topic) === undefined;
+  }
+
+  /** See `HiddenTopics.marksOf`. The marks are valid until the access list changes. */
+  hiddenAmong(topics: SortedTopics): Uint8Array {
+    assert(this.#permission === OPERATIONS.list, "only lists share these decisions");
+    return this.#context.hidden.marksOf(this.caller.subject, topics);
+  }
+
+  /** Checks again what was allowed before, by default the last topic, since the policy may have changed. */
+  refusalAfterWait(topic: string | undefined = this.#topic): ProglogError | undefined {
+    const error =
+      topic === undefined ? this.#refusalEverywhere() : this.#refusalFor(this.#permission, topic);
+    if (error !== undefined) this.#report("revoked", topic ?? DEFAULT_TOPIC, error);
+    return error;
+  }
+
+  /** Whether the caller may no longer use a topic that it was allowed to use. */
+  isRevoked(topic: string): boolean {
+    return this.refusalAfterWait(topic) !== undefined;
+  }
+
+  /** The next message of a stream is a request of its own, whose denial is logged again. */
+  beginRequest(): void {
+    this.#hasReported = false;
+  }
+
+  /**
+   * Why the caller may not use the group. Without claims, there is no such group, and it may create it.
+   * `added`: what the request brings into the group.
+   */
+  groupRefusal(
+    group: string,
+    claims: GroupClaims | undefined,
+    added?: GroupClaims,
+  ): ProglogError | undefined {
+    const obstacle = this.#obstacleIn(claims) ?? (added && this.#obstacleIn(added));
+    const name = JSON.stringify(group.slice(0, limits.topicNameCharsMax));
+    // Only the log names the topic.
+    const why =
+      obstacle?.topic === undefined
+        ? "it reads no topic, and belongs to another client"
+        : "that needs the permission to consume each topic that the group reads";
+    const error =
+      obstacle &&
+      (this.#refusalEverywhere() ??
+        denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
+    this.#report("denied", obstacle?.topic ?? ANY_TOPIC, error, group);
+    return error;
+  }
+
+  /** Whether a list may have the group. Other clients can take a group that is not used, but do not see it. */
+  allowsToSee(claims: GroupClaims | undefined): boolean {
+    return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
+  }
+
+  /** Checks long lists in several turns of the event loop, so that `groupRefusal` finds the result. */
+  async prepareFor({ topics }: Pick<GroupClaims, "topics">): Promise<void> {
+    if (this.allowsAllGroups) return;
+    const { consumers } = this.#context;
+    let count = 0;
+    for (const list of topics) {
+      if (consumers.get(list)?.has(this.caller.subject) === true) continue;
+      for (const topic of list) {
+        if (!this.#consumes(topic)) return;
+        if (++count % limits.policyDecisionsPerTurn === 0) await nextTurn();
+      }
+      consumers.set(list, (consumers.get(list) ?? new Set<string>()).add(this.caller.subject));
+    }
+  }
+
+  /** The error as the caller may see it: its "did you mean" names no topic that a list would not have. */
+  shown(error: ProglogError): ProglogError {
+    const similar = error.code === "UNKNOWN_LOG" ? error.details["similar"] : undefined;
+    const isHidden =
+      similar !== undefined && this.#refusalFor(OPERATIONS.list, similar) !== undefined;
+    return isHidden ? withoutHint(error) : error;
+  }
+
+  #refusalEverywhere(): ProglogError | undefined {
+    const { caller } = this;
+    if (this.#permission === undefined) return undefinedMethod();
+    const { scope, actions, operators } = this.#permission;
+    if (scope === "none") return undefined;
+    if (scope === "cluster") return caller.refusal(actions, DEFAULT_TOPIC);
+    const error = caller.refusalEverywhere(actions, DEFAULT_TOPIC);
+    if (error === undefined || operators.length === 0) return error;
+    if (scope === "group") return this.#has(operators) ? undefined : error;
+    return caller.refusalEverywhere(operators, DEFAULT_TOPIC) && error;
+  }
+
+  #refusalFor(permission: Permission | undefined, topic: string): ProglogError | undefined {
+    const { caller } = this;
+    if (permission === undefined) return undefinedMethod();
+    const { scope, actions, operators } = permission;
+    if (scope === "none") return undefined;
+    const error = this.#refusalOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
+    const isInternal = isInternalName(topic, this.#context.topics);
+    // Deleting such a topic deletes all groups.
+    if (isInternal && permission === OPERATIONS.administerTopic) {
+      return caller.refusal(actions, DEFAULT_TOPIC);
+    }
+    if (error === undefined) {
+      if (permission !== OPERATIONS.consume) return undefined;
+      const original = isDerivedName(topic) ? this.#context.sourcesOf(topic).at(-1) : topic;
+      const hasAllGroups = isInternalName(original ?? topic, this.#context.topics);
+      return hasAllGroups ? this.#refusalOfAllGroups(topic) : undefined;
+    }
+    if (scope === "group") return this.#has(operators) ? undefined : error;
+    const isOperator = this.#has(operators) || this.#has(operators, topic);
+    if (!isOperator || caller.isDeniedFor(actions, topic)) return error;
+    return this.#isSourceDenied(actions, topic) ? error : undefined;
+  }
+
+  /** A line that denies an action for a topic denies it for the server's copies of its records too. */
+  #refusalOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
+    const { caller } = this;
+    const error = caller.refusal(actions, topic);
+    if (error !== undefined || !this.#isSourceDenied(actions, topic)) return error;
+    const isLeft = (action: Action): boolean =>
+      caller.refusal(ALONE[action], topic) === undefined &&
+      !this.#isSourceDenied(ALONE[action], topic);
+    if (actions.some(isLeft)) return undefined;
+    return denied(
+      `${caller.subject} not permitted to ${actions.join(" or ")} to ${topic}: a line denies the topic whose dead letters it has`,
+    );
+  }
+
+  #isSourceDenied(actions: readonly Action[], topic: string): boolean {
+    if (!isDerivedName(topic)) return false;
+    return this.#context
+      .sourcesOf(topic)
+      .some((source) => this.caller.isDeniedFor(actions, source, topic));
+  }
+
+  /** The records of an internal topic are about all groups, so a pattern that happens to match is not enough. */
+  #refusalOfAllGroups(topic: string): ProglogError | undefined {
+    const { actions, operators } = OPERATIONS.describeGroup;
+    if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
+    return denied(
+      `${this.caller.subject} not permitted to consume ${topic}, which has all consumer groups: that needs a line that names this topic, or also monitor`,
+    );
+  }
+
+  /** Undefined if the caller may use the group. `topic` is one that it may not consume, if that is the reason. */
+  #obstacleIn(claims: GroupClaims | undefined): { readonly topic?: string } | undefined {
+    if (this.allowsAllGroups) return undefined;
+    if (this.#permission?.scope !== "group") return {};
+    const { consumers } = this.#context;
+    const { subject } = this.caller;
+    let hasTopics = false;
+    for (const list of claims?.topics ?? []) {
+      const isKnown = consumers.get(list)?.has(subject) === true;
+      for (const topic of list) {
+        hasTopics = true;
+        if (isKnown) break;
+        if (!this.#consumes(topic)) return { topic };
+      }
+      if (!isKnown) consumers.set(list, (consumers.get(list) ?? new Set<string>()).add(subject));
+    }
+    if (hasTopics) return undefined;
+    if (!this.allowsSomething) return {};
+    if (claims?.isTaken !== true || claims.owner === subject) return undefined;
+    // A group of 0.2.0 gets its owner by the next request of a member.
+    if (claims.owner === "" && this.#permission === OPERATIONS.joinGroup) return undefined;
+    // Without an access list, every client is an administrator.
+    return this.#has(OPERATIONS.administerCluster.actions) ? undefined : {};
+  }
+
+  #consumes(topic: string): boolean {
+    return this.#has(OPERATIONS.joinGroup.actions, topic);
+  }
+
+  #has(actions: readonly Action[], topic: string = DEFAULT_TOPIC): boolean {
+    return actions.length > 0 && this.#refusalOfActions(actions, topic) === undefined;
+  }
+
+  /** Without an error, the call is allowed. */
+  #report(
+    refusal: "denied" | "revoked",
+    topic: string,
+    error: ProglogError | undefined,
+    group?: string,
+  ): void {
+    if (error === undefined ? !this.#context.auditAll : this.#hasReported) return;
+    this.#hasReported ||= error !== undefined;
+    const outcome = error === undefined ? "allowed" : refusal;
+    const caller = this.caller === UNKNOWN_CALLER ? undefined : this.caller;
+    this.#context.report({ outcome, caller, method: this.#method, topic, group, error });
+  }
+}
+
+function undefinedMethod(): ProglogError {
+  return denied("no permission is defined for this method");
+}
+
+function denied(sentence: string): ProglogError {
+  return new ProglogError("PERMISSION_DENIED", sentence, { notAppended: true });
+}

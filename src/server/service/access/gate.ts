@@ -1,0 +1,136 @@
+import type { Duplex } from "node:stream";
+import { PendingMap, ProglogError, silentObserver, sourcesOf } from "#base";
+import type { Observer, TopicLookup } from "#base";
+import * as limits from "../limits.ts";
+import type { Topics } from "../topics.ts";
+import { CallAccess } from "./call-access.ts";
+import type { AccessContext, Caller, Decision } from "./call-access.ts";
+import { HiddenTopics } from "./hidden-topics.ts";
+import { OPERATIONS } from "./permissions.ts";
+import type { Permission } from "./permissions.ts";
+
+/** Maps connections to callers. Implemented by `auth`, connected by the agent. */
+export interface Authorizer {
+  callerOf(socket: Duplex): Caller;
+  /** A client that another server has identified, by the `subject` and the `peer` that it had there. */
+  callerAt(subject: string, peer: string): Caller;
+  /** Calls back when permissions may have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
+
+type GateTopics = TopicLookup & Partial<Pick<Topics, "partition">>;
+
+export interface GateOptions {
+  readonly authorizer: Authorizer;
+  readonly observer?: Observer | undefined;
+  /** Log allowed calls too, not only denied ones. */
+  readonly auditAll?: boolean | undefined;
+}
+
+/**
+ * Gives each call of any port the object that checks its permission, and logs the denials. When
+ * permissions change, it ends open calls that are no longer allowed.
+ */
+export class Gate {
+  readonly #authorizer: Authorizer;
+  readonly #observer: Observer;
+  readonly #context: AccessContext;
+  /** Open calls, with the function that ends each. */
+  readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
+  /** The topics whose names may be shortened ones, so that only their settings may show their source. */
+  readonly #watched = new Set<string>();
+  #topics: GateTopics | undefined;
+  #lastId = 0;
+
+  constructor(options: GateOptions) {
+    this.#authorizer = options.authorizer;
+    this.#observer = options.observer ?? silentObserver;
+    this.#context = {
+      auditAll: options.auditAll ?? false,
+      consumers: new WeakMap(),
+      hidden: new HiddenTopics(),
+      topics: undefined,
+      sourcesOf: (topic) => this.#sourcesOf(topic),
+      report: (decision) => this.#report(decision),
+    };
+    this.#authorizer.onChange(() => this.#recheckAll());
+  }
+
+  /** Lets the gate tell an internal or a derived topic from a user's topic. Before, the name decides. */
+  useTopics(topics: GateTopics): void {
+    this.#context.topics = this.#topics = topics;
+  }
+
+  /** Whether the lines for the topic itself let a subject produce. For what the server writes in its name. */
+  mayProduce(subject: string, topic: string): boolean {
+    return this.callerAt(subject, "").refusal(OPERATIONS.produce.actions, topic) === undefined;
+  }
+
+  callerOf(socket: Duplex): Caller {
+    return this.#authorizer.callerOf(socket);
+  }
+
+  callerAt(subject: string, peer: string): Caller {
+    return this.#authorizer.callerAt(subject, peer);
+  }
+
+  /** Without a caller, or for a method that has no permission in the table, everything is denied. */
+  accessOf(
+    caller: Caller | undefined,
+    permission: Permission | undefined,
+    method: string,
+  ): CallAccess {
+    return new CallAccess(this.#context, caller, permission, method);
+  }
+
+  /** Calls `revoke` once if the call loses its permission. The result ends the registration. */
+  watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
+    const id = ++this.#lastId;
+    this.#open.set(id, { access, revoke });
+    return () => void this.#open.take(id);
+  }
+
+  #sourcesOf(topic: string): readonly string[] {
+    const topics = this.#topics;
+    const sources = sourcesOf(topic, topics);
+    if (topic.length < limits.topicNameCharsMax || this.#watched.has(topic)) return sources;
+    const log = topics?.partition?.({ topic, partition: 0 });
+    if (log === undefined) return sources;
+    this.#watched.add(topic);
+    const settings = topics?.named(topic)?.settings;
+    // It gets its source by an entry before its first copy, and this listens before any reader does.
+    const unsubscribe = log.onCommit(() => {
+      const isSame = topics?.partition?.(log) === log;
+      if (isSame && topics.named(topic)?.settings === settings) return;
+      unsubscribe();
+      this.#watched.delete(topic);
+      this.#recheckAll();
+    });
+    return sources;
+  }
+
+  #recheckAll(): void {
+    this.#context.consumers = new WeakMap();
+    this.#context.hidden = new HiddenTopics();
+    for (const [id, open] of this.#open) {
+      const error = open.access.refusalAfterWait();
+      if (error === undefined) continue;
+      this.#open.take(id);
+      // Part of the stream may have been appended, so `notAppended` must not be set.
+      open.revoke(new ProglogError(error.code, error.message));
+    }
+  }
+
+  #report({ outcome, caller, method, topic, group, error }: Decision): void {
+    if (error !== undefined) this.#observer.count(`access_${outcome}_total`);
+    this.#observer.log(error === undefined ? "info" : "warn", `access.${outcome}`, {
+      subject: caller?.subject,
+      peer: caller?.peer,
+      method: method.slice(0, limits.errorTextCharsMax),
+      log: topic.slice(0, limits.topicNameCharsMax),
+      ...(group !== undefined && { group: group.slice(0, limits.topicNameCharsMax) }),
+      code: error?.code,
+      reason: error?.message,
+    });
+  }
+}

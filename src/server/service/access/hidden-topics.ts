@@ -1,0 +1,44 @@
+import { isDerivedName } from "#base";
+import * as limits from "../limits.ts";
+
+/** Topics in the order of their names. */
+export type SortedTopics = readonly { readonly name: string }[];
+
+interface Marked {
+  readonly topics: SortedTopics;
+  readonly marks: Uint8Array;
+}
+
+/**
+ * The topics that lists have hidden from each subject, under one access list. Otherwise, a client with few of
+ * 100,000 topics would cause as many decisions with each request.
+ */
+export class HiddenTopics {
+  /** The most recently used is the last. */
+  readonly #bySubject = new Map<string, Marked>();
+
+  /** A byte for each of `topics`, which the caller sets to 1 if the subject may not see the topic. */
+  marksOf(subject: string, topics: SortedTopics): Uint8Array {
+    const all = this.#bySubject;
+    const known = all.get(subject);
+    const marked = known?.topics === topics ? known : { topics, marks: carriedOver(known, topics) };
+    all.delete(subject);
+    if (all.size === limits.listSubjectsMax) all.delete(all.keys().next().value as string);
+    all.set(subject, marked);
+    return marked.marks;
+  }
+}
+
+/** Decisions depend only on names, so they outlast the topics. Those about derived topics do not. */
+function carriedOver(known: Marked | undefined, topics: SortedTopics): Uint8Array {
+  const marks = new Uint8Array(topics.length);
+  if (known === undefined) return marks;
+  for (let from = 0, to = 0; from < known.topics.length && to < topics.length;) {
+    const before = known.topics[from]?.name as string;
+    const now = topics[to]?.name as string;
+    if (before === now && !isDerivedName(now)) marks[to++] = known.marks[from++] as number;
+    else if (before < now) from += 1;
+    else to += 1;
+  }
+  return marks;
+}

@@ -1,0 +1,234 @@
+/**
+ * The permission that each operation requires, and the operation of each method, route and request. All
+ * ports use these tables, and `Gate` applies them. The methods of operators name their
+ * operation in their rows (`methods/table.ts`). No other code decides this.
+ */
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
+import type { LogMethodName } from "#protocols/api";
+import { METHOD_NAMES, METHODS } from "#protocols/methods";
+
+export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
+
+/** The rule of an operation. One action of a list is enough. */
+export interface Permission {
+  /**
+   * What `actions` are needed for:
+   *
+   * - `none`: nothing is needed.
+   * - `cluster`: the topic `default`, which stands for the whole cluster.
+   * - `anyTopic`: some topic, which need not exist. An answer has only the topics that are allowed.
+   * - `topic`: each topic that the request names.
+   * - `group`: each topic that the consumer group reads. A group without topics is its owner's.
+   */
+  readonly scope: "none" | "cluster" | "anyTopic" | "topic" | "group";
+  readonly actions: readonly Action[];
+  /**
+   * These are enough instead if the client has them for the cluster. For a topic, they can also be
+   * for that topic, and do not count if a line denies one of `actions` for it in particular.
+   */
+  readonly operators: readonly Action[];
+}
+
+export type Operation =
+  | "connect"
+  | "list"
+  | "createProducer"
+  | "produce"
+  | "consume"
+  | "describeTopic"
+  | "administerTopic"
+  | "joinGroup"
+  | "describeGroup"
+  | "changeGroup"
+  | "monitor"
+  | "administerCluster"
+  | "backup";
+
+const PRODUCE: readonly Action[] = ["produce"];
+const CONSUME: readonly Action[] = ["consume"];
+const USE: readonly Action[] = ["produce", "consume"];
+const MONITOR: readonly Action[] = ["monitor", "administer"];
+const ADMINISTER: readonly Action[] = ["administer"];
+
+export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
+  connect: { scope: "none", actions: [], operators: [] },
+  list: { scope: "anyTopic", actions: USE, operators: MONITOR },
+  createProducer: { scope: "anyTopic", actions: PRODUCE, operators: [] },
+  produce: { scope: "topic", actions: PRODUCE, operators: [] },
+  consume: { scope: "topic", actions: CONSUME, operators: [] },
+  describeTopic: { scope: "topic", actions: USE, operators: MONITOR },
+  administerTopic: { scope: "topic", actions: ADMINISTER, operators: ADMINISTER },
+  joinGroup: { scope: "group", actions: CONSUME, operators: [] },
+  describeGroup: { scope: "group", actions: CONSUME, operators: MONITOR },
+  changeGroup: { scope: "group", actions: CONSUME, operators: ADMINISTER },
+  monitor: { scope: "cluster", actions: MONITOR, operators: [] },
+  administerCluster: { scope: "cluster", actions: ADMINISTER, operators: [] },
+  backup: { scope: "cluster", actions: ["backup"], operators: [] },
+};
+
+/** The types require an entry for each method. */
+const LOG: Readonly<Record<LogMethodName, Operation>> = {
+  Produce: "produce",
+  ProduceStream: "produce",
+  ProduceBatches: "produce",
+  ProduceGroups: "produce",
+  ProduceAll: "produce",
+  CreateProducer: "createProducer",
+  Consume: "consume",
+  ConsumeStream: "consume",
+  ConsumeBatches: "consume",
+  Search: "consume",
+  // Its outputs need `produce` for their topics.
+  Work: "consume",
+  WorkStream: "consume",
+  GetOffsets: "describeTopic",
+  ListTopics: "list",
+  GetServers: "list",
+};
+
+/** Services whose methods are all the same operation. */
+const SERVICES: readonly (readonly [prefix: string, operation: Operation])[] = [
+  ["/grpc.health.v1.Health/", "connect"],
+  ["/grpc.reflection.v1.ServerReflection/", "administerCluster"],
+  ["/grpc.reflection.v1alpha.ServerReflection/", "administerCluster"],
+];
+
+/** By method and exact path. `HEAD` is the same as `GET`. */
+const ROUTES: Readonly<Record<string, Operation>> = {
+  "GET /": "consume",
+  "POST /": "produce",
+  "GET /v1/records": "consume",
+  "POST /v1/records": "produce",
+  "POST /v1/search": "consume",
+  "POST /v1/work": "consume",
+  "GET /v1/offsets": "describeTopic",
+  "GET /v1/servers": "list",
+  "GET /v1/topics": "list",
+  "GET /v1/topics/describe": "describeTopic",
+  "GET /openapi.json": "list",
+  "GET /metrics": "monitor",
+  "GET /healthz": "connect",
+  "GET /readyz": "connect",
+  ...Object.fromEntries(
+    Object.values(METHODS).flatMap(({ http, permission }) => (http ? [[http, permission]] : [])),
+  ),
+};
+
+/** The APIs of the Kafka protocol that this server answers. */
+export type KafkaApiName =
+  | "ApiVersions"
+  | "SaslHandshake"
+  | "SaslAuthenticate"
+  | "Metadata"
+  | "Produce"
+  | "InitProducerId"
+  | "AddPartitionsToTxn"
+  | "AddOffsetsToTxn"
+  | "TxnOffsetCommit"
+  | "EndTxn"
+  | "DescribeProducers"
+  | "DescribeTransactions"
+  | "ListTransactions"
+  | "Fetch"
+  | "ListOffsets"
+  | "OffsetForLeaderEpoch"
+  | "FindCoordinator"
+  | "JoinGroup"
+  | "SyncGroup"
+  | "Heartbeat"
+  | "LeaveGroup"
+  | "OffsetCommit"
+  | "OffsetFetch"
+  | "OffsetDelete"
+  | "DescribeGroups"
+  | "ListGroups"
+  | "DeleteGroups"
+  | "CreateTopics"
+  | "DeleteTopics"
+  | "CreatePartitions"
+  | "AlterPartitionReassignments"
+  | "ListPartitionReassignments"
+  | "DeleteRecords"
+  | "DescribeConfigs"
+  | "AlterConfigs"
+  | "IncrementalAlterConfigs"
+  | "DescribeCluster"
+  | "DescribeLogDirs"
+  | "DescribeAcls"
+  | "CreateAcls"
+  | "DeleteAcls";
+
+const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
+  ApiVersions: "connect",
+  SaslHandshake: "connect",
+  SaslAuthenticate: "connect",
+  // These three only say that the access list is a file.
+  DescribeAcls: "connect",
+  CreateAcls: "connect",
+  DeleteAcls: "connect",
+  Metadata: "list",
+  DescribeCluster: "list",
+  DescribeLogDirs: "list",
+  ListPartitionReassignments: "list",
+  InitProducerId: "createProducer",
+  Produce: "produce",
+  // A transactional id also belongs to its first subject, and offsets need both of their permissions.
+  AddPartitionsToTxn: "produce",
+  AddOffsetsToTxn: "createProducer",
+  TxnOffsetCommit: "joinGroup",
+  EndTxn: "createProducer",
+  // For the client's own ids. With `monitor`, it sees all.
+  DescribeTransactions: "createProducer",
+  ListTransactions: "createProducer",
+  DescribeProducers: "consume",
+  Fetch: "consume",
+  ListOffsets: "describeTopic",
+  OffsetForLeaderEpoch: "describeTopic",
+  DescribeConfigs: "describeTopic",
+  CreateTopics: "administerTopic",
+  DeleteTopics: "administerTopic",
+  CreatePartitions: "administerTopic",
+  AlterPartitionReassignments: "administerTopic",
+  DeleteRecords: "administerTopic",
+  AlterConfigs: "administerTopic",
+  IncrementalAlterConfigs: "administerTopic",
+  JoinGroup: "joinGroup",
+  SyncGroup: "joinGroup",
+  Heartbeat: "joinGroup",
+  FindCoordinator: "describeGroup",
+  OffsetFetch: "describeGroup",
+  DescribeGroups: "describeGroup",
+  ListGroups: "describeGroup",
+  // Tools remove members and reset offsets by the requests that members use.
+  LeaveGroup: "changeGroup",
+  OffsetCommit: "changeGroup",
+  OffsetDelete: "changeGroup",
+  DeleteGroups: "changeGroup",
+};
+
+const GRPC: ReadonlyMap<string, Operation> = new Map([
+  ...Object.entries(LOG).map(
+    ([name, operation]) => [LOG_METHODS[name as LogMethodName].path, operation] as const,
+  ),
+  ...METHOD_NAMES.map((name) => [CLUSTER_METHODS[name].path, METHODS[name].permission] as const),
+  [BACKUP_METHODS.Backup.path, "backup"],
+]);
+
+export function permissionOfKafka(api: KafkaApiName): Permission {
+  return OPERATIONS[KAFKA[api]];
+}
+
+/**
+ * The permission for a gRPC method. Undefined: the method is not in the table, and calls are
+ * denied.
+ */
+export function permissionOfMethod(path: string): Permission | undefined {
+  const operation = GRPC.get(path) ?? SERVICES.find(([prefix]) => path.startsWith(prefix))?.[1];
+  return operation && OPERATIONS[operation];
+}
+
+/** The permission for a route of the HTTP gateway. */
+export function permissionOfRoute(method: string, path: string): Permission | undefined {
+  const name = `${method === "HEAD" ? "GET" : method} ${path}`;
+  return Object.hasOwn(ROUTES, name) ? OPERATIONS[ROUTES[name] as Operation] : undefined;
+}

@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { decodeBatch, DEFAULT_TARGET, ProglogError } from "#base";
+import type { AppendOptions, RecordInput } from "#base";
+import { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
+import * as limits from "./limits.ts";
+import type { Topics } from "./topics.ts";
+
+test("a record with many headers is encoded while it waits, and is read unchanged", async () => {
+  const log = new MemoryCommitLog();
+  const waiting: string[] = [];
+  const watched: Topics = Object.create(log, {
+    append: {
+      value: (record: RecordInput, options: AppendOptions) => {
+        waiting.push("objects");
+        return log.append(record, options);
+      },
+    },
+    appendBatch: {
+      value: (batch: Uint8Array, options: AppendOptions) => {
+        waiting.push("bytes");
+        return log.appendBatch(batch, options);
+      },
+    },
+  }) as Topics;
+  const value = Buffer.from("x");
+  for (const [index, count] of [0, 4, 5, 1_000].entries()) {
+    const offset = 2 * index;
+    const headers = Array.from({ length: count }, (_, at) => ({ key: `${at}`, value: null }));
+    const answer = await appendRecord(watched, { value, headers }, {});
+    assert.deepEqual([answer.baseOffset, answer.recordCount], [offset, 1]);
+    const [batch] = await log.read(offset, 1);
+    const [record] = decodeBatch(batch ?? assert.fail());
+    assert.deepEqual(record?.headers, headers);
+    assert.equal(answer.timestampMs, record.timestampMs);
+    const dated = await appendRecord(log, { value, headers, timestampMs: 7 }, {});
+    assert.equal(dated.timestampMs, 7);
+  }
+  assert.deepEqual(waiting, ["objects", "objects", "bytes", "bytes"]);
+});
+
+test("small records share a proposal for each partition, keep their order, and fail alone", async () => {
+  const log = new MemoryCommitLog();
+  const runs: number[] = [];
+  const appendEach = log.appendEach.bind(log);
+  log.appendEach = (records, options) => {
+    runs.push(records.length);
+    return appendEach(records, options);
+  };
+  const sized = (bytes: number, to = DEFAULT_TARGET, expectedOffset?: number): RecordAppend => ({
+    record: { value: new Uint8Array(bytes) },
+    to,
+    expectedOffset,
+  });
+  const outcomes = await appendRecords(
+    log,
+    [
+      sized(1),
+      sized(1, { topic: "missing", partition: 0 }),
+      new ProglogError("PERMISSION_DENIED", "not this one"),
+      sized(1),
+      sized(limits.recordBytesMax + 1),
+      sized(1),
+      sized(1, DEFAULT_TARGET, 3),
+      sized(0.6 * limits.recordRunBytesMax),
+      sized(0.6 * limits.recordRunBytesMax),
+      sized(1),
+    ],
+    undefined,
+  );
+  assert.deepEqual(
+    outcomes.map((each) => (each instanceof ProglogError ? each.code : each.baseOffset)),
+    [0, "UNKNOWN_LOG", "PERMISSION_DENIED", 1, "RECORD_TOO_LARGE", 2, 3, 4, 5, 6],
+  );
+  assert.deepEqual(runs, [2, 1, 1, 1, 2]);
+});

@@ -1,0 +1,150 @@
+import {
+  BATCH_OVERHEAD_BYTES,
+  BatchBuilder,
+  hasAppendTimes,
+  ProglogError,
+  recordSize,
+} from "#base";
+import type {
+  AppendAnswer,
+  AppendOptions,
+  AppendOrigin,
+  AppendOutcome,
+  AppendTarget,
+  RecordInput,
+} from "#base";
+import { failureOf } from "./failures.ts";
+import * as limits from "./limits.ts";
+import type { Topics } from "./topics.ts";
+
+/**
+ * A header is three objects of about 200 bytes together, whatever its content. The log counts only
+ * its size in a batch.
+ */
+const HEADERS_AS_OBJECTS_MAX = 4;
+
+/**
+ * Appends one record. A record with many headers is encoded first, so that it takes less memory
+ * while it waits: an empty header then takes two bytes. Throws the errors of `checkRecord`;
+ * otherwise the same as `Topics.append`.
+ */
+export function appendRecord(
+  topics: Topics,
+  record: RecordInput,
+  options: AppendOptions,
+): Promise<AppendAnswer> {
+  if (hasManyHeaders(record)) return appendEncoded(topics, record, options);
+  return topics.append(record, options);
+}
+
+function hasManyHeaders({ headers }: RecordInput): boolean {
+  return headers !== undefined && headers.length > HEADERS_AS_OBJECTS_MAX;
+}
+
+async function appendEncoded(
+  topics: Topics,
+  record: RecordInput,
+  options: AppendOptions,
+): Promise<AppendAnswer> {
+  const builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
+  const nowMs = Date.now();
+  builder.add(record, nowMs);
+  const answer = await topics.appendBatch(builder.finish({ stamp: options.stamp }), options);
+  const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
+  if (topic !== undefined && hasAppendTimes(topic.settings)) return answer;
+  // The server assigned the time of a duplicate at the first attempt, shortly after that time.
+  const timestampMs = record.timestampMs || (answer.duplicate ? answer.timestampMs : nowMs);
+  const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
+  return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
+}
+
+/** The append of one record, as a protocol has decoded it. */
+export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "stamp"> {
+  readonly record: RecordInput;
+  readonly to: AppendTarget;
+}
+
+/** Small records without conditions, for one partition. */
+interface Run {
+  readonly to: AppendTarget;
+  readonly records: RecordInput[];
+  /** The positions of the records among all appends. */
+  readonly places: number[];
+  bytes: number;
+}
+
+/**
+ * Carries out separate appends, and resolves with their outcomes in the same order. An error in place
+ * of an append is its outcome. The appends to one partition are proposed in their order, and small
+ * ones without conditions share a proposal.
+ */
+export async function appendRecords(
+  topics: Topics,
+  appends: readonly (RecordAppend | ProglogError)[],
+  origin: AppendOrigin | undefined,
+): Promise<AppendOutcome[]> {
+  const outcomes = new Array<AppendOutcome>(appends.length);
+  const proposed: Promise<void>[] = [];
+  const runs = new Map<string, Run>();
+  let run: Run | undefined;
+
+  const proposeAlone = async (append: RecordAppend, place: number): Promise<void> => {
+    const { record, to, expectedOffset, stamp } = append;
+    try {
+      outcomes[place] = await appendRecord(topics, record, { to, expectedOffset, stamp, origin });
+    } catch (caught) {
+      outcomes[place] = failureOf(caught);
+    }
+  };
+  const proposeRun = async ({ to, records, places }: Run): Promise<void> => {
+    try {
+      const ofRun = await topics.appendEach(records, { to, origin });
+      places.forEach((place, at) => (outcomes[place] = ofRun[at] as AppendOutcome));
+    } catch (caught) {
+      const error = failureOf(caught);
+      for (const place of places) outcomes[place] = error;
+    }
+  };
+  const proposeRuns = (): void => {
+    for (const each of runs.values()) proposed.push(proposeRun(each));
+    runs.clear();
+    run = undefined;
+  };
+
+  appends.forEach((append, place) => {
+    if (append instanceof ProglogError) {
+      outcomes[place] = append;
+      return;
+    }
+    const { record, to, expectedOffset, stamp } = append;
+    const bytes = recordSize(record);
+    // A decoded record is invalid only by its size or its headers, so it fails alone.
+    const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
+    if (!isSmall || expectedOffset !== undefined || stamp !== undefined) {
+      proposeRuns();
+      proposed.push(proposeAlone(append, place));
+      return;
+    }
+    if (run?.to.topic !== to.topic || run.to.partition !== to.partition) run = runs.get(keyOf(to));
+    const isOver =
+      run !== undefined &&
+      (run.to.create !== to.create ||
+        run.to.partitionCount !== to.partitionCount ||
+        run.bytes + bytes > limits.recordRunBytesMax);
+    if (isOver) proposeRuns();
+    if (run === undefined) {
+      run = { to, records: [], places: [], bytes: 0 };
+      runs.set(keyOf(to), run);
+    }
+    run.records.push(record);
+    run.places.push(place);
+    run.bytes += bytes;
+  });
+  proposeRuns();
+  for (const each of proposed) await each;
+  return outcomes;
+}
+
+function keyOf({ topic, partition }: AppendTarget): string {
+  return `${partition}/${topic}`;
+}

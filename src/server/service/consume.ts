@@ -1,0 +1,177 @@
+import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
+import type { ConsumeRequest } from "#protocols/api";
+import {
+  assert,
+  batchBaseOffset,
+  batchEndOffset,
+  isGapBatch,
+  offsetOutOfRange,
+  ProglogError,
+  readBatchHeader,
+  spanErrorOf,
+  withFields,
+} from "#base";
+import type { RecordCursor, Span } from "#base";
+import { cursorIn } from "#storage/compression";
+import * as limits from "./limits.ts";
+import { asPlainRun, inflateRun } from "./tails/inflate.ts";
+import { readLargeRecord } from "./tails/large-read.ts";
+import type { Run } from "./tails/page.ts";
+import type { PartitionTails, Tails } from "./tails/tails.ts";
+import { isBehind, tailsOf } from "./targets.ts";
+import type { Access } from "./targets.ts";
+import type { PartitionReader } from "./topics.ts";
+
+/** A read request with offsets that a log can have. */
+export interface ReadRequest extends ConsumeRequest {
+  readonly offset: number;
+  readonly minOffset: number | undefined;
+}
+
+/** Rejects offsets above 2^53−1, which are decoded as bigint. Others can still be outside of this log. */
+export function checkOffsets(log: PartitionReader, request: ConsumeRequest): ReadRequest {
+  const { offset, minOffset } = request;
+  if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
+  if (typeof minOffset === "bigint") throw offsetOutOfRange(minOffset, log);
+  return withFields(request, { offset, minOffset });
+}
+
+/** Waits until the server has the record at `minOffset`. `tailsOf` has made linearizable reads wait. */
+export async function awaitFreshness(
+  tails: PartitionTails,
+  request: ReadRequest,
+  signal: AbortSignal,
+  subject: string,
+): Promise<void> {
+  if (request.minOffset !== undefined && isBehind(tails.log, request)) {
+    await tails.waitFor(request.minOffset, signal, subject);
+  }
+}
+
+/** Whether the server lacks the record at `minOffset`. */
+export function needsFreshness({ log }: PartitionTails, request: ReadRequest): boolean {
+  return isBehind(log, request);
+}
+
+type Encode<T> = (cursor: RecordCursor, term: number) => T;
+/** Runs the function when there is room for its answer. */
+type Turn<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
+
+/** The call that reads a single record. */
+export interface RecordReader<T> {
+  /** Default: a client without a name. */
+  readonly subject?: string | undefined;
+  readonly span?: Span | undefined;
+  readonly turn?: Turn<T> | undefined;
+}
+
+/**
+ * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
+ * lowest offset at once; at or above the high watermark only after a read barrier, because this server
+ * may be behind. Waits while an open transaction holds the record back. `turn` limits only the read
+ * itself, so that calls that wait for a record do not block others.
+ */
+export async function readRecord<T>(
+  tails: PartitionTails,
+  offset: number,
+  signal: () => AbortSignal,
+  encode: Encode<T>,
+  reader: RecordReader<T> = {},
+): Promise<T> {
+  const { subject, turn = (make) => make() } = reader;
+  const { log } = tails;
+  if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
+  const end = log.highWatermark;
+  if (offset >= end) throw offsetOutOfRange(offset, log);
+  for (let from = offset; from < end;) {
+    if (from >= log.stableOffset) await tails.waitFor(from, signal(), subject, "stableOffset");
+    const { stableOffset } = log;
+    const record = await turn(() => readStable(tails, from, signal, encode, reader));
+    if (record !== undefined) return record;
+    from = stableOffset;
+  }
+  // With the detail `offset`, clients would get the sentence for an offset outside of the log.
+  const details = { lowest: String(log.lowestOffset), next: String(end) };
+  const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction or compacted records`;
+  throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
+}
+
+/** Resolves with undefined if there is no record before the stable offset. */
+async function readStable<T>(
+  source: PartitionTails,
+  offset: number,
+  signal: () => AbortSignal,
+  encode: Encode<T>,
+  { subject, span }: RecordReader<T>,
+): Promise<T | undefined> {
+  const { log, all } = source;
+  if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
+  const cached = log.readCached(offset, 1);
+  const plain = cached === undefined ? undefined : asPlainRun(cached);
+  const encoded = plain && recordOf(plain, offset, encode);
+  source.countRead(1);
+  if (encoded !== undefined) return encoded;
+  for (let next = offset; next < log.stableOffset;) {
+    // A gap can have many batches.
+    const maxBytes = next === offset ? 1 : limits.readChunkBytes;
+    const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
+      const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
+      const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
+      assert(batch !== undefined, "a read below the stable offset has a batch");
+      next = Math.max(next, batchBaseOffset(batch));
+      const run = await inflateRun([batch], subject);
+      const { isLarge = false } = run;
+      const found = isLarge ? undefined : recordOf(run, next, encode);
+      return { found, endOffset: batchEndOffset(batch), isLarge };
+    }, subject);
+    // This may wait long, so it does not hold a place of `recordReads`.
+    const range = { offset: next, endOffset };
+    const { chunk: record, nextOffset } = isLarge
+      ? await readLargeRecord(source, range, encode, signal(), subject)
+      : { chunk: found, nextOffset: endOffset };
+    if (record !== undefined) return record;
+    next = nextOffset;
+  }
+  return undefined;
+}
+
+/** The first record at or after an offset; undefined if the rest of its batch has none. */
+function recordOf<T>(run: Run, offset: number, encode: Encode<T>): T | undefined {
+  const batch = run.batches[0];
+  assert(batch !== undefined, "a read below the stable offset returns a batch");
+  const cursor = cursorIn(batch, run.inflated?.get(batch));
+  cursor.skipTo(offset);
+  if (!cursor.next()) return undefined;
+  return encode(cursor, readBatchHeader(batch).leaderEpoch);
+}
+
+/** Runs work in a child span if the call is traced. */
+async function traced<T>(span: Span | undefined, name: string, work: () => Promise<T>): Promise<T> {
+  const part = span?.child(name);
+  try {
+    const result = await work();
+    part?.end();
+    return result;
+  } catch (caught) {
+    part?.end(spanErrorOf(ProglogError.from(caught)));
+    throw caught;
+  }
+}
+
+/** Implements Consume: one record. */
+export async function consume(
+  all: Tails,
+  bytes: Buffer,
+  signal: () => AbortSignal,
+  reader: RecordReader<Buffer> = {},
+  access?: Access,
+): Promise<Buffer> {
+  const decoded = decodeConsumeRequest(bytes);
+  const found = tailsOf(all, decoded, access, signal);
+  const tails = found instanceof Promise ? await found : found;
+  const request = checkOffsets(tails.log, decoded);
+  if (needsFreshness(tails, request)) {
+    await awaitFreshness(tails, request, signal(), reader.subject ?? "");
+  }
+  return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, reader);
+}

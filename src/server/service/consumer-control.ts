@@ -1,0 +1,87 @@
+import type {
+  ConsumerOrder,
+  GroupLane,
+  GroupPartition,
+  GroupTopic,
+  ProglogError,
+  TopicPartition,
+  WorkRequest,
+  WorkResponse,
+} from "#base";
+
+/** The client of a call. The port has checked its permissions. */
+export interface WorkCaller {
+  /** Its groups, lanes, polls and dead-letter topics count for this subject. Empty if clients have no names. */
+  readonly subject: string;
+  /** Ends a wait. Results may still be committed. */
+  readonly signal?: AbortSignal | undefined;
+  /** For a forwarded poll: how long it waits on the follower after an answer without leases. */
+  readonly heldMs?: number | undefined;
+}
+
+/** Answers the calls of workers. On the leader, `consumers` does; other servers forward the calls. */
+export interface WorkControl {
+  /** A call that failed can be repeated with the same `requestId`, whatever its outcome was. */
+  work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
+}
+
+/** A group of consumers is a name and a topic. One name can have several topics. */
+export interface ConsumerKey {
+  readonly group: string;
+  readonly topic: string;
+}
+
+export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes"> {
+  /** The subject in whose share of the tables the group is. */
+  readonly owner: string;
+  readonly sizeBytes: number;
+  /** The largest `ageMs` of its lanes; 0 without any. */
+  readonly oldestAgeMs: number;
+}
+
+export interface ConsumerDescription extends ConsumerSummary {
+  /** `committed` is the lowest unfinished offset. */
+  readonly partitions: readonly (GroupPartition & { readonly committed: number })[];
+  /** The oldest first. */
+  readonly lanes: readonly GroupLane[];
+  readonly omittedLanes: number;
+}
+
+export interface ConsumerReset extends ConsumerKey {
+  /** Partitions that are missing here keep their progress. */
+  readonly offsets: readonly { readonly partition: number; readonly offset: number }[];
+  /** With another order, the other partitions continue at their lowest unfinished offset. */
+  readonly order?: ConsumerOrder | undefined;
+}
+
+/**
+ * The groups of consumers, as the leader has them. Changes resolve when they are committed. They reject
+ * with `UNKNOWN_GROUP`, and with `NOT_LEADER` if another server leads. Callers check the permissions.
+ */
+export interface ConsumerTable {
+  /** Each name once. */
+  readonly names: Iterable<string>;
+  /** Empty if no consumer has the name. Includes groups whose creation is not committed yet. */
+  topicsOf(group: string): readonly string[];
+  namesReading(topic: string): readonly string[];
+  summary(key: ConsumerKey): ConsumerSummary | undefined;
+  describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
+  /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */
+  reset(request: ConsumerReset): Promise<void>;
+  /** The topic of its dead letters stays, or is kept for `deadKeptMs`. */
+  delete(key: ConsumerKey): Promise<void>;
+  /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
+  redrive(key: ConsumerKey): Promise<number>;
+  /** Makes the first record of a lane a dead letter now. The topic of a redriven one is `deadTopic`. */
+  skip(key: ConsumerKey, lane: TopicPartition & { readonly offset: number }): Promise<void>;
+}
+
+/** The stored groups of consumers, for the coordinator of Kafka's groups and for operators. */
+export interface ConsumerControl {
+  /** Undefined unless this server leads and has read the stored groups. */
+  readonly table: ConsumerTable | undefined;
+  /** Why this leader cannot read the stored groups until they are repaired or deleted, if that is so. */
+  readonly damage?: ProglogError | undefined;
+  /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`, or like `damage`. */
+  loaded(signal?: AbortSignal): Promise<ConsumerTable>;
+}

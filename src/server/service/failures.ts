@@ -1,0 +1,28 @@
+import { AssertionError, ProglogError } from "#base";
+
+/**
+ * Converts a caught error to a `ProglogError`. An `AssertionError` is also thrown outside of any
+ * handler, so that it ends the process.
+ */
+export function failureOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) {
+    queueMicrotask(() => {
+      throw caught;
+    });
+  }
+  return ProglogError.from(caught);
+}
+
+/** The same for an append that was not proposed yet: sets `notAppended`. */
+export function refusalOf(caught: unknown): ProglogError {
+  const failure = failureOf(caught);
+  if (failure.notAppended) return failure;
+  const { code, message, details } = failure;
+  return new ProglogError(code, message, { cause: failure, details, notAppended: true });
+}
+
+/** The error of `inflateBatch` for a reader. `CORRUPT_BATCH` would blame the reader's request. */
+export function storedBatchError(caught: unknown): unknown {
+  if (!(caught instanceof ProglogError) || caught.code !== "CORRUPT_BATCH") return caught;
+  return new ProglogError("DATA_LOSS", caught.message, { cause: caught, details: caught.details });
+}

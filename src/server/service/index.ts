@@ -1,0 +1,91 @@
+/**
+ * # server/service: what all protocols share
+ *
+ * `http`, `grpc` and `kafka` translate requests and answers. This folder has the rest: the interfaces
+ * to the topics and to the operator's methods, reads that wait for new records, searches, the permission of
+ * each operation, and the memory that a server holds for its callers.
+ *
+ * Invariants:
+ *
+ * - Records are passed as bytes between socket and log, without conversion.
+ * - One table has the permissions of all ports, and one meter counts the memory of all ports.
+ * - `limits` bounds the memory of each stream and server, and the time of each turn of the event
+ *   loop.
+ * - The work for a call ends with the call.
+ * - `notAppended` is set only for appends that were rejected before they were proposed.
+ *
+ * Not in this folder: the identity of callers and the access list (`auth`), the ports (`transport`),
+ * and the implementation of the topics (`replica`).
+ */
+export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
+export { Gate } from "./access/gate.ts";
+export {
+  type KafkaApiName,
+  OPERATIONS,
+  permissionOfKafka,
+  permissionOfMethod,
+  permissionOfRoute,
+} from "./access/permissions.ts";
+export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
+export type { BackupControl } from "./backup-control.ts";
+export {
+  awaitFreshness,
+  checkOffsets,
+  consume,
+  needsFreshness,
+  readRecord,
+  type ReadRequest,
+} from "./consume.ts";
+export type {
+  ConsumerControl,
+  ConsumerDescription,
+  ConsumerKey,
+  ConsumerReset,
+  ConsumerSummary,
+  ConsumerTable,
+  WorkCaller,
+  WorkControl,
+} from "./consumer-control.ts";
+export { type ExternalPort, serversFrom } from "./external-port.ts";
+export { failureOf, refusalOf } from "./failures.ts";
+export { type LeaderSession, LeaderState, type Recovery, scanTopic } from "./leader-state.ts";
+export { Linked, LinkedList, LinkedTurns } from "./linked-list.ts";
+export { describeTopic, listTopics } from "./list-topics.ts";
+export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
+export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
+export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
+export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
+export { searchRecords } from "./search/search.ts";
+export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
+export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
+export { type PartitionTails, Tails } from "./tails/tails.ts";
+export { type TopicSink, TopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
+export {
+  type Access,
+  findPartition,
+  endOfRead,
+  isBehind,
+  partitionIn,
+  tailsOf,
+  targetOf,
+} from "./targets.ts";
+export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
+export {
+  type ListedTopic,
+  offsetsOf,
+  offsetsSince,
+  isOutdated,
+  type PartitionReader,
+  type Topics,
+} from "./topics.ts";
+export type { TransactionCall, Transactions } from "./transactions.ts";
+export {
+  createByAppend,
+  findPartitions,
+  inPartition,
+  partitionCountFor,
+  partitionerOf,
+  partitionsFrom,
+  topicDeleted,
+} from "./whole-topic.ts";
+export { isPoll, WorkCalls } from "./work-calls.ts";

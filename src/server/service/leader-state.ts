@@ -1,0 +1,181 @@
+/**
+ * State that only the leader has in memory, and that it stores as records of an internal topic: Kafka's
+ * groups, and consumers. Each new leader reads it. A leader also reads it again after a failure, because
+ * its memory may then have changes that are not committed.
+ */
+import { batchEndOffset, onAbort, ProglogError, sleep } from "#base";
+import type { Clock } from "#base";
+import * as limits from "./limits.ts";
+import type { PartitionReader, Topics } from "./topics.ts";
+
+/** One reading of the state in a term, and its use. */
+export interface LeaderSession<State> {
+  readonly term: number;
+  /** Aborted at the end of the session. */
+  readonly signal: AbortSignal;
+  /** Undefined during the reading. */
+  readonly state: State | undefined;
+  /** Whether this server still leads in `term`. */
+  isLeading(): boolean;
+  /** Ends the reading. */
+  provide(state: State): void;
+  /** Ends the session, and begins the next one. Does nothing if it has ended. */
+  fail(caught: unknown): void;
+}
+
+/** What follows a failure. By default, the state is read again at once. */
+export interface Recovery {
+  /** For the callers that wait. */
+  readonly error: ProglogError;
+  /** The time until the next session, during which callers are refused. */
+  readonly pauseMs?: number;
+  /** The time by which the next session delays its reading, during which callers wait. */
+  readonly delayMs?: number;
+}
+
+export interface LeaderStateOptions<State> {
+  readonly topics: Pick<Topics, "isLeading" | "servers">;
+  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  readonly onLeaderChange: (listener: () => void) => () => void;
+  readonly clock: Clock;
+  readonly notLeader: () => ProglogError;
+  /** Reads the state, and provides it unless the session has ended. A rejection fails the session. */
+  readonly load: (session: LeaderSession<State>) => Promise<void>;
+  /** Called before `onEnd`. */
+  readonly onFailure: (caught: unknown, session: LeaderSession<State>) => Recovery;
+  readonly onEnd: (error: ProglogError, session: LeaderSession<State>) => void;
+}
+
+interface Session<State> extends LeaderSession<State> {
+  readonly over: AbortController;
+  readonly waiters: ((outcome: State | ProglogError) => void)[];
+  state: State | undefined;
+}
+
+export class LeaderState<State> {
+  readonly #options: LeaderStateOptions<State>;
+  readonly #unsubscribe: () => void;
+  #session: Session<State> | undefined;
+  #cancelPause: (() => void) | undefined;
+  #isClosed = false;
+
+  /** Call `follow` next, because this server may lead already. */
+  constructor(options: LeaderStateOptions<State>) {
+    this.#options = options;
+    this.#unsubscribe = options.onLeaderChange(() => this.follow());
+  }
+
+  /** Undefined unless this server leads and has read the state. */
+  get current(): State | undefined {
+    return this.#session?.state;
+  }
+
+  /** Waits for `current`. Rejects if this server does not lead, or if the reading fails. */
+  loaded(signal?: AbortSignal): Promise<State> {
+    this.follow();
+    const session = this.#session;
+    if (session === undefined) return Promise.reject(this.#options.notLeader());
+    if (session.state !== undefined) return Promise.resolve(session.state);
+    return new Promise((resolve, reject) => {
+      const release = onAbort(signal, reject);
+      session.waiters.push((outcome) => {
+        release();
+        if (outcome instanceof ProglogError) reject(outcome);
+        else resolve(outcome);
+      });
+    });
+  }
+
+  /** Reads the state again, unless that has happened since `state` was current. */
+  fail(state: State, caught: unknown): void {
+    if (this.current === state) this.#session?.fail(caught);
+  }
+
+  /** Begins or ends a session if the leader has changed. */
+  follow(delayMs = 0): void {
+    const { topics, notLeader } = this.#options;
+    if (this.#session?.isLeading() === false) this.#end(notLeader());
+    const mayBegin = topics.isLeading && !this.#isClosed && this.#cancelPause === undefined;
+    if (this.#session === undefined && mayBegin) void this.#begin(delayMs);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#unsubscribe();
+    this.#cancelPause?.();
+    this.#end(this.#options.notLeader());
+  }
+
+  async #begin(delayMs: number): Promise<void> {
+    const { topics, clock, load } = this.#options;
+    const { term } = topics.servers();
+    const over = new AbortController();
+    const session: Session<State> = {
+      term,
+      over,
+      signal: over.signal,
+      state: undefined,
+      waiters: [],
+      isLeading: () => topics.isLeading && topics.servers().term === term,
+      provide: (state) => {
+        session.state = state;
+        for (const waiter of session.waiters.splice(0)) waiter(state);
+      },
+      fail: (caught) => this.#fail(session, caught),
+    };
+    this.#session = session;
+    try {
+      if (delayMs > 0) await sleep(clock, delayMs, session.signal);
+      session.signal.throwIfAborted();
+      await load(session);
+    } catch (caught) {
+      session.fail(caught);
+    }
+  }
+
+  #fail(session: Session<State>, caught: unknown): void {
+    if (this.#session !== session) return;
+    const { error, pauseMs, delayMs } = this.#options.onFailure(caught, session);
+    this.#end(error);
+    if (pauseMs === undefined) {
+      this.follow(delayMs);
+      return;
+    }
+    this.#cancelPause = this.#options.clock.after(pauseMs, () => {
+      this.#cancelPause = undefined;
+      this.follow(delayMs);
+    });
+  }
+
+  #end(error: ProglogError): void {
+    const session = this.#session;
+    if (session === undefined) return;
+    this.#session = undefined;
+    session.over.abort();
+    this.#options.onEnd(error, session);
+    for (const waiter of session.waiters) waiter(error);
+  }
+}
+
+/**
+ * Passes all batches of an internal topic to `onBatch`, with the offset from which their records count.
+ * Resolves with the offset of the next record.
+ */
+export async function scanTopic(
+  log: PartitionReader,
+  signal: AbortSignal,
+  nextTurn: () => Promise<void>,
+  onBatch: (batch: Uint8Array, from: number) => void,
+): Promise<number> {
+  let next = log.lowestOffset;
+  while (next < log.highWatermark) {
+    for (const batch of await log.read(next, limits.stateReadBytes, signal)) {
+      onBatch(batch, next);
+      next = batchEndOffset(batch);
+    }
+    // Records in memory are read without a turn of the event loop.
+    await nextTurn();
+    signal.throwIfAborted();
+  }
+  return next;
+}

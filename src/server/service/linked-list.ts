@@ -1,0 +1,106 @@
+import { Turns } from "#base";
+
+/**
+ * A member of at most one list at a time. Tens of thousands of waiting streams move between lists
+ * with every commit, and leave at any position. The links are in the members, so that this needs
+ * neither a search nor an allocation.
+ */
+export class Linked {
+  #previous: Linked = this;
+  #next: Linked = this;
+
+  /** The next member; at the end, the list itself. */
+  get next(): Linked {
+    return this.#next;
+  }
+
+  get linked(): boolean {
+    return this.#next !== this;
+  }
+
+  /** Leaves its list, if it is in one. */
+  unlink(): void {
+    this.#previous.#next = this.#next;
+    this.#next.#previous = this.#previous;
+    this.#previous = this;
+    this.#next = this;
+  }
+
+  /** Enters before `other`; at the end of the list if `other` is the list itself. */
+  protected linkBefore(other: Linked): void {
+    this.unlink();
+    this.#previous = other.#previous;
+    this.#next = other;
+    other.#previous.#next = this;
+    other.#previous = this;
+  }
+
+  /** Moves all other members of this ring before `other`. Afterwards this member is alone. */
+  protected spliceBefore(other: Linked): void {
+    if (this.#next === this) return;
+    const first = this.#next;
+    const last = this.#previous;
+    first.#previous = other.#previous;
+    other.#previous.#next = first;
+    last.#next = other;
+    other.#previous = last;
+    this.#previous = this;
+    this.#next = this;
+  }
+
+  protected static enter(member: Linked, list: Linked): void {
+    member.linkBefore(list);
+  }
+}
+
+/** A queue with O(1) removal at any position (`member.unlink()`). */
+export class LinkedList<T extends Linked> extends Linked {
+  get empty(): boolean {
+    return !this.linked;
+  }
+
+  /** Appends a member, and removes it from its previous list. */
+  push(member: T): void {
+    Linked.enter(member, this);
+  }
+
+  /** Removes the first member. */
+  shift(): T | undefined {
+    if (this.empty) return undefined;
+    const first = this.next as T;
+    first.unlink();
+    return first;
+  }
+
+  /** Moves all members of another list to the end of this one, in O(1). */
+  takeAll(other: LinkedList<T>): void {
+    other.spliceBefore(this);
+  }
+}
+
+/** The same queue, in which subjects take turns. */
+export class LinkedTurns<T extends Linked> {
+  /** One list for each subject. Members leave at any time, so it can be empty. */
+  readonly #lists = new Turns<LinkedList<T>>();
+
+  /** The list to which the members of a subject are added. Do not keep it. */
+  of(subject: string): LinkedList<T> {
+    let list = this.#lists.lastOf(subject);
+    if (list === undefined) this.#lists.push(subject, (list = new LinkedList()));
+    return list;
+  }
+
+  peek(): T | undefined {
+    const lists = this.#lists;
+    while (lists.peek()?.empty === true) lists.shift(0);
+    return lists.peek()?.next as T | undefined;
+  }
+
+  /** Removes the next member, and ends the turn of its subject. */
+  shift(): T | undefined {
+    const first = this.peek();
+    first?.unlink();
+    this.#lists.charge(1);
+    return first;
+  }
+}

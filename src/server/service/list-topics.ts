@@ -1,0 +1,200 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { ListTopicsRequest, TopicPage } from "#protocols/api";
+import {
+  DEFAULT_TARGET,
+  DEFAULT_TOPIC,
+  DEFAULT_TOPIC_ID,
+  describedSettings,
+  firstIndexWhere,
+  hasCompactPolicy,
+  isInternalTopic,
+  ProglogError,
+  unknownTopic,
+} from "#base";
+import type { PartitionInfo, TopicInfo, TopicTotals, TopicTotalsPage } from "#base";
+import type { CallAccess } from "./access/call-access.ts";
+import * as limits from "./limits.ts";
+import { checkReadable, findPartition } from "./targets.ts";
+import { TopicIds } from "./topic-ids.ts";
+import type { ListedTopic, Topics } from "./topics.ts";
+
+/** The permission of a list; undefined without access control. */
+type ListAccess = Pick<CallAccess, "allows" | "hiddenAmong"> | undefined;
+
+/** The size of a topic in an answer without its texts, and that of a partition. */
+const TOPIC_BYTES = 64;
+const PARTITION_BYTES = 32;
+/** With its state of compaction, a partition takes so many times as much. */
+const COMPACTED_FACTOR = 3;
+
+/** The topics that a caller may use, in the order of their names. */
+export async function listTopics(
+  from: Topics,
+  request: ListTopicsRequest,
+  access: ListAccess,
+): Promise<TopicPage> {
+  checkReadable(from);
+  const { found, more } = await findPage(from.listed.sorted, request, access, PARTITION_BYTES);
+  const ids = new TopicIds(from.servers().clusterId);
+  return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
+}
+
+/** The same with sums in place of partitions, and with `default`. */
+export async function listTotals(
+  from: Topics,
+  request: ListTopicsRequest,
+  access: ListAccess,
+): Promise<TopicTotalsPage> {
+  checkReadable(from);
+  const { found, more } = await findPage(from.listed.sorted, request, access, 0);
+  const ids = new TopicIds(from.servers().clusterId);
+  const topics = found.map((topic) => totalsOf(from, topic, ids));
+  const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
+  const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
+  const isOnLaterPage = more && at === found.length;
+  if (!isWanted || isOnLaterPage || access?.allows(DEFAULT_TOPIC) === false)
+    return { topics, more };
+  topics.splice(at, 0, totalsOfDefault(from, ids));
+  const count = countOf(request);
+  return { topics: topics.slice(0, count), more: more || topics.length > count };
+}
+
+function countOf({ limit }: ListTopicsRequest): number {
+  return Math.min(limit || limits.topicsListedMax, limits.topicsListedMax);
+}
+
+async function findPage(
+  sorted: readonly ListedTopic[],
+  request: ListTopicsRequest,
+  access: ListAccess,
+  partitionBytes: number,
+): Promise<{ readonly found: readonly ListedTopic[]; readonly more: boolean }> {
+  const { prefix, after } = request;
+  const start = firstIndex(sorted, (name) => name > after && name >= prefix);
+  const end = firstIndex(sorted, (name) => name > prefix && !name.startsWith(prefix));
+  const found: ListedTopic[] = [];
+  let hidden = access?.hiddenAmong(sorted);
+  let bytes = 0;
+  let checks = 0;
+  for (let at = start; at < end; at++) {
+    if (hidden?.[at] === 1) continue;
+    const topic = sorted[at] as ListedTopic;
+    if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
+      await nextTurn();
+      // The access list may have changed.
+      hidden = access.hiddenAmong(sorted);
+    }
+    if (hidden !== undefined && access?.allows(topic.name) === false) {
+      hidden[at] = 1;
+      continue;
+    }
+    const factor = hasCompactPolicy(topic.settings) ? COMPACTED_FACTOR : 1;
+    bytes += textBytes(topic) + factor * partitionBytes * topic.partitionCount;
+    const isFull = found.length === countOf(request) || bytes > limits.topicsListedBytesMax;
+    if (isFull && found.length > 0) return { found, more: true };
+    found.push(topic);
+  }
+  return { found, more: false };
+}
+
+/** The first topic whose name passes a test that all later ones pass too; the length if there is none. */
+function firstIndex(sorted: readonly ListedTopic[], passes: (name: string) => boolean): number {
+  return firstIndexWhere(sorted.length, (at) => passes((sorted[at] as ListedTopic).name));
+}
+
+/** One topic of the list, with every change that was acknowledged before. Rejects with `UNKNOWN_LOG`. */
+export async function describeTopic(
+  from: Topics,
+  name: string,
+  signal: AbortSignal,
+): Promise<TopicInfo> {
+  if (name === DEFAULT_TOPIC) {
+    const message = `the topic "${name}" has one partition and no settings: request its offsets instead`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  checkReadable(from);
+  await from.readBarrier(signal);
+  const topic = from.listed.named(name);
+  if (topic === undefined) throw unknownTopic(name, from.listed.names);
+  return describe(from, topic, new TopicIds(from.servers().clusterId));
+}
+
+function textBytes({ name, settings }: ListedTopic): number {
+  const text = Object.entries(settings).reduce((sum, pair) => sum + pair.join("").length + 8, 0);
+  return TOPIC_BYTES + name.length + text;
+}
+
+function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals {
+  let records = 0;
+  let appendedRecords = 0;
+  let sizeBytes = 0;
+  for (const [partition, each] of topic.partitions.entries()) {
+    const { lowestOffset, nextOffset } = each;
+    records += from.countRecords({ topicId: topic.id, partition }, lowestOffset);
+    appendedRecords += nextOffset;
+    sizeBytes += each.sizeBytes;
+  }
+  const { name, partitionCount: partitions } = topic;
+  const { settings, compaction } = describedSettings(topic.settings);
+  const isInternal = isInternalTopic(topic);
+  const id = ids.of(topic.id);
+  return {
+    name,
+    id,
+    settings,
+    ...(compaction && { compaction }),
+    isInternal,
+    partitions,
+    records,
+    appendedRecords,
+    sizeBytes,
+  };
+}
+
+function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
+  const { lowestOffset, highWatermark } = findPartition(from, DEFAULT_TARGET);
+  const { retentionMs, retentionBytes } = from.retention;
+  const settings: Record<string, string> = {};
+  if (retentionMs > 0) settings["retention.ms"] = String(retentionMs);
+  if (retentionBytes > 0) settings["retention.bytes"] = String(retentionBytes);
+  return {
+    name: DEFAULT_TOPIC,
+    id: ids.of(DEFAULT_TOPIC_ID),
+    settings,
+    isInternal: false,
+    partitions: 1,
+    records: highWatermark - lowestOffset,
+    appendedRecords: highWatermark,
+    sizeBytes: null,
+  };
+}
+
+function describe(from: Topics, topic: ListedTopic, ids: TopicIds): TopicInfo {
+  const { settings, compaction: state } = describedSettings(topic.settings);
+  const partitions = topic.partitions.map((each, partition): PartitionInfo => {
+    const {
+      lowestOffset: lowest,
+      nextOffset: next,
+      stableOffset: stable,
+      sizeBytes,
+      lastRound,
+    } = each;
+    const deferredUntilMs = state && from.deferredUntilMs?.({ topicId: topic.id, partition });
+    const compaction = (state !== undefined || lastRound !== undefined) && {
+      records: from.countRecords({ topicId: topic.id, partition }, lowest),
+      waitingFrom: each.ownLowestOffset,
+      waitingBytes: each.ownBytes,
+      ...(lastRound && { lastRound }),
+      ...(deferredUntilMs !== undefined && { deferredUntilMs }),
+    };
+    return {
+      lowest,
+      next,
+      ...(stable < next && { stable }),
+      sizeBytes,
+      ...(compaction && { compaction }),
+    };
+  });
+  const { name } = topic;
+  return { name, id: ids.of(topic.id), settings, ...(state && { compaction: state }), partitions };
+}

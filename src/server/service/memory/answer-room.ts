@@ -1,0 +1,178 @@
+import * as limits from "../limits.ts";
+import { onAbort } from "#base";
+import { Linked, LinkedList } from "../linked-list.ts";
+import type { Account } from "./meter.ts";
+
+/**
+ * Delays answers until there is memory for them. A server produces answers faster than a socket
+ * sends them. So a connection with many requests waits until some of its answers are sent, and slow
+ * readers are not disconnected.
+ *
+ * A connection may hold as much memory as is still free for all connections. One connection alone
+ * fills half of it, several share it, and the next one always has room. A connection that holds
+ * almost nothing always has room.
+ *
+ * That half can be hundreds of megabytes, which take seconds to copy. So a connection gets only
+ * `limits.answersBytesPerTurn` in one turn of the event loop.
+ */
+export class AnswerRoom {
+  readonly #account: Account;
+  readonly #waiting = new LinkedList<Waiter>();
+  /** Reserved places whose answers are not counted yet. */
+  #places = 0;
+  /** The unsent bytes of the account when they were last read. */
+  #unread = 0;
+  /** The bytes of answers since the last wait for a turn. */
+  #producedBytes = 0;
+  #isTurnAwaited = false;
+
+  constructor(account: Account) {
+    this.#account = account;
+    account.onSent = () => this.#admitWaiting(1);
+  }
+
+  /**
+   * Reserves a place for one answer; call `release` once the answer is counted. If it returns
+   * false, call `wait`.
+   */
+  reserve(): boolean {
+    if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
+    this.#places += 1;
+    return true;
+  }
+
+  /** Calls back with a reserved place. To stop waiting, unlink the result. */
+  wait(onReserved: () => void): Linked {
+    const waiter = new Waiter(onReserved);
+    this.#waiting.push(waiter);
+    return waiter;
+  }
+
+  release(): void {
+    this.#places -= 1;
+    this.#admitWaiting(1);
+  }
+
+  /**
+   * Produces an answer when there is room for it. Rejects with the signal's reason if it is aborted
+   * before.
+   */
+  async run<T>(signal: () => AbortSignal, make: () => Promise<T>): Promise<T> {
+    if (!this.reserve()) await this.#turn(signal());
+    try {
+      return await make();
+    } finally {
+      this.release();
+    }
+  }
+
+  /**
+   * Lets some answers through without room on a connection that reads none. Its client may read one
+   * stream only after it has received data of another. If it reads nothing at all, it soon holds
+   * the most memory and is closed.
+   */
+  force(): void {
+    for (let count = 0; count < limits.answersForcedPerCheck; count++) this.#admit();
+  }
+
+  #turn(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal.throwIfAborted();
+      const waiter = this.wait(() => {
+        release();
+        resolve();
+      });
+      const release = onAbort(signal, () => {
+        waiter.unlink();
+        reject(signal.reason as Error);
+      });
+    });
+  }
+
+  #isFull(): boolean {
+    const { unread, meter, isClosed } = this.#account;
+    // A closed account counts no answers, so it would never fill up.
+    if (isClosed) return true;
+    const coming = this.#places * limits.recordBytesMax;
+    return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
+  }
+
+  #isTurnOver(): boolean {
+    return this.#producedBytes >= limits.answersBytesPerTurn;
+  }
+
+  /** The size of an answer is known only afterwards, so only a few are admitted at once. */
+  #admitWaiting(countMax: number): void {
+    const { unread } = this.#account;
+    this.#producedBytes += Math.max(0, unread - this.#unread);
+    this.#unread = unread;
+    for (let count = 0; count < countMax && this.#mayAdmit() && !this.#isTurnOver(); count++) {
+      this.#admit();
+    }
+    if (this.#isTurnAwaited || !(this.#isTurnOver() || this.#mayAdmit())) return;
+    this.#isTurnAwaited = true;
+    setImmediate(() => {
+      this.#isTurnAwaited = false;
+      this.#producedBytes = 0;
+      this.#admitWaiting(limits.answersBytesPerTurn / limits.recordBytesMax);
+    });
+  }
+
+  #mayAdmit(): boolean {
+    return !this.#waiting.empty && !this.#isFull();
+  }
+
+  #admit(): void {
+    const waiter = this.#waiting.shift();
+    if (waiter === undefined) return;
+    this.#places += 1;
+    waiter.onReserved();
+  }
+}
+
+class Waiter extends Linked {
+  readonly onReserved: () => void;
+
+  constructor(onReserved: () => void) {
+    super();
+    this.onReserved = onReserved;
+  }
+}
+
+/** The reservation of one stream, which needs one before each part of its answer. */
+export class AnswerPlace {
+  readonly #room: AnswerRoom;
+  readonly #onRoom: () => void;
+  #isReserved = false;
+  #waiter: Linked | undefined;
+
+  /** `onRoom` is called when a place is reserved after `reserve` returned false. */
+  constructor(room: AnswerRoom, onRoom: () => void) {
+    this.#room = room;
+    this.#onRoom = onRoom;
+  }
+
+  /** If it returns false, `onRoom` follows. */
+  reserve(): boolean {
+    if (this.#isReserved) return true;
+    if (this.#waiter !== undefined) return false;
+    this.#isReserved = this.#room.reserve();
+    if (!this.#isReserved) {
+      this.#waiter = this.#room.wait(() => {
+        this.#waiter = undefined;
+        this.#isReserved = true;
+        this.#onRoom();
+      });
+    }
+    return this.#isReserved;
+  }
+
+  /** Call it when the part is counted, or when the stream has ended. */
+  release(): void {
+    this.#waiter?.unlink();
+    this.#waiter = undefined;
+    if (!this.#isReserved) return;
+    this.#isReserved = false;
+    this.#room.release();
+  }
+}

@@ -1,0 +1,301 @@
+import { totalmem } from "node:os";
+import { getHeapStatistics } from "node:v8";
+import { Quota, Shares } from "#base";
+import * as limits from "../limits.ts";
+
+/** The reason for closing a connection, as it is logged. */
+const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
+/** When the limit is exceeded, connections are closed until this share of it is in use. */
+const GOAL_SHARE = 15 / 16;
+/** This share of the memory for calls is reserved for connections with few calls. */
+const RESERVED_SHARE = 1 / 8;
+
+export interface MeterOptions {
+  /** The limit for requests and answers. Default: derived from the memory of the process. */
+  readonly bytesMax?: number | undefined;
+  /** The limit for the calls themselves. Default: a share of the heap. */
+  readonly callsBytesMax?: number | undefined;
+}
+
+/**
+ * Counts the memory that servers hold for their callers, in two parts:
+ *
+ * - The initial cost of a call, for its objects and headers. It is known before the call is
+ *   processed. Beyond the limit new calls are rejected, and running calls continue.
+ * - The growth of calls: requests, and answers that are not sent. This cannot be rejected. Beyond
+ *   the limit the connections with the largest growth are closed, of the subject that holds most.
+ *
+ * Connections that do not read are closed before slow ones: among the connections that hold at
+ * least half as much as the largest, the first to be closed is the one whose last answer was sent
+ * the longest ago.
+ */
+export class Meter {
+  readonly bytesMax: number;
+  readonly callsBytesMax: number;
+  #bytes = 0;
+  readonly #calls = new Quota(limits.callsMax, limits.clientShareOfFree);
+  readonly #callsBytes: Quota;
+  readonly #accounts = new Set<Account>();
+  /** The number of changes so far. `Account.movedAt` uses it as a logical clock. */
+  #changes = 0;
+
+  constructor({ bytesMax, callsBytesMax }: MeterOptions = {}) {
+    const { memory, heap } = processMemory();
+    this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
+    this.callsBytesMax = callsBytesMax ?? limits.callsHeapShare * heap;
+    this.#callsBytes = new Quota(this.callsBytesMax, limits.clientShareOfFree);
+  }
+
+  /**
+   * The memory left for the growth of calls, in bytes; negative while connections are being closed.
+   */
+  get free(): number {
+    return this.bytesMax - this.#bytes;
+  }
+
+  /** The room that a large batch needs, because its size is not known before it is decompressed. */
+  get largeBatchBytes(): number {
+    const shareBytes = Math.floor(limits.largeBatchMeterShare * this.bytesMax);
+    return Math.min(limits.readableBatchBytesMax, shareBytes);
+  }
+
+  get changes(): number {
+    return this.#changes;
+  }
+
+  /**
+   * Opens the account of a connection. `onCut` must close the connection; the account is already
+   * closed then.
+   */
+  open(onCut: (reason: string) => void, subject = ""): Account {
+    const account = new Account(this, () => onCut(REASON), subject);
+    this.#accounts.add(account);
+    return account;
+  }
+
+  /** Counts memory for short work, which cannot give it back before its end. */
+  async during<T>(bytes: number, work: () => Promise<T>): Promise<T> {
+    const account = this.open(() => undefined);
+    try {
+      account.hold(bytes);
+      return await work();
+    } finally {
+      account.close();
+    }
+  }
+
+  /** Removes the account of a closed connection. */
+  forget(account: Account): void {
+    this.#accounts.delete(account);
+  }
+
+  /**
+   * Whether a connection whose calls cost `callsBytes` may start another call. The last part of the
+   * memory is reserved for connections with few calls, and each gets only a share of what is left
+   * of it. So one connection with very many calls cannot block the others. A subject can have many
+   * connections, so it has a share too.
+   */
+  hasRoomFor(bytes: number, callsBytes: number, subject = ""): boolean {
+    if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
+    const free = this.callsBytesMax - this.#callsBytes.total - bytes;
+    return (
+      free >= RESERVED_SHARE * this.callsBytesMax || callsBytes + bytes <= RESERVED_SHARE * free
+    );
+  }
+
+  /** For accounts: changes the number of running calls and their initial cost. */
+  changeCalls(subject: string, calls: number, bytes: number): void {
+    this.#calls.add(subject, calls);
+    this.#callsBytes.add(subject, bytes);
+  }
+
+  /** For accounts: changes the growth of calls, in bytes. */
+  change(bytes: number): void {
+    this.#changes += 1;
+    this.#bytes += bytes;
+    if (bytes > 0 && this.#bytes > this.bytesMax) this.#makeRoom();
+  }
+
+  #makeRoom(): void {
+    const goal = GOAL_SHARE * this.bytesMax;
+    while (this.#bytes > goal && this.#accounts.size > 0) {
+      const shares = new Shares();
+      for (const { subject, held } of this.#accounts) shares.add(subject, held);
+      const { largest: loser } = shares;
+      if (loser === undefined) return;
+      const own = [...this.#accounts].filter(({ subject }) => subject === loser);
+      const most = own.reduce((max, { held }) => Math.max(max, held), 0);
+      const largest = own.filter(({ held }) => 2 * held >= most);
+      largest.sort((one, other) => one.movedAt - other.movedAt);
+      for (const account of largest) {
+        if (this.#bytes <= goal) break;
+        account.cut();
+      }
+    }
+  }
+}
+
+/** The memory held for one connection. Nothing is counted after `close`. */
+export class Account {
+  readonly meter: Meter;
+  /** Empty for the server itself, and for clients without a name. It may change while no call is counted. */
+  subject: string;
+  readonly #onCut: () => void;
+  #calls = 0;
+  #callsBytes = 0;
+  #held = 0;
+  #unread = 0;
+  #isClosed = false;
+  /** The value of `Meter.changes` when an answer was last sent. */
+  movedAt: number;
+  /** Called when answers were sent, which may have freed memory for others. */
+  onSent: (() => void) | undefined;
+
+  constructor(meter: Meter, onCut: () => void, subject: string) {
+    this.subject = subject;
+    this.meter = meter;
+    this.#onCut = onCut;
+    this.movedAt = meter.changes;
+  }
+
+  /** The growth of the connection's calls in bytes, including answers. */
+  get held(): number {
+    return this.#held;
+  }
+
+  /** Answers that are not sent yet, in bytes. */
+  get unread(): number {
+    return this.#unread;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /**
+   * Counts the start of a call with this initial cost. Returns false, and counts nothing, if there
+   * is no memory for it.
+   */
+  begin(bytes: number): boolean {
+    if (this.#isClosed || !this.meter.hasRoomFor(bytes, this.#callsBytes, this.subject))
+      return false;
+    this.#calls += 1;
+    this.#callsBytes += bytes;
+    this.meter.changeCalls(this.subject, 1, bytes);
+    return true;
+  }
+
+  /** Counts the end of a call that `begin` has counted. */
+  end(bytes: number): void {
+    if (this.#isClosed) return;
+    this.#calls -= 1;
+    this.#callsBytes -= bytes;
+    this.meter.changeCalls(this.subject, -1, -bytes);
+  }
+
+  /** Changes the held memory. */
+  hold(bytes: number): void {
+    if (this.#isClosed || bytes === 0) return;
+    this.#held += bytes;
+    this.meter.change(bytes);
+  }
+
+  /** The same for an answer: positive when it is created, negative when it is sent. */
+  holdAnswer(bytes: number): void {
+    if (this.#isClosed || bytes === 0) return;
+    this.#unread += bytes;
+    this.hold(bytes);
+    if (bytes >= 0) return;
+    this.movedAt = this.meter.changes;
+    this.onSent?.();
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.meter.forget(this);
+    this.meter.changeCalls(this.subject, -this.#calls, -this.#callsBytes);
+    this.meter.change(-this.#held);
+  }
+
+  /** Closes the account and the connection. */
+  cut(): void {
+    this.close();
+    this.#onCut();
+  }
+}
+
+/** The memory that one call or request holds in the account of its connection until it ends. */
+export class Holding {
+  readonly #account: Account;
+  readonly #callBytes: number;
+  /** There was no memory for the call. It must be answered with an error, or closed. */
+  readonly isRefused: boolean;
+  #held = 0;
+  #unread = 0;
+  #isOver = false;
+
+  /** `bytes`: the initial cost, for objects and headers. */
+  constructor(account: Account, bytes: number) {
+    this.#account = account;
+    this.#callBytes = bytes;
+    this.isRefused = !account.begin(bytes);
+    // Refused calls count as growth. Otherwise a client that does not read the errors could fill
+    // the memory.
+    if (this.isRefused) this.hold(bytes);
+  }
+
+  /** Changes the held memory. */
+  hold(bytes: number): void {
+    if (this.#isOver) return;
+    this.#held += bytes;
+    this.#account.hold(bytes);
+  }
+
+  /** The same for an answer: positive when it is created, negative when it is sent. */
+  holdAnswer(bytes: number): void {
+    if (this.#isOver) return;
+    this.#unread += bytes;
+    this.#account.holdAnswer(bytes);
+  }
+
+  /** Releases all memory of the call. */
+  end(): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    if (!this.isRefused) this.#account.end(this.#callBytes);
+    this.#account.hold(-this.#held);
+    this.#account.holdAnswer(-this.#unread);
+  }
+}
+
+let shared: Meter | undefined;
+
+/** The meter of this process. All servers and ports share it, because they share the memory. */
+export function processMeter(): Meter {
+  return (shared ??= new Meter());
+}
+
+/** The memory limit of a container may be lower than the memory of the machine. */
+function processMemory(): { readonly memory: number; readonly heap: number } {
+  const memory = Math.min(process.constrainedMemory() || Infinity, totalmem());
+  return { memory, heap: getHeapStatistics().heap_size_limit };
+}
+
+function growthBytesMax(memory: number, heap: number): number {
+  const { callersBytesMax, callersMemoryShare, callersHeapShare } = limits;
+  return Math.min(callersBytesMax, callersMemoryShare * memory, callersHeapShare * heap);
+}
+
+/**
+ * The name and value as strings, an entry in a map, and a list. Measured: 120 to 200 bytes plus the
+ * text.
+ */
+const HEADER_BYTES = 200;
+
+/** The heap memory of parsed headers. `raw`: names and values alternately. */
+export function headersCost(raw: readonly string[]): number {
+  let chars = 0;
+  for (let at = 0; at < raw.length; at++) chars += (raw[at] as string).length;
+  return (raw.length / 2) * HEADER_BYTES + chars;
+}

@@ -1,0 +1,90 @@
+/** Answers the methods of operators, for gRPC and HTTP alike. */
+import { checkNotInternal, DEFAULT_TOPIC, ProglogError } from "#base";
+import type { ServerStatus } from "#base";
+import { isLeaderMethod, METHODS, topicFieldOf } from "#protocols/methods";
+import type {
+  ControlMethodName,
+  ControlRequest,
+  ControlResponse,
+  LeaderMethodName,
+  ServerMethodName,
+} from "#protocols/methods";
+import type { CallAccess } from "./access/call-access.ts";
+import { permissionsOf } from "./access/client-permissions.ts";
+import { listTotals } from "./list-topics.ts";
+import type { Topics } from "./topics.ts";
+
+/**
+ * The methods that the leader answers, implemented by the agent. The permission is checked before the
+ * call, except for consumer groups: only the leader knows their topics, and checks `access`. Methods that
+ * change something reject with `NOT_LEADER` if no leader is reachable.
+ */
+export interface ClusterControl {
+  ask<Name extends LeaderMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    access?: CallAccess,
+    /** Aborted at the deadline of the caller. It ends the attempts to transfer the leadership. */
+    signal?: AbortSignal,
+  ): Promise<ControlResponse<Name>>;
+}
+
+/** What a server needs for the methods. A log that belongs to no cluster has only `topics`. */
+export interface MethodHost {
+  readonly topics: Topics;
+  readonly control: ClusterControl | undefined;
+  readonly status: (() => Promise<ServerStatus>) | undefined;
+}
+
+export type Handlers<Names extends ControlMethodName> = {
+  readonly [Name in Names]: (
+    request: ControlRequest<Name>,
+    access: CallAccess | undefined,
+    signal?: AbortSignal,
+  ) => ControlResponse<Name> | Promise<ControlResponse<Name>>;
+};
+
+function handlersOf({ topics, status }: MethodHost): Handlers<ServerMethodName> {
+  return {
+    GetServerStatus: () => (status ?? noCluster)(),
+    GetPermissions: (request, access) => permissionsOf(access, request.topics ?? [], topics),
+    GetTopicTotals: ({ prefix = "", after = "", limit = 0 }, access) =>
+      listTotals(topics, { prefix, after, limit }, access),
+  };
+}
+
+/** Checks the topic of the request, and calls the handler. The port has checked `access.refusalAtStart`. */
+export async function callMethod<Name extends ControlMethodName>(
+  host: MethodHost,
+  name: Name,
+  request: ControlRequest<Name>,
+  access: CallAccess | undefined,
+  signal?: AbortSignal,
+): Promise<ControlResponse<Name>> {
+  const field = topicFieldOf(name);
+  const names: { readonly name?: string; readonly log?: string | undefined } = request;
+  const topic = field && (names[field] ?? "");
+  if (topic !== undefined) access?.check(topic);
+  if (field !== "log") checkLogName(names.log ?? "");
+  if (topic !== undefined && METHODS[name].allowsInternal !== true)
+    checkNotInternal(topic, host.topics);
+  // The compiler cannot narrow `request` together with `name`.
+  const answer: unknown = await (isLeaderMethod(name)
+    ? (host.control ?? noCluster()).ask(name, request, access, signal)
+    : handlersOf(host)[name as ServerMethodName](request, access));
+  return answer as ControlResponse<Name>;
+}
+
+/** Where `log` names no topic, it names the whole log, which is also called `default`. */
+function checkLogName(name: string): void {
+  if (name === "" || name === DEFAULT_TOPIC) return;
+  throw new ProglogError("UNKNOWN_LOG", `there is no log named ${JSON.stringify(name)}`, {
+    details: { log: name },
+  });
+}
+
+function noCluster(): never {
+  throw new ProglogError("UNKNOWN_METHOD", "this server belongs to no cluster", {
+    notAppended: true,
+  });
+}

@@ -1,0 +1,232 @@
+/**
+ * Finds records by their own timestamps, which producers set in any order, for ListOffsets and for resets
+ * of groups. The log has an index only for the times of appends. So a search reads the records that the
+ * partition's `TimestampIndex` cannot exclude, and notes there what it has seen.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  BATCH_ATTRIBUTES,
+  batchEndOffset,
+  isCompressed,
+  isGapBatch,
+  isMarkerBatch,
+  limitError,
+  ProglogError,
+  readBatchHeader,
+  reported,
+  Semaphore,
+  silentObserver,
+} from "#base";
+import type { Isolation, Observer } from "#base";
+import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
+import * as limits from "./limits.ts";
+import { processMeter } from "./memory/meter.ts";
+import { SearchTurns } from "./search/search-turns.ts";
+import { SpanBudget } from "./timestamp-index.ts";
+import type { TimestampIndex } from "./timestamp-index.ts";
+import type { PartitionReader } from "./topics.ts";
+
+export interface TimedOffset {
+  readonly offset: number;
+  /** Milliseconds since 1970. */
+  readonly timestamp: number;
+}
+
+export interface TimeSearch {
+  /** Empty if it is not known. */
+  readonly subject: string;
+  /** With `uncommitted`, the records of open and aborted transactions count too. */
+  readonly isolation: Isolation;
+  /**
+   * After this time, by `performance.now()`, the search rejects with `DEADLINE_EXCEEDED` if it must read
+   * more. The next one continues its work.
+   */
+  readonly endMs: number;
+  readonly signal?: AbortSignal | undefined;
+  /** Hears if a limit refuses the search. */
+  readonly observer?: Observer | undefined;
+}
+
+/** The memory of a step: one read, and one small batch after decompression. */
+const SEARCH_MEMORY_BYTES = limits.batchBytesMax + limits.smallInflatedBytesMax;
+
+// All servers of a process share these, as they share the meter.
+const budget = new SpanBudget();
+const turns = new SearchTurns(limits.timeSearchesWaitingPerSubjectMax);
+const largeTurns = new Semaphore(1);
+/** A topic that is created again has other readers, and so other indexes. */
+const indexes: Record<Isolation, WeakMap<PartitionReader, TimestampIndex>> = {
+  committed: new WeakMap(),
+  uncommitted: new WeakMap(),
+};
+
+/** The first record with this timestamp or a later one; undefined if there is none. */
+export async function firstAtTime(
+  log: PartitionReader,
+  timestampMs: number,
+  search: TimeSearch,
+): Promise<TimedOffset | undefined> {
+  return firstBefore(endOf(log, search), log, timestampMs, search);
+}
+
+/** The first record with the largest timestamp; undefined if no record has one. */
+export async function newestRecord(
+  log: PartitionReader,
+  search: TimeSearch,
+): Promise<TimedOffset | undefined> {
+  const end = endOf(log, search);
+  // A search that finds no record at the upper bound has lowered that bound.
+  for (;;) {
+    const boundMs = indexOf(log, search).newestBefore(end);
+    if (boundMs < 0) return undefined;
+    const found = await firstBefore(end, log, boundMs, search);
+    if (found !== undefined) return found;
+  }
+}
+
+function endOf(log: PartitionReader, { isolation }: TimeSearch): number {
+  return isolation === "uncommitted" ? log.highWatermark : log.stableOffset;
+}
+
+function indexOf(log: PartitionReader, { isolation }: TimeSearch): TimestampIndex {
+  const index = indexes[isolation].get(log) ?? budget.open();
+  indexes[isolation].set(log, index);
+  index.startAt(log.lowestOffset);
+  return index;
+}
+
+async function firstBefore(
+  end: number,
+  log: PartitionReader,
+  timestampMs: number,
+  search: TimeSearch,
+): Promise<TimedOffset | undefined> {
+  let next = 0;
+  const mustRead = (): boolean => {
+    next = indexOf(log, search).candidate(Math.max(next, log.lowestOffset), timestampMs);
+    return next < end;
+  };
+  while (mustRead()) {
+    const found = await turns.run(
+      search.subject,
+      async () => {
+        // Other searches may have read these records during the wait.
+        if (!mustRead()) return undefined;
+        if (performance.now() > search.endMs) throw unfinished(log, next);
+        const step = new Step(next, end, timestampMs);
+        await processMeter().during(SEARCH_MEMORY_BYTES, () => step.run(log, search));
+        const { to, newestMs, bytes } = step;
+        if (to > next) budget.note(indexOf(log, search), next, { to, newestMs, bytes });
+        next = to;
+        // A read from memory does not pass through the event loop.
+        await nextTurn();
+        return step.found;
+      },
+      search.observer,
+    );
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
+
+function unfinished({ topic, partition }: PartitionReader, at: number): ProglogError {
+  // Callers repeat the search while this text changes, so it has nothing else that grows.
+  const reached = `offset ${at} in partition ${partition} of ${topic}`;
+  const message = `the search by time has reached only ${reached}: try again, and it continues there`;
+  return new ProglogError("DEADLINE_EXCEEDED", message, {
+    notAppended: true,
+    details: { reached },
+  });
+}
+
+/**
+ * One read of a search. It looks at every record, because the newest time in a header can be the
+ * producer's claim: in batches that release 0.2.0 has stored, and in those with snappy, lz4 or zstd.
+ */
+class Step {
+  found: TimedOffset | undefined;
+  /** The span of the batches that it has passed; it stays empty if a record is found. */
+  to: number;
+  newestMs = -Infinity;
+  bytes = 0;
+  readonly #from: number;
+  readonly #end: number;
+  readonly #wantedMs: number;
+
+  constructor(from: number, end: number, wantedMs: number) {
+    this.to = this.#from = from;
+    this.#end = end;
+    this.#wantedMs = wantedMs;
+  }
+
+  async run(log: PartitionReader, search: TimeSearch): Promise<void> {
+    const { signal, isolation } = search;
+    let batches: readonly Uint8Array[];
+    try {
+      batches = await log.read(this.#from, limits.timeSpanBytes, signal, isolation);
+    } catch (error) {
+      // Retention has deleted the offset meanwhile.
+      if (this.#from < log.lowestOffset) return;
+      throw error;
+    }
+    let reached = this.#from;
+    for (const batch of batches) {
+      this.bytes += batch.length;
+      if (isCompressed(batch)) await this.#visitCompressed(batch, search);
+      else if (!isMarkerBatch(batch)) await this.#visit(batch, undefined);
+      if (this.found !== undefined) return;
+      reached = Math.min(batchEndOffset(batch), this.#end);
+      if (reached === this.#end || this.bytes >= limits.timeStepInflatedBytesMax) break;
+    }
+    this.to = reached;
+    // A gap batch does not tell how much was read for it.
+    if (reached < this.#end && batches.some(isGapBatch))
+      this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
+  }
+
+  async #visitCompressed(batch: Uint8Array, search: TimeSearch): Promise<void> {
+    try {
+      const small = await inflateSmallBatch(batch, search.subject);
+      if (small !== undefined) await this.#visit(batch, small.records);
+      else await largeTurns.run(() => this.#visitLarge(batch, search), search.subject);
+    } catch (error) {
+      if (!isUnreadable(error)) throw error;
+      this.bytes += limits.timeStepInflatedBytesMax;
+      // Without its records, the batch counts as a whole, so that a consumer misses none of them.
+      const { attributes, baseOffset, baseTimestamp, maxTimestamp } = readBatchHeader(batch);
+      const isStamped = (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
+      const timestamp = isStamped ? maxTimestamp : Math.max(baseTimestamp, maxTimestamp);
+      this.#take(Math.max(baseOffset, this.#from), timestamp);
+    }
+  }
+
+  #visitLarge(
+    batch: Uint8Array,
+    { subject, observer = silentObserver }: TimeSearch,
+  ): Promise<void> {
+    const meter = processMeter();
+    if (meter.free < meter.largeBatchBytes) {
+      const message = "the server has no memory to search a large batch by time: try again";
+      throw reported(observer, limitError("read_memory", message, { notAppended: true }), subject);
+    }
+    return meter.during(meter.largeBatchBytes, async () =>
+      this.#visit(batch, (await inflateBatch(batch, undefined, subject)).records),
+    );
+  }
+
+  async #visit(batch: Uint8Array, inflated: Uint8Array | undefined): Promise<void> {
+    this.bytes += inflated?.length ?? 0;
+    const cursor = cursorIn(batch, inflated);
+    cursor.skipTo(this.#from);
+    for (let seen = 1; this.found === undefined && cursor.next(); seen++) {
+      if (cursor.offset >= this.#end) return;
+      this.#take(cursor.offset, cursor.timestampMs);
+      if (seen % limits.searchRecordsPerTurn === 0) await nextTurn();
+    }
+  }
+
+  #take(offset: number, timestamp: number): void {
+    if (timestamp >= this.#wantedMs) this.found = { offset, timestamp };
+    else if (timestamp > this.newestMs) this.newestMs = timestamp;
+  }
+}

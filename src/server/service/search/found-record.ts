@@ -1,0 +1,98 @@
+import { VarintReader } from "#base";
+import type { FoundRecord, RecordCursor, RecordHeader } from "#base";
+import * as limits from "../limits.ts";
+import type { PartitionReader } from "../topics.ts";
+
+/** What a record and a header add to an answer besides their content, at most. */
+const RECORD_OVERHEAD_BYTES = 64;
+const HEADER_OVERHEAD_BYTES = 16;
+
+/** A record for an answer, with its size there. */
+export interface SizedRecord {
+  readonly record: FoundRecord;
+  readonly bytes: number;
+}
+
+/**
+ * A copy of the record at the cursor, so that its batch can leave the memory. If it is above `bytesMax`,
+ * the key and the headers get up to a quarter each, and the value gets the rest.
+ */
+export function copyRecord(
+  cursor: RecordCursor,
+  log: PartitionReader,
+  term: number,
+  bytesMax: number,
+): SizedRecord {
+  const { bytes, offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
+  const keyAndValueBytes = keyEnd - keyStart + (valueEnd - valueStart);
+  let all = copyHeaders(cursor, bytesMax - keyAndValueBytes);
+  const isCut = keyAndValueBytes > bytesMax || all.headers.length < cursor.headerCount;
+  const quarter = Math.floor(bytesMax / 4);
+  if (isCut) all = copyHeaders(cursor, quarter);
+  const key = copyStart(bytes, keyStart, keyEnd, isCut ? quarter : bytesMax);
+  const usedBytes = all.bytes + (key?.length ?? 0);
+  const value = copyStart(bytes, valueStart, valueEnd, bytesMax - usedBytes);
+  const { headers } = all;
+  const sizeBytes =
+    headers.length === cursor.headerCount ? keyAndValueBytes + all.bytes : cursor.contentBytes;
+  const isErased = sizeBytes === 0 && log.isErased(offset);
+  const { partition } = log;
+  const overheadBytes = RECORD_OVERHEAD_BYTES + headers.length * HEADER_OVERHEAD_BYTES;
+  return {
+    record: {
+      partition,
+      offset,
+      term,
+      timestampMs,
+      key,
+      value,
+      headers,
+      sizeBytes,
+      isCut,
+      isErased,
+    },
+    bytes: overheadBytes + usedBytes + (value?.length ?? 0),
+  };
+}
+
+/** The first headers that fit as a whole. A record can have a million, so the others are not visited. */
+function copyHeaders(
+  { bytes, headersStart, headerCount }: RecordCursor,
+  bytesMax: number,
+): { readonly headers: RecordHeader[]; readonly bytes: number } {
+  const headers: RecordHeader[] = [];
+  const reader = new VarintReader(bytes, headersStart, bytes.length);
+  let total = 0;
+  while (headers.length < Math.min(headerCount, limits.recordHeadersMax)) {
+    const keyLength = reader.read();
+    if (total + keyLength > bytesMax) break;
+    const key = Buffer.from(bytes.buffer, bytes.byteOffset + reader.at, keyLength).toString();
+    reader.at += keyLength;
+    const valueLength = reader.read();
+    const valueEnd = reader.at + Math.max(0, valueLength);
+    // A name that is not UTF-8 becomes longer.
+    const size = Buffer.byteLength(key) + valueEnd - reader.at;
+    if (total + size > bytesMax) break;
+    headers.push({
+      key,
+      value: copyStart(bytes, valueLength < 0 ? -1 : reader.at, valueEnd, size),
+    });
+    reader.at = valueEnd;
+    total += size;
+  }
+  return { headers, bytes: total };
+}
+
+/** The cut is not within a character of UTF-8, so that text stays text. */
+function copyStart(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  bytesMax: number,
+): Uint8Array | null {
+  if (start < 0) return null;
+  let cut = Math.min(end, start + bytesMax);
+  const lowest = Math.max(start, cut - 3);
+  while (cut < end && cut > lowest && ((bytes[cut] as number) & 0xc0) === 0x80) cut -= 1;
+  return Buffer.from(bytes.subarray(start, cut));
+}

@@ -1,0 +1,57 @@
+import type { FoundRecord } from "#base";
+import * as limits from "../limits.ts";
+import type { SizedRecord } from "./found-record.ts";
+
+interface Entry extends SizedRecord {
+  readonly rank: number;
+}
+
+/**
+ * The records of one answer: those with the lowest ranks, as many as fit, but at least one. Of equal
+ * ranks, the earlier added comes first.
+ */
+export class Ranking {
+  readonly #countMax: number;
+  readonly #onDropped: (record: FoundRecord) => void;
+  readonly #entries: Entry[] = [];
+  #bytes = 0;
+  /** The lowest rank that was dropped. A smaller record behind it must not take its place. */
+  #droppedRank = Infinity;
+
+  constructor(countMax: number, onDropped: (record: FoundRecord) => void) {
+    this.#countMax = countMax;
+    this.#onDropped = onDropped;
+  }
+
+  get records(): FoundRecord[] {
+    return this.#entries.map(({ record }) => record);
+  }
+
+  /** Whether a record of this rank can still get a place. */
+  wants(rank: number): boolean {
+    const last = this.#entries[this.#countMax - 1];
+    return rank < (last?.rank ?? this.#droppedRank);
+  }
+
+  /** Calls `onDropped` for each record that has no place afterwards, from the last one on. */
+  add({ record, bytes }: SizedRecord, rank: number): void {
+    if (!this.wants(rank)) {
+      this.#onDropped(record);
+      return;
+    }
+    const entries = this.#entries;
+    const before = entries.findLastIndex((entry) => entry.rank <= rank);
+    entries.splice(before + 1, 0, { record, bytes, rank });
+    this.#bytes += bytes;
+    while (!fitsAnswer(entries.length, this.#bytes, this.#countMax)) {
+      const last = entries.pop() as Entry;
+      this.#bytes -= last.bytes;
+      this.#droppedRank = last.rank;
+      this.#onDropped(last.record);
+    }
+  }
+}
+
+export function fitsAnswer(count: number, bytes: number, countMax: number): boolean {
+  return count <= 1 || (count <= countMax && bytes <= limits.searchAnswerBytesMax);
+}

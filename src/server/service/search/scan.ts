@@ -1,0 +1,212 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { batchEndOffset, Deque, isCompressed, ProglogError, readBatchHeader } from "#base";
+import type { Clock, FoundRecord, RecordCursor, SearchLimit, SearchQuery } from "#base";
+import { cursorIn, inflateSmallBatch } from "#storage/compression";
+import { storedBatchError } from "../failures.ts";
+import * as limits from "../limits.ts";
+import type { Holding } from "../memory/meter.ts";
+import type { LargeBatches } from "../tails/large-batches.ts";
+import { withLargeBatch } from "../tails/large-read.ts";
+import { inPartition } from "../whole-topic.ts";
+import { copyRecord } from "./found-record.ts";
+import type { SizedRecord } from "./found-record.ts";
+import type { SearchRange } from "./range.ts";
+import { fitsAnswer, Ranking } from "./ranking.ts";
+import { TextFinder } from "./text-finder.ts";
+
+export interface ScanHost {
+  readonly clock: Clock;
+  readonly large: LargeBatches;
+  readonly subject: string;
+  readonly signal: AbortSignal;
+  readonly holding: Pick<Holding, "hold"> | undefined;
+}
+
+/** The work for a record besides its bytes, as a number of bytes. */
+const RECORD_WORK_BYTES = 64;
+
+/**
+ * The work for one page of a search. It always continues in the range whose next record comes first by
+ * its time, until no range can improve the answer. So it merges any number of partitions, and holds only
+ * one read and the answer in memory.
+ */
+export class Scan {
+  readonly #host: ScanHost;
+  readonly #query: SearchQuery;
+  readonly #ranges: readonly SearchRange[];
+  readonly #finder: TextFinder | undefined;
+  readonly #countMax: number;
+  readonly #ranking: Ranking;
+  readonly #endsAtMs: number;
+  #turnEndsAtMs: number;
+  #spentBytes = 0;
+  /** Limits apply only after some progress, so that every search comes to its end. */
+  #hasAdvanced = false;
+
+  constructor(host: ScanHost, query: SearchQuery, ranges: readonly SearchRange[]) {
+    this.#host = host;
+    this.#query = query;
+    this.#ranges = ranges;
+    this.#finder = query.text === "" ? undefined : new TextFinder(query);
+    this.#countMax = Math.min(query.limit, limits.searchRecordsMax);
+    const first = ranges[0]?.log.partition ?? 0;
+    this.#ranking = new Ranking(this.#countMax, ({ partition, offset }) => {
+      ranges[partition - first]?.closeAt(offset);
+    });
+    const nowMs = host.clock.monotonic();
+    this.#endsAtMs = nowMs + limits.searchPageMs;
+    this.#turnEndsAtMs = nowMs + limits.tailTurnMs;
+  }
+
+  get records(): FoundRecord[] {
+    return this.#ranking.records;
+  }
+
+  /** Returns the limit at which it has ended, if the ranges have records left. */
+  async run(): Promise<SearchLimit> {
+    for (let range = this.#nextRange(); range !== undefined; range = this.#nextRange()) {
+      const limit = this.#reachedLimit();
+      if (limit !== undefined) return limit;
+      try {
+        await this.#step(range);
+      } catch (caught) {
+        if (!(caught instanceof ProglogError)) throw caught;
+        if (caught.code === "OFFSET_OUT_OF_RANGE" && range.skipDeleted()) continue;
+        // The records before a batch that cannot be read are not lost: the next page has the error.
+        if (this.records.length > 0 && !this.#host.signal.aborted) return "answer";
+        throw inPartition(storedBatchError(caught) as ProglogError, range.log.partition);
+      }
+    }
+    return "answer";
+  }
+
+  #nextRange(): SearchRange | undefined {
+    let best: SearchRange | undefined;
+    for (const range of this.#ranges) {
+      if (!range.isOpen || range.rank >= (best?.rank ?? Infinity)) continue;
+      if (range.rank === -Infinity) return range;
+      best = range;
+    }
+    return best !== undefined && this.#ranking.wants(best.rank) ? best : undefined;
+  }
+
+  #reachedLimit(): SearchLimit | undefined {
+    if (!this.#hasAdvanced) return undefined;
+    if (this.#spentBytes >= limits.searchPageBytesMax) return "bytes";
+    return this.#host.clock.monotonic() >= this.#endsAtMs ? "time" : undefined;
+  }
+
+  /** A promise means: the turn of the event loop is over. Throws if the caller has left. */
+  #pause(): Promise<void> | undefined {
+    const { clock, signal } = this.#host;
+    signal.throwIfAborted();
+    if (clock.monotonic() < this.#turnEndsAtMs) return undefined;
+    return nextTurn().then(() => {
+      this.#turnEndsAtMs = clock.monotonic() + limits.tailTurnMs;
+    });
+  }
+
+  #rankOf(timestampMs: number): number {
+    return this.#query.newestFirst ? -timestampMs : timestampMs;
+  }
+
+  async #step(range: SearchRange): Promise<void> {
+    await this.#pause();
+    const size = range.to - range.from;
+    const { batches, boundary, bytes } = await range.read(this.#host.signal);
+    this.#spentBytes += bytes;
+    for (const batch of batches) {
+      const { baseTimestamp, maxTimestamp, recordCount } = readBatchHeader(batch);
+      if (recordCount === 0) continue;
+      // If the header is wrong, the records only come on a later page.
+      const bestRank = this.#rankOf(this.#query.newestFirst ? maxTimestamp : baseTimestamp);
+      range.rank = Math.max(range.rank, bestRank);
+      if (!this.#ranking.wants(range.rank)) return;
+      if (!isCompressed(batch)) await this.#visit(range, batch, undefined);
+      else if (!(await this.#visitCompressed(range, batch))) return;
+      if (!range.isOpen || this.#reachedLimit() !== undefined) return;
+    }
+    range.advance(boundary);
+    this.#hasAdvanced ||= range.to - range.from < size;
+  }
+
+  /** Resolves with false if compaction has replaced the batch, so that the range must read again. */
+  async #visitCompressed(range: SearchRange, batch: Uint8Array): Promise<boolean> {
+    const small = await inflateSmallBatch(batch, this.#host.subject);
+    if (small !== undefined) return this.#visit(range, batch, small.records).then(() => true);
+    const { large, subject, signal, holding } = this.#host;
+    const offset = Math.max(range.from, readBatchHeader(batch).baseOffset);
+    const offsets = { offset, endOffset: batchEndOffset(batch) };
+    return withLargeBatch(
+      { large, log: range.log },
+      offsets,
+      { subject, signal, holding },
+      (content) => this.#visit(range, content.batch, content.records),
+    );
+  }
+
+  /** Offers the matches of a batch to the answer, and moves the range past it. */
+  async #visit(
+    range: SearchRange,
+    batch: Uint8Array,
+    inflated: Uint8Array | undefined,
+  ): Promise<void> {
+    const { newestFirst, recordBytesMax } = this.#query;
+    const { baseOffset, leaderEpoch, recordCount, lastOffsetDelta } = readBatchHeader(batch);
+    const endOffset = batchEndOffset(batch);
+    const to = Math.min(range.to, endOffset);
+    this.#spentBytes += inflated?.length ?? 0;
+    const cursor = cursorIn(batch, inflated);
+    // One match more than the answer can take is kept: it closes the range at the right offset.
+    const matches = new Deque<SizedRecord>();
+    const findsLast = newestFirst && this.#finder === undefined && recordCount > lastOffsetDelta;
+    cursor.skipTo(Math.max(range.from, findsLast ? to - this.#countMax - 1 : 0));
+    let matchesBytes = 0;
+    let workBytes = 0;
+    let lastRank = range.rank;
+    while (cursor.next() && cursor.offset < to) {
+      lastRank = Math.max(lastRank, this.#rankOf(cursor.timestampMs));
+      const { contentBytes } = cursor;
+      workBytes += RECORD_WORK_BYTES + contentBytes;
+      if (workBytes >= limits.searchWindowBytes) {
+        workBytes = 0;
+        await this.#pause();
+      }
+      const isLarge = contentBytes > limits.searchWindowBytes;
+      if (!(isLarge ? await this.#isInLarge(cursor) : (this.#finder?.isIn(cursor) ?? true)))
+        continue;
+      const match = copyRecord(cursor, range.log, leaderEpoch, recordBytesMax);
+      matches.push(match);
+      matchesBytes += match.bytes;
+      if (!newestFirst && !fitsAnswer(matches.length, matchesBytes, this.#countMax)) break;
+      while (newestFirst && this.#isSurplus(matches, matchesBytes)) {
+        matchesBytes -= (matches.shift() as SizedRecord).bytes;
+      }
+    }
+    this.#finder?.release();
+    const ordered = [...matches];
+    for (const match of newestFirst ? ordered.reverse() : ordered) {
+      if (range.isClosed) break;
+      range.rank = Math.max(range.rank, this.#rankOf(match.record.timestampMs));
+      this.#ranking.add(match, range.rank);
+    }
+    range.rank = Math.max(range.rank, lastRank);
+    range.advance(newestFirst ? baseOffset : endOffset);
+    this.#hasAdvanced = true;
+  }
+
+  /** Whether the matches are too many for an answer even without the first. */
+  #isSurplus(matches: Deque<SizedRecord>, bytes: number): boolean {
+    const firstBytes = matches.at(0)?.bytes ?? 0;
+    return !fitsAnswer(matches.length - 1, bytes - firstBytes, this.#countMax);
+  }
+
+  async #isInLarge(cursor: RecordCursor): Promise<boolean> {
+    if (this.#finder === undefined) return true;
+    const steps = this.#finder.isInLarge(cursor);
+    for (let step = steps.next(); ; step = steps.next()) {
+      if (step.done === true) return step.value;
+      await this.#pause();
+    }
+  }
+}

@@ -1,0 +1,30 @@
+import type { Observer } from "#base";
+import { limitError, reported, Semaphore, silentObserver } from "#base";
+import * as limits from "../limits.ts";
+
+/** Lets a few searches run at a time. One subject gets only a part of these places. */
+export class SearchTurns {
+  readonly #turns = new Semaphore(limits.searchesMax, {
+    perSubjectMax: limits.searchesPerSubjectMax,
+  });
+  readonly #waitingMax: number;
+
+  constructor(waitingPerSubjectMax: number = limits.searchesWaitingPerSubjectMax) {
+    this.#waitingMax = waitingPerSubjectMax;
+  }
+
+  /** Rejects with `RESOURCE_EXHAUSTED` if too many searches of the subject wait. */
+  run<T>(
+    subject: string,
+    search: () => Promise<T>,
+    observer: Observer = silentObserver,
+  ): Promise<T> {
+    // Searches take the processor from all other calls, so clients without names get no more than others.
+    const name = subject || "anonymous";
+    const count = this.#turns.countOf(name);
+    if (count < limits.searchesPerSubjectMax + this.#waitingMax)
+      return this.#turns.run(search, name);
+    const message = `${count} searches of this client run or wait: retry later or on another server`;
+    return Promise.reject(reported(observer, limitError("searches", message), subject));
+  }
+}

@@ -1,0 +1,250 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { compressed } from "../../../../test/support/compressed.ts";
+import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { encodeBatch, ProglogError, searchQueryOf, seededRandom, systemClock } from "#base";
+import { searchPages } from "#clients/core";
+import type { Clock, RecordInput, SearchOptions, SearchPage } from "#base";
+import * as limits from "../limits.ts";
+import { Tails } from "../tails/tails.ts";
+import type { PartitionReader } from "../topics.ts";
+import { SearchTurns } from "./search-turns.ts";
+import { type SearchCaller, searchRecords } from "./search.ts";
+
+const bytes = (text: string): Buffer => Buffer.from(text);
+const batchOf = (...records: RecordInput[]): Uint8Array => encodeBatch(records, { nowMs: 1 });
+const placesOf = (pages: readonly SearchPage[]): string[] =>
+  pages.flatMap(({ records }) => records.map(({ partition, offset }) => `${partition}/${offset}`));
+
+/** A topic whose partitions are logs in memory. */
+class Topic extends MemoryCommitLog {
+  readonly logs: MemoryCommitLog[];
+  readonly #readers: PartitionReader[];
+  clock: Clock = systemClock;
+
+  constructor(count: number) {
+    super();
+    this.logs = Array.from({ length: count }, () => new MemoryCommitLog({ autoCommit: false }));
+    this.#readers = this.logs.map(
+      ({ reader }, partition) =>
+        Object.create(reader, { partition: { value: partition } }) as PartitionReader,
+    );
+  }
+
+  override withId(): ReturnType<MemoryCommitLog["withId"]> {
+    return { id: 0, name: "t", settings: {}, partitionCount: this.logs.length };
+  }
+
+  override partition({ partition }: { partition: number }): PartitionReader | undefined {
+    return this.#readers[partition];
+  }
+
+  add(batch: Uint8Array, partition = 0): this {
+    const log = this.logs[partition] as MemoryCommitLog;
+    void log.appendBatch(new Uint8Array(batch));
+    log.commit();
+    return this;
+  }
+
+  page(options: SearchOptions, caller: Partial<SearchCaller> = {}): Promise<SearchPage> {
+    const target = { log: "t", partition: "all", topicEpoch: undefined } as const;
+    const request = { ...searchQueryOf(options), ...target, linearizable: false };
+    const { subject = "", signal = new AbortController().signal, holding } = caller;
+    return searchRecords(new Tails(this, this.clock), request, { subject, signal, holding });
+  }
+
+  /** `limit` applies to each page. */
+  async pages({ limit, ...options }: SearchOptions): Promise<SearchPage[]> {
+    const pages: SearchPage[] = [];
+    const ports = {
+      ask: (request: SearchOptions) => this.page({ ...request, limit }),
+      warn: (text: string) => assert.fail(text),
+      pause: () => Promise.resolve(),
+    };
+    for await (const page of searchPages(ports, { log: "t", partition: "all" }, options)) {
+      assert.ok(pages.push(page) < 1_000, "the search ends");
+    }
+    return pages;
+  }
+}
+
+/** Each look at it takes this long. */
+function tickingClock(stepMs: number): Clock {
+  let nowMs = 0;
+  return { ...systemClock, monotonic: () => (nowMs += stepMs) };
+}
+
+describe("a search", () => {
+  test("finds each match once and in order, whatever ends its pages", async () => {
+    for (let seed = 1; seed <= 40; seed++) {
+      const random = seededRandom(seed);
+      const below = (count: number): number => random.u32() % count;
+      const topic = new Topic(1 + below(4));
+      const all: { place: string; partition: number; value: string }[] = [];
+      for (let batches = below(40); batches > 0; batches--) {
+        const partition = below(topic.logs.length);
+        const first = topic.logs[partition]?.highWatermark ?? 0;
+        const records = Array.from({ length: 1 + below(9) }, (_, at) => {
+          const value = "x".repeat(below(20) === 0 ? 150_000 : below(9)) + "abc".charAt(below(3));
+          all.push({ place: `${partition}/${first + at}`, partition, value });
+          return { value: bytes(value), timestampMs: seed % 2 ? all.length : 1 + below(50) };
+        });
+        const batch = batchOf(...records);
+        topic.add(below(6) === 0 ? compressed(batch) : batch, partition);
+      }
+      const isHurried = seed % 3 === 0;
+      topic.clock = tickingClock(isHurried ? 100 : 0);
+      for (const newestFirst of [false, true]) {
+        const text = below(2) === 0 ? "" : "xa";
+        const pages = await topic.pages({ text, newestFirst, limit: 1 + below(30) });
+        const expected = all.filter(({ value }) => value.includes(text));
+        const found = newestFirst ? placesOf(pages).reverse() : placesOf(pages);
+        for (const partition of topic.logs.keys()) {
+          assert.deepEqual(
+            found.filter((place) => place.startsWith(`${partition}/`)),
+            expected.filter((each) => each.partition === partition).map(({ place }) => place),
+            `seed ${seed}`,
+          );
+        }
+        const merged = expected.map(({ place }) => place);
+        if (seed % 2 === 1 && !isHurried) assert.deepEqual(found, merged, `seed ${seed}`);
+        const searched = pages.reduce((sum, page) => sum + page.searched, 0);
+        assert.equal(searched, all.length);
+        for (const page of pages) assert.equal(page.stoppedBy === undefined, page.remaining === 0);
+      }
+    }
+  });
+
+  test("takes the text literally, within one field, and can ignore case", async () => {
+    const topic = new Topic(1).add(
+      batchOf(
+        { key: bytes("Ärger"), value: bytes("a.*b") },
+        { value: Buffer.concat([Buffer.of(0xff, 0xc3), bytes("äRGER ΟΔΟΣ")]) },
+        { value: null, headers: [{ key: "trace", value: null }] },
+        { value: bytes(""), headers: [{ key: "h", value: bytes("ärger") }] },
+      ),
+    );
+    const offsets = async (options: SearchOptions): Promise<number[]> =>
+      (await topic.page(options)).records.map(({ offset }) => offset);
+    assert.deepEqual(await offsets({ text: "ärger" }), [3]);
+    assert.deepEqual(await offsets({ text: "ärger", ignoreCase: true }), [0, 1, 3]);
+    assert.deepEqual(await offsets({ text: "ÄRGER", ignoreCase: true, fields: ["value"] }), [1]);
+    assert.deepEqual(await offsets({ text: "rger", fields: ["key"] }), [0]);
+    assert.deepEqual(await offsets({ text: "οδος", ignoreCase: true }), [1]);
+    assert.deepEqual(await offsets({ text: "trace" }), [2]);
+    assert.deepEqual(await offsets({ text: ".*" }), [0]);
+    // The key, the length of the value, and the value.
+    assert.deepEqual(await offsets({ text: "r\x08a" }), []);
+  });
+
+  test("finds a match at every border between the pieces of a long value or header", async () => {
+    const topic = new Topic(1);
+    for (let shift = 0; shift <= 8; shift++) {
+      const long = bytes(`${"-".repeat(limits.searchWindowBytes - shift)}nädel${"-".repeat(99)}`);
+      topic.add(batchOf({ value: long }, { value: null, headers: [{ key: "h", value: long }] }));
+    }
+    assert.equal((await topic.page({ text: "nädel" })).records.length, 18);
+    assert.equal((await topic.page({ text: "nädel", fields: ["key"] })).records.length, 0);
+  });
+
+  test("cuts large records between characters, and says so", async () => {
+    const headers = [
+      { key: "a", value: bytes("1") },
+      { key: "b", value: bytes("2".repeat(50)) },
+    ];
+    const topic = new Topic(1).add(
+      batchOf({ key: bytes("k".repeat(50)), value: bytes(`${"€".repeat(50)}end`), headers }),
+    );
+    const [cut] = (await topic.page({ text: "end", recordBytesMax: 40 })).records;
+    assert.deepEqual(
+      [cut?.isCut, cut?.key, cut?.value, cut?.headers],
+      [true, bytes("k".repeat(10)), bytes("€".repeat(9)), headers.slice(0, 1)],
+    );
+    const [whole] = (await topic.page({ recordBytesMax: 256 })).records;
+    assert.deepEqual([whole?.isCut, whole?.sizeBytes, whole?.headers], [false, 256, headers]);
+  });
+
+  test("reads little for the newest records of 1,024 partitions", async () => {
+    const topic = new Topic(1_024);
+    let reads = 0;
+    for (const [partition, log] of topic.logs.entries()) {
+      for (let round = 0; round < 5; round++) {
+        topic.add(batchOf({ value: null, timestampMs: 1 + round * 2_000 + partition }), partition);
+      }
+      const read = log.readCached.bind(log);
+      log.readCached = (...given) => {
+        reads += 1;
+        return read(...given);
+      };
+    }
+    topic.clock = tickingClock(0);
+    const page = await topic.page({ newestFirst: true, limit: 3 });
+    assert.deepEqual(placesOf([page]), ["1023/4", "1022/4", "1021/4"]);
+    assert.deepEqual([page.remaining, page.stoppedBy], [5 * 1_024 - 3, "answer"]);
+    assert.ok(reads <= 1_024 + 3, `${reads} reads`);
+  });
+
+  test("ends a page at the limits of time and bytes, and returns its memory", async () => {
+    const topic = new Topic(1);
+    const batch = batchOf({ value: Buffer.alloc(limits.recordBytesMax - 100) });
+    const [log] = topic.logs as [MemoryCommitLog];
+    // The same bytes stand for many batches.
+    Object.defineProperty(log, "highWatermark", { value: 1_000 });
+    log.readCached = (offset) => {
+      Buffer.from(batch.buffer, batch.byteOffset).writeBigInt64BE(BigInt(offset));
+      return [batch];
+    };
+    const held: number[] = [];
+    const holding = { hold: (change: number) => void held.push(change) };
+    topic.clock = tickingClock(0);
+    const long = await topic.page({ text: "x", fields: ["key"] }, { holding });
+    assert.deepEqual([long.stoppedBy, long.from], ["bytes", [129]]);
+    assert.ok((held[0] as number) > 0 && held.reduce((sum, each) => sum + each) === 0);
+    topic.clock = tickingClock(limits.searchPageMs);
+    const slow = await topic.page({ text: "x", fields: ["key"] });
+    assert.deepEqual([slow.stoppedBy, slow.searched], ["time", 1]);
+  });
+
+  test("lets the event loop turn within one record, and stops when its caller leaves", async () => {
+    const topic = new Topic(1).add(batchOf({ value: Buffer.alloc(500_000) }));
+    topic.clock = tickingClock(limits.tailTurnMs);
+    const caller = new AbortController();
+    let turns = 0;
+    const turn = (): void => {
+      if (++turns === 10) caller.abort(new ProglogError("CANCELLED", "gone"));
+      else setImmediate(turn);
+    };
+    setImmediate(turn);
+    await assert.rejects(topic.page({ text: "x" }, caller), { code: "CANCELLED" });
+  });
+
+  test("counts deleted offsets, and rejects a start beyond the end", async () => {
+    const topic = new Topic(1).add(batchOf(...Array.from({ length: 5 }, () => ({ value: null }))));
+    (topic.logs[0] as MemoryCommitLog).lowestOffset = 3;
+    const page = await topic.page({ from: 1 });
+    assert.deepEqual([placesOf([page]), page.deleted, page.searched], [["0/3", "0/4"], 2, 2]);
+    assert.equal((await topic.page({})).deleted, 0);
+    await assert.rejects(topic.page({ from: 6 }), { code: "OFFSET_OUT_OF_RANGE" });
+    assert.equal(topic.barriers, 1);
+  });
+});
+
+test("one subject gets only its share of the running and of the waiting searches", async () => {
+  const turns = new SearchTurns();
+  let open = (): void => undefined;
+  const gate = new Promise<void>((resolve) => (open = resolve));
+  let running = 0;
+  const run = (): Promise<void> =>
+    turns.run("greedy", () => {
+      running += 1;
+      return gate;
+    });
+  const length = limits.searchesPerSubjectMax + limits.searchesWaitingPerSubjectMax;
+  const all = Array.from({ length }, run);
+  await assert.rejects(run(), { code: "RESOURCE_EXHAUSTED" });
+  assert.equal(await turns.run("other", () => Promise.resolve("served")), "served");
+  assert.equal(running, limits.searchesPerSubjectMax);
+  open();
+  await Promise.all(all);
+  await run();
+});

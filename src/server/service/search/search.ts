@@ -1,0 +1,144 @@
+/**
+ * Searches the records of one partition or of all, for HTTP and gRPC. A request is answered with one
+ * page, within limits of bytes and time, and with the range that remains. The server keeps no state
+ * between pages, so any server can continue. A search ends at the stable offset, and never waits.
+ */
+import {
+  ALL_PARTITIONS,
+  heldRange,
+  offsetOutOfRange,
+  partitionEnds,
+  ProglogError,
+  topicEpochOf,
+  withFields,
+} from "#base";
+import type { HeldRange, SearchBound, SearchPage, SearchRequest } from "#base";
+import * as limits from "../limits.ts";
+import type { Holding } from "../memory/meter.ts";
+import type { Tails } from "../tails/tails.ts";
+import { tailsOf } from "../targets.ts";
+import { offsetsSince } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
+import { findPartitions, inPartition } from "../whole-topic.ts";
+import { SearchRange } from "./range.ts";
+import { Scan } from "./scan.ts";
+
+export interface SearchCaller {
+  /** Empty if it is not known. */
+  readonly subject: string;
+  readonly signal: AbortSignal;
+  readonly holding: Pick<Holding, "hold"> | undefined;
+}
+
+/** One read, a small batch after decompression, the answer, and the matches of one batch. */
+const SCAN_MEMORY_BYTES =
+  limits.readChunkBytes +
+  limits.batchBytesMax +
+  limits.smallInflatedBytesMax +
+  2 * (limits.searchAnswerBytesMax + limits.recordBytesMax);
+
+/** The caller checks the permission, and the request with `searchQueryOf`. */
+export async function searchRecords(
+  tails: Tails,
+  request: SearchRequest,
+  { subject, signal, holding }: SearchCaller,
+): Promise<SearchPage> {
+  const partitions = await partitionsOf(tails, request, signal);
+  const isAhead = (log: PartitionReader, at: number): boolean =>
+    [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.stableOffset);
+  // The offsets may be from a server that has more records.
+  if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
+  const search = async (): Promise<SearchPage> => {
+    signal.throwIfAborted();
+    holding?.hold(SCAN_MEMORY_BYTES);
+    try {
+      const ranges: SearchRange[] = [];
+      const held: HeldRange[] = [];
+      for (const log of partitions) {
+        const [range, heldBack] = await rangeOf(log, ranges.length, request, signal);
+        ranges.push(range);
+        held.push(...heldBack);
+      }
+      const { clock, large } = tails;
+      const page = await pageOf(
+        new Scan({ clock, large, subject, signal, holding }, request, ranges),
+        ranges,
+      );
+      return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
+    } finally {
+      holding?.hold(-SCAN_MEMORY_BYTES);
+    }
+  };
+  return tails.searches.run(subject, search, tails.observer);
+}
+
+async function pageOf(scan: Scan, ranges: readonly SearchRange[]): Promise<SearchPage> {
+  const sum = (of: (range: SearchRange) => number): number =>
+    ranges.reduce((total, range) => total + of(range), 0);
+  const end = ranges.map(({ to }) => to);
+  const total = sum((range) => range.to - range.from + range.deleted);
+  const limit = await scan.run();
+  const remaining = sum(({ from, to }) => to - from);
+  const deleted = sum((range) => range.deleted);
+  return {
+    records: scan.records,
+    from: ranges.map(({ from }) => from),
+    to: ranges.map(({ to }) => to),
+    end,
+    searched: total - remaining - deleted,
+    remaining,
+    deleted,
+    stoppedBy: remaining === 0 ? undefined : limit,
+    topicEpoch: topicEpochOf((ranges[0] as SearchRange).log.topicId),
+  };
+}
+
+async function partitionsOf(
+  tails: Tails,
+  { log, partition, topicEpoch, linearizable, from, to }: SearchRequest,
+  signal: AbortSignal,
+): Promise<PartitionReader[]> {
+  const count = Math.max(...[from, to].map((bound) => (isList(bound) ? bound.length : 1)));
+  if (partition === ALL_PARTITIONS) {
+    return findPartitions(tails, { log, partition: count - 1, topicEpoch, linearizable }, signal);
+  }
+  if (count > 1) {
+    const message = `a search in one partition takes one offset, not ${count}: search all partitions`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  const target = { log, partition, topicEpoch, linearizable };
+  return [(await tailsOf(tails, target, undefined, () => signal)).log];
+}
+
+/** The part of the requested range that can be searched, and the part behind an open transaction. */
+async function rangeOf(
+  log: PartitionReader,
+  at: number,
+  request: SearchRequest,
+  signal: AbortSignal,
+): Promise<[SearchRange, HeldRange[]]> {
+  const resolve = async (bound: SearchBound): Promise<number> => {
+    if (bound === "end") return log.stableOffset;
+    if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
+    const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), signal);
+    return atTimestamp ?? next;
+  };
+  const from = await resolve(request.from);
+  if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
+  const asked = request.to === "end" ? Infinity : await resolve(request.to);
+  const to = Math.max(from, Math.min(asked, log.stableOffset));
+  // A search from the end asks for no record that exists.
+  const isShort = to < asked && request.from !== "end";
+  const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
+  return [new SearchRange(log, from, to, request.newestFirst), held];
+}
+
+/** The offset that a bound names for the searched partition with this index. */
+function offsetIn(bound: SearchBound, at: number): number | undefined {
+  if (typeof bound === "number") return bound;
+  return isList(bound) ? bound[at] : undefined;
+}
+
+function isList(bound: SearchBound): bound is readonly number[] {
+  return Array.isArray(bound);
+}

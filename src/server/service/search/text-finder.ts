@@ -1,0 +1,119 @@
+import { VarintReader } from "#base";
+import type { RecordCursor, SearchField, SearchQuery } from "#base";
+import * as limits from "../limits.ts";
+
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+/** The most bytes of a character in UTF-8. */
+const CHARACTER_BYTES_MAX = 4;
+
+/**
+ * Finds a text in the bytes of records, which need not be UTF-8.
+ *
+ * The text becomes a regular expression over bytes that has only literals, so the time is at most the
+ * product of both lengths. It runs over a window with many records, because most of them have no match.
+ */
+export class TextFinder {
+  readonly #pattern: RegExp;
+  readonly #fields: Readonly<Record<SearchField, boolean>>;
+  /** The pieces of a long field overlap by this much, so that a match lies within one of them. */
+  readonly #overlapBytes: number;
+  #bytes = NO_BYTES;
+  /** A part of `#bytes`, with one character for each byte. */
+  #window = "";
+  #windowStart = 0;
+  /** The first match in the window at or after the last start; infinite if there is none. */
+  #matchStart = -1;
+  #matchEnd = -1;
+
+  constructor({ text, ignoreCase, fields }: Pick<SearchQuery, "text" | "ignoreCase" | "fields">) {
+    const characters = Array.from(text);
+    const parts = characters.map((one) => (ignoreCase ? casesOf(one) : [one]).map(literal));
+    this.#pattern = new RegExp(parts.map((cases) => `(?:${cases.join("|")})`).join(""), "g");
+    this.#overlapBytes = characters.length * CHARACTER_BYTES_MAX;
+    this.#fields = {
+      key: fields.includes("key"),
+      value: fields.includes("value"),
+      headers: fields.includes("headers"),
+    };
+  }
+
+  /** For a record of at most `limits.searchWindowBytes`. The records of a batch must come in order. */
+  isIn(cursor: RecordCursor): boolean {
+    const { bytes } = cursor;
+    const { key, value, headers } = this.#fields;
+    if (key && this.#has(bytes, cursor.keyStart, cursor.keyEnd)) return true;
+    if (value && this.#has(bytes, cursor.valueStart, cursor.valueEnd)) return true;
+    if (!headers || cursor.headerCount === 0) return false;
+    let isFound = false;
+    cursor.forEachHeader((keyStart, keyEnd, valueStart, valueEnd) => {
+      isFound ||= this.#has(bytes, keyStart, keyEnd) || this.#has(bytes, valueStart, valueEnd);
+    });
+    return isFound;
+  }
+
+  /** The same for a record of any size. Yields after each window. */
+  *isInLarge(cursor: RecordCursor): Generator<void, boolean> {
+    const { bytes } = cursor;
+    const step = limits.searchWindowBytes;
+    let windowStart = this.#windowStart;
+    for (const [start, end] of this.#rangesOf(cursor)) {
+      for (let at = start; at < end; at += step) {
+        if (this.#has(bytes, at, Math.min(end, at + step + this.#overlapBytes))) return true;
+        if (windowStart !== this.#windowStart) yield;
+        windowStart = this.#windowStart;
+      }
+    }
+    return false;
+  }
+
+  /** Drops the reference to the batch. */
+  release(): void {
+    this.#bytes = NO_BYTES;
+  }
+
+  *#rangesOf(cursor: RecordCursor): Generator<readonly [number, number], void> {
+    if (this.#fields.key) yield [cursor.keyStart, cursor.keyEnd];
+    if (this.#fields.value) yield [cursor.valueStart, cursor.valueEnd];
+    if (!this.#fields.headers) return;
+    const reader = new VarintReader(cursor.bytes, cursor.headersStart, cursor.bytes.length);
+    // Each header is a name and a value, both after their length, which is −1 for null.
+    for (let left = 2 * cursor.headerCount; left > 0; left--) {
+      const length = Math.max(0, reader.read());
+      yield [reader.at, reader.at + length];
+      reader.at += length;
+    }
+  }
+
+  #has(bytes: Uint8Array, start: number, end: number): boolean {
+    if (start === end) return false;
+    if (bytes !== this.#bytes || end > this.#windowStart + this.#window.length) {
+      const length =
+        Math.min(bytes.length, Math.max(end, start + limits.searchWindowBytes)) - start;
+      this.#window = Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString("latin1");
+      this.#bytes = bytes;
+      this.#windowStart = start;
+      this.#matchStart = -1;
+    }
+    if (this.#matchStart < start) {
+      this.#pattern.lastIndex = start - this.#windowStart;
+      const match = this.#pattern.exec(this.#window);
+      this.#matchStart = match === null ? Infinity : this.#windowStart + match.index;
+      this.#matchEnd = this.#matchStart + (match?.[0].length ?? 0);
+    }
+    // All matches have the same number of characters, so a later one also ends later.
+    return this.#matchEnd <= end;
+  }
+}
+
+/** A character in upper and lower case. Mappings to several characters, as from ß to SS, are left out. */
+function casesOf(character: string): string[] {
+  const upper = character.toUpperCase();
+  const cases = [character, character.toLowerCase(), upper, upper.toLowerCase()];
+  // Greek has a second small sigma for the end of a word.
+  if (upper === "Σ") cases.push("ς");
+  return [...new Set(cases)].filter((one) => Array.from(one).length === 1);
+}
+
+function literal(character: string): string {
+  return Buffer.from(character).toString("hex").replace(/../g, "\\x$&");
+}

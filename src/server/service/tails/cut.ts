@@ -1,0 +1,158 @@
+/**
+ * Compaction packs records into other batches, so a stream of batches can find its position within one.
+ * The client of release 0.2.0 would return the earlier records of that batch again.
+ *
+ * After a reconnect, clients request the last offset that they have. They drop the first batch if it ends
+ * there, and compare its checksum with their last one, unless it has the attribute `erased`.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  BATCH_ATTRIBUTES,
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchCodec,
+  batchEndOffset,
+  gapBatch,
+  hasErasedRecords,
+  isCompressed,
+  isGapBatch,
+  portableBatch,
+  putVarint,
+  readBatchHeader,
+  replaceRecords,
+  Semaphore,
+  setInt64,
+  stampBatch,
+  VarintReader,
+  varintSize,
+} from "#base";
+import {
+  compressBatch,
+  cursorIn,
+  inflateBatch,
+  inflateSmallBatch,
+  isUnreadable,
+} from "#storage/compression";
+import * as limits from "../limits.ts";
+import type { Run } from "./page.ts";
+
+/** One large batch at a time is in memory for this, in the whole process. */
+const largeTurns = new Semaphore(1);
+
+/**
+ * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
+ * the later offsets, if it has any. Both have the attribute `erased`.
+ */
+export async function cutRun(
+  read: readonly Uint8Array[],
+  offset: number,
+  subject?: string,
+): Promise<Run> {
+  const [first, ...later] = read;
+  const pieces = first === undefined ? [] : await cut(first, offset, subject);
+  const all = [...pieces, ...later];
+  const batches = sizeOf(all) <= limits.batchBytesMax ? all : pieces;
+  return { batches, inflated: undefined, isCut: true };
+}
+
+/**
+ * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither
+ * happens to a batch of several records that a round has made.
+ */
+async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
+  if (isGapBatch(batch)) return [batch];
+  if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
+  if (!isCompressed(batch)) return piecesOf(batch, undefined, offset);
+  try {
+    const small = await inflateSmallBatch(batch, subject);
+    const pieces = await (small === undefined
+      ? largeTurns.run(() => cutLarge(batch, offset, subject), subject)
+      : piecesOf(batch, small.records, offset));
+    return sizeOf(pieces) <= limits.batchBytesMax ? pieces : [marked(batch)];
+  } catch (caught) {
+    if (isUnreadable(caught)) return [marked(batch)];
+    throw caught;
+  }
+}
+
+async function cutLarge(
+  batch: Uint8Array,
+  offset: number,
+  subject?: string,
+): Promise<Uint8Array[]> {
+  const bytesMax = limits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
+  return piecesOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
+}
+
+async function piecesOf(
+  batch: Uint8Array,
+  inflated: Uint8Array | undefined,
+  offset: number,
+): Promise<Uint8Array[]> {
+  const end = batchEndOffset(batch);
+  const first = await pieceOf(batch, inflated, offset, offset + 1);
+  return end === offset + 1 ? [first] : [first, await pieceOf(batch, inflated, offset + 1, end)];
+}
+
+/** The records of a batch from `from` to before `to`, as a batch of their own. */
+async function pieceOf(
+  batch: Uint8Array,
+  inflated: Uint8Array | undefined,
+  from: number,
+  to: number,
+): Promise<Uint8Array> {
+  const cursor = cursorIn(batch, inflated);
+  cursor.skipTo(from);
+  const { bytes } = cursor;
+  // Offset deltas only get smaller.
+  const block = new Uint8Array(to === from + 1 ? cursor.nextRecordBytes || 0 : cursor.unreadBytes);
+  let length = 0;
+  let count = 0;
+  let maxTimestamp = -1;
+  let start = bytes.length - cursor.unreadBytes;
+  while (cursor.next() && cursor.offset < to) {
+    const end = bytes.length - cursor.unreadBytes;
+    length = putRecord(block, length, bytes.subarray(start, end), cursor.offset - from);
+    maxTimestamp = Math.max(maxTimestamp, cursor.timestampMs);
+    start = end;
+    if (++count % limits.searchRecordsPerTurn === 0) await nextTurn();
+  }
+  const { leaderEpoch } = readBatchHeader(batch);
+  if (count === 0) return gapBatch(from, to, leaderEpoch);
+  // The producer's sequence does not fit a piece.
+  const header = portableBatch(batch.subarray(0, BATCH_OVERHEAD_BYTES));
+  const view = new DataView(header.buffer);
+  view.setInt32(23, to - from - 1);
+  setInt64(view, 35, maxTimestamp);
+  view.setInt32(57, count);
+  stampBatch(header, from, leaderEpoch);
+  const plain = replaceRecords(header, block.subarray(0, length), BATCH_ATTRIBUTES.erased);
+  return inflated === undefined ? plain : marked(await compressBatch(plain, "gzip"));
+}
+
+/** Writes a record with another offset delta, and returns the position after it. */
+function putRecord(block: Uint8Array, at: number, record: Uint8Array, delta: number): number {
+  const reader = new VarintReader(record, 0, record.length);
+  reader.read();
+  const start = reader.at;
+  reader.at += 1;
+  reader.read();
+  const attributesAndTime = record.subarray(start, reader.at);
+  reader.read();
+  const content = record.subarray(reader.at);
+  let next = putVarint(block, at, attributesAndTime.length + varintSize(delta) + content.length);
+  block.set(attributesAndTime, next);
+  next = putVarint(block, next + attributesAndTime.length, delta);
+  block.set(content, next);
+  return next + content.length;
+}
+
+function marked(batch: Uint8Array): Uint8Array {
+  if (hasErasedRecords(batch)) return batch;
+  const attributes = BATCH_ATTRIBUTES.erased | batchCodec(batch);
+  return replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), attributes);
+}
+
+function sizeOf(batches: readonly Uint8Array[]): number {
+  return batches.reduce((sum, { length }) => sum + length, 0);
+}

@@ -1,0 +1,33 @@
+import { isCompressed } from "#base";
+import { inflateSmallBatch } from "#storage/compression";
+import { storedBatchError } from "../failures.ts";
+import * as limits from "../limits.ts";
+import type { Run } from "./page.ts";
+
+/** The batches as a run, or undefined if some of them must be decompressed first. */
+export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
+  return batches.some(isCompressed) ? undefined : { batches, inflated: undefined };
+}
+
+/**
+ * Decompresses batches outside of the event loop. The run ends early when it has the size of an
+ * ordinary read, and before a batch that is large or unreadable. If that is the first one, the run
+ * has only this batch and `isLarge`, or this rejects.
+ */
+export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
+  const inflated = new Map<Uint8Array, Uint8Array>();
+  let bytes = 0;
+  for (const [index, batch] of batches.entries()) {
+    if (!isCompressed(batch)) continue;
+    if (bytes >= limits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
+    const small = await inflateSmallBatch(batch, subject).catch((caught: unknown) => {
+      if (index === 0) throw storedBatchError(caught);
+    });
+    if (small === undefined || small.hasOversizedRecord) {
+      return { batches: batches.slice(0, Math.max(index, 1)), inflated, isLarge: index === 0 };
+    }
+    inflated.set(batch, small.records);
+    bytes += small.records.length;
+  }
+  return { batches, inflated };
+}

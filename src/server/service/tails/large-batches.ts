@@ -1,0 +1,319 @@
+import {
+  assert,
+  batchBaseOffset,
+  batchEndOffset,
+  isCompressed,
+  ProglogError,
+  Semaphore,
+  Turns,
+} from "#base";
+import type { Clock } from "#base";
+import { inflateBatch } from "#storage/compression";
+import { isOutdated } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
+import { storedBatchError } from "../failures.ts";
+import * as limits from "../limits.ts";
+import type { Account, Meter } from "../memory/meter.ts";
+
+/** A reader of a large batch. */
+export interface LargeReader {
+  readonly subject: string;
+  /** The batch is in memory or has failed, or there may be room for the reader's answer. */
+  wake(): void;
+  /** The batch is no longer in memory. The reader must drop all views of it. */
+  onDropped(): void;
+}
+
+interface Content {
+  readonly batch: Uint8Array;
+  readonly records: Uint8Array;
+}
+
+/** A batch for all of its readers: waiting for memory, in memory, or failed. */
+export class LargeBatch {
+  readonly log: PartitionReader;
+  /** The offset of one of its records. */
+  readonly offset: number;
+  readonly endOffset: number;
+  /** The same for the readers that can share it. */
+  readonly key: string;
+  readonly readers: Set<LargeReader> = new Set<LargeReader>();
+  /** The subjects in whose turns it waits. */
+  readonly subjects: Set<string> = new Set<string>();
+  content: Content | undefined;
+  failure: { readonly error: unknown } | undefined;
+  /** The log has another batch in its place. */
+  #isGone = false;
+  /** `erasures` of the log at a time at which the batch was not outdated. */
+  #erasures: number;
+  chargedBytes = 0;
+  turnEndsAtMs = 0;
+  usedAtMs = 0;
+
+  constructor(log: PartitionReader, offset: number, endOffset: number) {
+    this.log = log;
+    this.offset = offset;
+    this.endOffset = endOffset;
+    this.#erasures = log.erasures;
+    this.key = `${endOffset} ${log.erasures}`;
+  }
+
+  get isOutdated(): boolean {
+    const { log, content } = this;
+    if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
+    // This is asked for each record, so each change is compared only once.
+    this.#erasures = log.erasures;
+    return false;
+  }
+
+  /** Whether compaction has moved `offset` into another batch, so that its reader must look again. */
+  lacks(offset: number): boolean {
+    const { content } = this;
+    return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
+  }
+
+  /** Undefined if the batch is gone. */
+  async read(): Promise<Content | undefined> {
+    const { log, offset, endOffset } = this;
+    // The first records of the batch may have been deleted meanwhile.
+    const from = Math.min(Math.max(offset, log.lowestOffset), endOffset - 1);
+    const [stored] = await log.read(from, 1);
+    assert(stored !== undefined, "a read below the stable offset returns a batch");
+    this.#isGone = batchEndOffset(stored) !== endOffset || !isCompressed(stored);
+    if (this.#isGone) return undefined;
+    // A copy, because a view would keep the whole buffer of the read.
+    const batch = new Uint8Array(stored);
+    const [subject] = this.subjects;
+    return { batch, records: (await inflateBatch(batch, undefined, subject)).records };
+  }
+}
+
+/**
+ * The compressed batches that are too large for pages, for the readers of all partitions. A few KiB
+ * on the disk can be 64 MiB in memory, so:
+ *
+ * - Readers of the same batch share one copy, which the meter counts.
+ * - Batches are decompressed one after another, when the meter has room, and subjects take turns.
+ *   A waiting one holds no memory, because it is read from the log when its turn comes.
+ * - While others wait, a batch stays only for its turn, and only while it is read. Its remaining
+ *   readers then wait for it again, so that a slow reader blocks no other one.
+ */
+export class LargeBatches {
+  /** Lets one call for a single record continue in each turn of the event loop. */
+  readonly turns: Semaphore = new Semaphore(1);
+  readonly #clock: Clock;
+  readonly #meter: Meter;
+  readonly #onRefused: (subject: string) => void;
+  /** The most that one batch or answer waits for. */
+  readonly #shareBytes: number;
+  readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
+  readonly #waiting = new Set<LargeBatch>();
+  /** Their order: once for each subject that reads them. It can still have batches that no longer wait. */
+  readonly #order = new Turns<LargeBatch>();
+  readonly #held = new Set<LargeBatch>();
+  #loading: LargeBatch | undefined;
+  #account: Account | undefined;
+  /** Readers that wait for room for an answer, with its size; and those that were woken for it. */
+  readonly #answers = new Map<LargeReader, number>();
+  readonly #called = new Set<LargeReader>();
+  /** Answers that were allowed since the last check, and that the meter may not count yet. */
+  #promisedBytes = 0;
+  /** Since when the first of each queue waits in vain. */
+  #batchStuckAtMs: number | undefined;
+  #answerStuckAtMs: number | undefined;
+  #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
+
+  /** `onRefused` hears of each subject whose read fails for lack of memory. */
+  constructor(clock: Clock, meter: Meter, onRefused: (subject: string) => void = () => undefined) {
+    this.#onRefused = onRefused;
+    this.#clock = clock;
+    this.#meter = meter;
+    this.#shareBytes = meter.largeBatchBytes;
+  }
+
+  /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
+  join(reader: LargeReader, log: PartitionReader, offset: number, endOffset: number): LargeBatch {
+    const known = this.#known.get(log) ?? new Map<string, LargeBatch>();
+    this.#known.set(log, known);
+    const wanted = new LargeBatch(log, offset, endOffset);
+    const large = known.get(wanted.key) ?? wanted;
+    large.readers.add(reader);
+    if (large === wanted) this.#waiting.add(large);
+    if (this.#waiting.has(large) && !large.subjects.has(reader.subject)) {
+      large.subjects.add(reader.subject);
+      this.#order.push(reader.subject, large);
+    }
+    if (large !== wanted) return large;
+    known.set(large.key, large);
+    this.#loadNext();
+    this.#schedule();
+    return large;
+  }
+
+  leave(reader: LargeReader, large: LargeBatch | undefined): void {
+    this.#answers.delete(reader);
+    this.#called.delete(reader);
+    if (large?.readers.delete(reader) !== true || large.readers.size > 0) return;
+    if (this.#waiting.has(large)) this.#drop(large);
+  }
+
+  use(large: LargeBatch): void {
+    large.usedAtMs = this.#clock.monotonic();
+  }
+
+  /**
+   * Whether a reader may make an answer of this size now. If not, `wake` follows. The meter would
+   * close connections if all readers of a large record got it at once.
+   */
+  hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
+    if (this.#called.delete(reader)) return true;
+    const bytes = Math.min(answerBytes, this.#shareBytes);
+    const hasRoom = this.#answers.size === 0 && this.#freeBytes >= bytes;
+    if (hasRoom) this.#promisedBytes += bytes;
+    else this.#answers.set(reader, bytes);
+    this.#schedule();
+    return hasRoom;
+  }
+
+  get #freeBytes(): number {
+    return this.#meter.free - this.#promisedBytes;
+  }
+
+  #check(): void {
+    const nowMs = this.#clock.monotonic();
+    for (const large of this.#held) {
+      if (nowMs - large.usedAtMs >= limits.largeBatchIdleMs) this.#drop(large);
+    }
+    this.#callAnswers(nowMs);
+    this.#loadNext();
+    this.#schedule();
+  }
+
+  #callAnswers(nowMs: number): void {
+    // A reader that has not used its call since the last check asks again.
+    this.#called.clear();
+    this.#promisedBytes = 0;
+    for (const [reader, bytes] of this.#answers) {
+      this.#answerStuckAtMs ??= nowMs;
+      const isPatient = nowMs - this.#answerStuckAtMs < limits.largeBatchPatienceMs;
+      if (this.#freeBytes < bytes && isPatient) return;
+      this.#answerStuckAtMs = undefined;
+      this.#promisedBytes += bytes;
+      this.#answers.delete(reader);
+      this.#called.add(reader);
+      reader.wake();
+    }
+    this.#answerStuckAtMs = undefined;
+  }
+
+  #loadNext(): void {
+    const order = this.#order;
+    while (order.length > 0 && !this.#waiting.has(order.peek() as LargeBatch)) order.shift(0);
+    const large = order.peek();
+    if (large === undefined) this.#batchStuckAtMs = undefined;
+    if (large === undefined || this.#loading !== undefined || !this.#makeRoom()) return;
+    this.#batchStuckAtMs = undefined;
+    order.shift();
+    this.#waiting.delete(large);
+    void this.#load(large);
+  }
+
+  /** The size of a batch is not known in advance, so it needs room for the largest one. */
+  #makeRoom(): boolean {
+    const nowMs = this.#clock.monotonic();
+    const hasRoom = (): boolean =>
+      this.#freeBytes >= this.#shareBytes &&
+      (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#shareBytes;
+    for (const large of this.#held) if (large.readers.size === 0 && !hasRoom()) this.#drop(large);
+    for (const large of this.#held) {
+      const endsAtMs = Math.min(large.turnEndsAtMs, large.usedAtMs + limits.largeBatchTurnMs);
+      if (nowMs >= endsAtMs && !hasRoom()) this.#drop(large);
+    }
+    if (this.#held.size > 0) return hasRoom();
+    this.#batchStuckAtMs ??= nowMs;
+    return hasRoom() || nowMs - this.#batchStuckAtMs >= limits.largeBatchPatienceMs;
+  }
+
+  async #load(large: LargeBatch): Promise<void> {
+    this.#loading = large;
+    const account = (this.#account ??= this.#meter.open(() => this.#onCut()));
+    this.#charge(large, this.#shareBytes);
+    const beganAtMs = this.#clock.monotonic();
+    try {
+      const content = await large.read();
+      if (account.isClosed) {
+        const subjects = new Set([...large.readers].map(({ subject }) => subject));
+        for (const subject of subjects) this.#onRefused(subject);
+        throw noMemory();
+      }
+      if (content === undefined) this.#forget(large);
+      else this.#hold(large, content, beganAtMs);
+    } catch (error) {
+      large.failure = { error: storedBatchError(error) };
+      this.#forget(large);
+    }
+    this.#loading = undefined;
+    for (const reader of large.readers) reader.wake();
+    this.#loadNext();
+    this.#schedule();
+  }
+
+  #hold(large: LargeBatch, content: Content, beganAtMs: number): void {
+    large.content = content;
+    this.use(large);
+    const turnMs = limits.largeBatchTurnPerLoad * (large.usedAtMs - beganAtMs);
+    large.turnEndsAtMs = large.usedAtMs + Math.max(turnMs, limits.largeBatchTurnMs);
+    this.#held.add(large);
+    const bytes = content.batch.length + content.records.length;
+    this.#charge(large, Math.min(bytes, this.#shareBytes));
+  }
+
+  #charge(large: LargeBatch, bytes: number): void {
+    const change = bytes - large.chargedBytes;
+    large.chargedBytes = bytes;
+    this.#account?.hold(change);
+  }
+
+  /** The meter needs the memory. The readers lose nothing but time. */
+  #onCut(): void {
+    this.#account = undefined;
+    for (const large of this.#held) this.#drop(large);
+  }
+
+  #drop(large: LargeBatch): void {
+    this.#forget(large);
+    large.content = undefined;
+    for (const reader of large.readers) reader.onDropped();
+    large.readers.clear();
+  }
+
+  #forget(large: LargeBatch): void {
+    this.#known.get(large.log)?.delete(large.key);
+    this.#waiting.delete(large);
+    this.#held.delete(large);
+    this.#charge(large, 0);
+  }
+
+  /** The meter does not report free memory, so it is checked at intervals. */
+  #schedule(): void {
+    const isBusy = this.#waiting.size + this.#answers.size + this.#promisedBytes > 0;
+    if (this.#held.size === 0 && this.#loading === undefined) {
+      this.#account?.close();
+      this.#account = undefined;
+      if (!isBusy) return;
+    }
+    const inMs = isBusy ? limits.largeBatchCheckMs : limits.largeBatchTurnMs;
+    if (this.#next !== undefined && this.#next.inMs <= inMs) return;
+    this.#next?.cancel();
+    const cancel = this.#clock.after(inMs, () => {
+      this.#next = undefined;
+      this.#check();
+    });
+    this.#next = { inMs, cancel };
+  }
+}
+
+function noMemory(): ProglogError {
+  const message = "the server has no memory for a large batch: retry later or on another server";
+  return new ProglogError("RESOURCE_EXHAUSTED", message);
+}

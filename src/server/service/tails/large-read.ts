@@ -1,0 +1,234 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { assert, offsetOutOfRange, onAbort, ProglogError, readBatchHeader } from "#base";
+import type { RecordCursor } from "#base";
+import { cursorIn } from "#storage/compression";
+import type { Holding } from "../memory/meter.ts";
+import type { PartitionReader } from "../topics.ts";
+import type { LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
+
+/** How a reader wants its records. */
+export interface RecordEncoding<T> {
+  /** Encodes the record at the cursor, which was accepted in `term`. */
+  encode(cursor: RecordCursor, term: number): T;
+  /**
+   * The same in one or more pieces, for an oversized record. The result must not keep the cursor or
+   * its bytes: it calls `bytes` for each piece.
+   */
+  encodeInPieces?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
+}
+
+/** The next output of a reader. */
+export interface Step<T> {
+  /** Undefined if there is nothing to write for the offsets before `nextOffset`. */
+  readonly chunk: T | undefined;
+  readonly nextOffset: number;
+  /** The chunk is a piece of a record, and more follow. */
+  readonly isPartial: boolean;
+}
+
+/** A record that is written in pieces. */
+interface Unfinished<T> {
+  readonly pieces: Iterator<T, void>;
+  /** The next piece. It is made in advance, to know which one is the last. */
+  piece: T;
+  readonly offset: number;
+  /** The checksum of its batch. */
+  readonly crc: number;
+}
+
+/** The position of one reader in a large batch, which can leave the memory and come back. */
+export class LargeRead<T> implements LargeReader {
+  readonly endOffset: number;
+  readonly subject: string;
+  /** Compaction has replaced the batch. The last step has not advanced, and the reader must look again. */
+  isReplaced = false;
+  readonly #all: LargeBatches;
+  readonly #log: PartitionReader;
+  readonly #encoding: RecordEncoding<T>;
+  readonly #onReady: () => void;
+  #large: LargeBatch | undefined;
+  #cursor: RecordCursor | undefined;
+  #term = 0;
+  #crc = 0;
+  #unfinished: Unfinished<T> | undefined;
+  #isWaiting = false;
+
+  constructor(
+    { large, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
+    endOffset: number,
+    encoding: RecordEncoding<T>,
+    onReady: () => void,
+    subject = "",
+  ) {
+    this.subject = subject;
+    this.endOffset = endOffset;
+    this.#all = large;
+    this.#log = log;
+    this.#encoding = encoding;
+    this.#onReady = onReady;
+  }
+
+  /**
+   * The output for the first record at or after `offset`, which never decreases. If it is undefined,
+   * `onReady` is called when the reader should ask again. Throws if the batch cannot be read.
+   */
+  next(offset: number): Step<T> | undefined {
+    const cursor = this.#open(offset);
+    if (this.isReplaced) {
+      if (this.#unfinished !== undefined) throw changedWhileSent(offset);
+      return { chunk: undefined, nextOffset: offset, isPartial: false };
+    }
+    const step = cursor && this.#step(cursor, offset);
+    this.#isWaiting = step === undefined;
+    return step;
+  }
+
+  close(): void {
+    this.#all.leave(this, this.#large);
+    this.onDropped();
+  }
+
+  wake(): void {
+    if (!this.#isWaiting) return;
+    this.#isWaiting = false;
+    this.#onReady();
+  }
+
+  onDropped(): void {
+    this.#large = undefined;
+    this.#cursor = undefined;
+  }
+
+  #open(offset: number): RecordCursor | undefined {
+    const log = this.#log;
+    if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
+    if (this.#large?.isOutdated === true) this.close();
+    const large = (this.#large ??= this.#all.join(this, log, offset, this.endOffset));
+    if (large.failure !== undefined) throw large.failure.error;
+    this.isReplaced = large.lacks(offset);
+    if (large.content === undefined || this.isReplaced) return undefined;
+    this.#all.use(large);
+    if (this.#cursor !== undefined) return this.#cursor;
+    const { batch, records } = large.content;
+    ({ leaderEpoch: this.#term, crc: this.#crc } = readBatchHeader(batch));
+    this.#cursor = cursorIn(batch, records);
+    this.#cursor.skipTo(offset);
+    return this.#cursor;
+  }
+
+  #step(cursor: RecordCursor, offset: number): Step<T> | undefined {
+    if (this.#unfinished !== undefined) return this.#nextPiece(this.#unfinished);
+    // The cursor stays at a record that waits for room.
+    while (cursor.offset < offset) {
+      if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
+    }
+    if (cursor.isOversized) {
+      const pieces = this.#encoding.encodeInPieces?.(cursor, this.#bytes);
+      if (pieces !== undefined) {
+        const piece = pieces.next().value as T;
+        return this.#nextPiece({ pieces, piece, offset: cursor.offset, crc: this.#crc });
+      }
+      if (!this.#all.hasRoomFor(this, cursor.contentBytes)) return undefined;
+    }
+    const chunk = this.#encoding.encode(cursor, this.#term);
+    return { chunk, nextOffset: cursor.offset + 1, isPartial: false };
+  }
+
+  #nextPiece(record: Unfinished<T>): Step<T> {
+    const { piece: chunk, offset } = record;
+    if (record.crc !== this.#crc) throw changedWhileSent(offset);
+    const next = record.pieces.next();
+    this.#unfinished = next.done === true ? undefined : record;
+    if (next.done === true) return { chunk, nextOffset: offset + 1, isPartial: false };
+    record.piece = next.value;
+    return { chunk, nextOffset: offset, isPartial: true };
+  }
+
+  readonly #bytes = (): Uint8Array => {
+    assert(this.#cursor !== undefined, "pieces are made while their batch is in memory");
+    return this.#cursor.bytes;
+  };
+}
+
+function changedWhileSent(offset: number): ProglogError {
+  const message = `records in the batch of offset ${offset} were erased or compacted while it was sent: read it again`;
+  return new ProglogError("UNAVAILABLE", message);
+}
+
+/** The first record of a large batch at or after an offset, or else the offset at which to continue. */
+export async function readLargeRecord<T>(
+  source: { readonly large: LargeBatches; readonly log: PartitionReader },
+  range: { readonly offset: number; readonly endOffset: number },
+  encode: RecordEncoding<T>["encode"],
+  signal: AbortSignal,
+  subject = "",
+): Promise<Step<T>> {
+  let resume: (() => void) | undefined;
+  const wake = (): void => resume?.();
+  const read = new LargeRead(source, range.endOffset, { encode }, wake, subject);
+  const release = onAbort(signal, wake);
+  try {
+    for (;;) {
+      signal.throwIfAborted();
+      const step = read.next(range.offset);
+      if (step !== undefined) return step;
+      await new Promise<void>((resolve) => (resume = resolve));
+      // All readers of a batch wake at once, and each of them looks for its record.
+      await source.large.turns.run(nextTurn, subject);
+    }
+  } finally {
+    release();
+    read.close();
+  }
+}
+
+/**
+ * Runs `work` on a whole large batch, when it is in memory. If its turn ends before the work does, its
+ * memory counts for the caller from then on. Resolves with false if compaction has replaced the batch.
+ */
+export async function withLargeBatch(
+  { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
+  range: { readonly offset: number; readonly endOffset: number },
+  caller: {
+    readonly subject: string;
+    readonly signal: AbortSignal;
+    readonly holding: Pick<Holding, "hold"> | undefined;
+  },
+  work: (content: NonNullable<LargeBatch["content"]>) => Promise<void>,
+): Promise<boolean> {
+  const { subject, signal, holding } = caller;
+  let resume: (() => void) | undefined;
+  let large: LargeBatch | undefined;
+  let usedBytes = 0;
+  let heldBytes = 0;
+  const wake = (): void => resume?.();
+  const onDropped = (): void => {
+    large = undefined;
+    heldBytes = usedBytes;
+    // The meter may be closing accounts at this moment.
+    queueMicrotask(() => holding?.hold(heldBytes));
+    wake();
+  };
+  const reader: LargeReader = { subject, wake, onDropped };
+  const release = onAbort(signal, wake);
+  try {
+    for (;;) {
+      signal.throwIfAborted();
+      large ??= all.join(reader, log, range.offset, range.endOffset);
+      const { content, failure } = large;
+      if (failure !== undefined) throw failure.error;
+      if (large.lacks(range.offset)) return false;
+      if (content !== undefined) {
+        all.use(large);
+        usedBytes = content.batch.length + content.records.length;
+        await work(content);
+        return true;
+      }
+      await new Promise<void>((resolve) => (resume = resolve));
+    }
+  } finally {
+    release();
+    all.leave(reader, large);
+    holding?.hold(-heldBytes);
+  }
+}

@@ -1,0 +1,115 @@
+import type { Semaphore } from "#base";
+import type { PartitionReader } from "../topics.ts";
+import * as limits from "../limits.ts";
+import type { Run, TailFormat } from "./page.ts";
+
+/** One read from the disk, for all streams at the same offset. */
+export class TailRead {
+  readonly reads: TailReads;
+  readonly offset: number;
+  run: Run | undefined;
+  error: unknown;
+  /** `erasures` of the log when the read began. */
+  erasures = 0;
+  /** The subjects that wait for a place for it, and the one whose place it has got. */
+  readonly askers: Set<string> = new Set<string>();
+  holder: string | undefined;
+  /** Streams that have not processed the result yet. */
+  readonly waiting: Set<TailReader> = new Set<TailReader>();
+
+  constructor(reads: TailReads, offset: number) {
+    this.reads = reads;
+    this.offset = offset;
+  }
+}
+
+/** Prepares batches for their readers. Only readers of records need them decompressed. */
+type RunOf = (
+  batches: readonly Uint8Array[],
+  offset: number,
+  subject?: string,
+) => Run | Promise<Run>;
+
+/** Readers share a read only if they need it in the same form. */
+export type ReadKind = TailFormat["kind"] | "cut";
+
+export interface TailReader {
+  readonly subject: string;
+  /** The result is available. The reader calls `TailReads.release` in its next turn. */
+  onRead(): void;
+}
+
+/**
+ * Reads records that are not in memory for the streams that follow the log. At most
+ * `limits.tailReadsMax` reads hold memory at a time. A read releases its place when all of its
+ * streams have processed the result. Each stream does so before it starts another read, so all of
+ * them make progress.
+ */
+export class TailReads {
+  readonly #log: PartitionReader;
+  readonly #byOffset = new Map<number, TailRead>();
+  readonly #slots: Semaphore;
+  readonly #runOf: RunOf;
+
+  constructor(log: PartitionReader, slots: Semaphore, runOf: RunOf) {
+    this.#runOf = runOf;
+    this.#log = log;
+    this.#slots = slots;
+  }
+
+  start(offset: number, reader: TailReader): TailRead {
+    let read = this.#byOffset.get(offset);
+    if (read === undefined) {
+      read = new TailRead(this, offset);
+      this.#byOffset.set(offset, read);
+    }
+    read.waiting.add(reader);
+    this.#ask(read, reader.subject);
+    return read;
+  }
+
+  /** The reader has processed the result, or is closed. */
+  release(read: TailRead, reader: TailReader): void {
+    if (!read.waiting.delete(reader) || read.waiting.size > 0) return;
+    const finished = this.#byOffset.get(read.offset) !== read;
+    if (finished) this.#slots.release(read.holder);
+  }
+
+  /** A read begins in the first turn of any of its subjects. */
+  #ask(read: TailRead, subject: string): void {
+    if (read.holder !== undefined || read.askers.has(subject)) return;
+    read.askers.add(subject);
+    const turn = this.#slots.acquire(subject);
+    if (turn === undefined) this.#begin(read, subject);
+    else void turn.then(() => this.#begin(read, subject));
+  }
+
+  #begin(read: TailRead, subject: string): void {
+    if (read.holder === undefined && read.waiting.size > 0) {
+      read.holder = subject;
+      void this.#perform(read);
+      return;
+    }
+    if (read.holder === undefined && this.#byOffset.get(read.offset) === read) {
+      this.#byOffset.delete(read.offset);
+    }
+    this.#slots.release(subject);
+  }
+
+  async #perform(read: TailRead): Promise<void> {
+    read.erasures = this.#log.erasures;
+    try {
+      const batches = await this.#log.read(read.offset, limits.readChunkBytes);
+      read.run = await this.#runOf(batches, read.offset, read.holder);
+    } catch (error) {
+      read.error = error;
+    }
+    // A later reader at the same offset starts a new read.
+    this.#byOffset.delete(read.offset);
+    if (read.waiting.size === 0) {
+      this.#slots.release(read.holder);
+      return;
+    }
+    for (const reader of read.waiting) reader.onRead();
+  }
+}

@@ -1,0 +1,347 @@
+import { batchEndOffset, offsetOutOfRange } from "#base";
+import type { ProglogError } from "#base";
+import { isOutdated } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
+import { failureOf } from "../failures.ts";
+import * as limits from "../limits.ts";
+import { Linked } from "../linked-list.ts";
+import { asPlainRun } from "./inflate.ts";
+import type { LargeBatches } from "./large-batches.ts";
+import { LargeRead } from "./large-read.ts";
+import type { Step } from "./large-read.ts";
+import { BatchPage, firstOffset, RecordPage, trimBatches } from "./page.ts";
+import type { Page, PageCache, Run, TailFormat } from "./page.ts";
+import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
+
+/** An entry in the queues of `Tails`, which calls `turn`. */
+export abstract class TailEntry extends Linked {
+  readonly subject: string;
+
+  constructor(subject: string) {
+    super();
+    this.subject = subject;
+  }
+
+  abstract turn(): void;
+  /** The server closes. */
+  abstract fail(error: ProglogError): void;
+}
+
+/** `PartitionTails` as its entries see it. Each call moves the entry to another queue. */
+export interface TailHost {
+  readonly log: PartitionReader;
+  readonly reads: Readonly<Record<ReadKind, TailReads>>;
+  readonly large: LargeBatches;
+  /** The entry has everything that can be read. */
+  wait(entry: TailEntry): void;
+  /** The entry has work to do. */
+  ready(entry: TailEntry): void;
+  /** The entry's sink is full, or it waits for a read. */
+  hold(entry: TailEntry): void;
+  /** The entry is closed. */
+  forget(entry: TailEntry): void;
+  turnIsOver(): boolean;
+  countRead(records: number): void;
+  /** Whether other streams use the same format, and will need the same chunks. */
+  shares(format: TailFormat): boolean;
+}
+
+/** The destination of a stream's chunks: a gRPC call or an HTTP response. */
+export interface TailSink {
+  /**
+   * Called before each chunk, if it exists. If it returns false, there is no memory for an answer
+   * yet, and the sink calls `TailStream.resume()` later.
+   */
+  hasRoom?(): boolean;
+  /** Called instead of `write` if there is no chunk after all. */
+  releaseRoom?(): void;
+  /**
+   * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
+   * false, the sink is full, and gets nothing more before it calls `TailStream.resume()`.
+   * `isPartial`: the next chunk continues the same record; only for formats with `encodeInPieces`.
+   */
+  write(chunk: Buffer, isPartial?: boolean): boolean;
+  /** The stream has passed offsets without a record, up to `nextOffset`. Returns like `write`. */
+  skipped?(nextOffset: number): boolean;
+  /** The requested number of records or bytes has been written. */
+  end(): void;
+  /** The stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
+  fail(error: ProglogError): void;
+}
+
+export interface TailOptions {
+  /** The subject in whose share and turns the stream is. Default: a client without a name. */
+  readonly subject?: string | undefined;
+  readonly format: TailFormat;
+  /** The first offset. If it cannot be read yet, the stream waits for it. */
+  readonly offset: number;
+  /**
+   * 0: no limit. For batches, this is a number of offsets, which includes those without a record.
+   */
+  readonly maxRecords?: number;
+  /** Ends the stream before this offset. Default: no end. */
+  readonly endOffset?: number | undefined;
+  /** The maximum number of encoded bytes; 0: no limit. */
+  readonly maxBytes?: number;
+  /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
+  readonly isOneRead?: boolean;
+}
+
+/**
+ * One stream that follows the log: it sends the committed records from its offset on, then waits
+ * for new ones. Between its turns it is in exactly one list of `Tails`: waiting (for a commit),
+ * ready, or held (by a full sink or a read).
+ */
+export class TailStream extends TailEntry implements TailReader {
+  readonly format: TailFormat;
+  readonly #tails: TailHost;
+  readonly #sink: TailSink;
+  readonly #cache: PageCache;
+  #offset: number;
+  #endOffset: number;
+  readonly #isOneRead: boolean;
+  #recordsLeft: number;
+  #bytesLeft: number;
+  /** In this turn. */
+  #sentRecords = 0;
+  #pageKey = -1;
+  #read: TailRead | undefined;
+  #large: LargeRead<Buffer> | undefined;
+  #ended = false;
+
+  constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
+    super(options.subject ?? "");
+    this.#tails = tails;
+    this.#cache = cache;
+    this.#sink = sink;
+    this.format = options.format;
+    this.#offset = options.offset;
+    this.#endOffset = options.endOffset ?? Infinity;
+    this.#isOneRead = options.isOneRead ?? false;
+    this.#recordsLeft = options.maxRecords || Infinity;
+    this.#bytesLeft = options.maxBytes || Infinity;
+  }
+
+  /** The offset of the next chunk. */
+  get offset(): number {
+    return this.#offset;
+  }
+
+  /** The sink has room again. */
+  resume(): void {
+    if (!this.#ended && this.#read === undefined) this.#tails.ready(this);
+  }
+
+  /** The reader is closed. The sink is not called any more. */
+  close(): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#dropRead();
+    this.#large?.close();
+    this.#tails.forget(this);
+  }
+
+  override fail(error: ProglogError): void {
+    if (this.#ended) return;
+    this.close();
+    this.#sink.fail(error);
+  }
+
+  onRead(): void {
+    this.#tails.ready(this);
+  }
+
+  override turn(): void {
+    try {
+      this.#serve();
+    } catch (caught) {
+      this.fail(failureOf(caught));
+    }
+    if (this.#sentRecords > 0) this.#tails.countRead(this.#sentRecords);
+    this.#sentRecords = 0;
+  }
+
+  #serve(): void {
+    const { log } = this.#tails;
+    const shared = this.#tails.shares(this.format);
+    let bytes = limits.tailServingBytesMax;
+    let page: Page | undefined;
+    try {
+      while (bytes > 0 && !this.#tails.turnIsOver()) {
+        if (this.#offset >= log.stableOffset) {
+          this.#tails.wait(this);
+          return;
+        }
+        if (this.#sink.hasRoom?.() === false) {
+          this.#tails.hold(this);
+          return;
+        }
+        if (this.#large === undefined && (page === undefined || this.#offset >= page.endOffset)) {
+          if (page !== undefined) this.#keep(page);
+          page = this.#findPage();
+        }
+        const step = page === undefined ? this.#largeStep() : stepIn(page, this.#offset, shared);
+        if (step === undefined) {
+          this.#tails.hold(this);
+          return;
+        }
+        const { chunk, nextOffset, isPartial } = step;
+        const isBeyondEnd = nextOffset > this.#endOffset && this.format.kind === "records";
+        if (chunk === undefined || isBeyondEnd) {
+          // The rest of the page, or of the stream, has only offsets without a record.
+          if (!this.#skipTo(Math.min(nextOffset, this.#endOffset))) return;
+          continue;
+        }
+        bytes -= chunk.length;
+        if (!this.#deliver(chunk, nextOffset, isPartial)) return;
+      }
+    } finally {
+      // The cache ends with its last stream.
+      if (page !== undefined && (shared || !this.#ended)) this.#keep(page);
+    }
+    this.#tails.ready(this);
+  }
+
+  /** Undefined if the stream has to wait. */
+  #largeStep(): Step<Buffer> | undefined {
+    const large = this.#large;
+    const step = large?.next(this.#offset);
+    if (large !== undefined && (large.isReplaced || step?.nextOffset === large.endOffset)) {
+      large.close();
+      this.#large = undefined;
+    }
+    return step;
+  }
+
+  /** Returns false if the stream has to pause or has ended. */
+  #deliver(chunk: Buffer, nextOffset: number, isPartial: boolean): boolean {
+    const records = this.format.kind === "batches" ? nextOffset - this.#offset : Number(!isPartial);
+    this.#recordsLeft -= records;
+    this.#sentRecords += records;
+    this.#bytesLeft -= chunk.length;
+    this.#offset = nextOffset;
+    const room = this.#sink.write(chunk, isPartial);
+    if (this.#ended || (!isPartial && this.#endIfDone())) return false;
+    if (!room) this.#tails.hold(this);
+    return room;
+  }
+
+  /** Returns like `#deliver`. */
+  #skipTo(nextOffset: number): boolean {
+    this.#offset = nextOffset;
+    this.#sink.releaseRoom?.();
+    const room = this.#sink.skipped?.(nextOffset) ?? true;
+    if (this.#ended || this.#endIfDone()) return false;
+    if (!room) this.#tails.hold(this);
+    return room;
+  }
+
+  #endIfDone(): boolean {
+    const isDone =
+      this.#recordsLeft <= 0 || this.#bytesLeft <= 0 || this.#offset >= this.#endOffset;
+    if (!isDone) return false;
+    this.close();
+    this.#sink.end();
+    return true;
+  }
+
+  /** The page with the next offset; undefined if it must be read first, or is in a large batch. */
+  #findPage(): Page | undefined {
+    const { log } = this.#tails;
+    const offset = this.#offset;
+    if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
+    const read = this.#takeRead();
+    if (read?.isLarge === true && this.format.kind === "records") {
+      const endOffset = batchEndOffset(read.batches[0] as Uint8Array);
+      this.#large = new LargeRead(
+        this.#tails,
+        endOffset,
+        this.format,
+        () => this.resume(),
+        this.subject,
+      );
+      this.#hasReadTo(endOffset);
+      return undefined;
+    }
+    if (read?.isCut === true) return this.#enter(this.#pageOf(read));
+    const { kind } = this.format;
+    const isFirst = this.#pageKey < 0;
+    // The client may have the earlier records from a server on the other side of a switch.
+    let needsCut = kind === "batches" && isFirst && log.isCompacted === true;
+    const known = needsCut || read !== undefined ? undefined : this.#knownPage();
+    if (known !== undefined) return this.#enter(known);
+    const run = needsCut ? undefined : (read ?? this.#runInMemory());
+    needsCut ||= kind === "batches" && !isFirst && run !== undefined && firstOffset(run) < offset;
+    if (run !== undefined && !needsCut) return this.#enter(this.#pageOf(run));
+    this.#read = this.#tails.reads[needsCut ? "cut" : kind].start(offset, this);
+    return undefined;
+  }
+
+  /** A page of batches is one chunk, so it must begin at the offset. */
+  #knownPage(): Page | undefined {
+    const offset = this.#offset;
+    if (this.#trims) return undefined;
+    const same =
+      this.format.kind === "records" ? this.#cache.find(this.#pageKey, offset) : undefined;
+    return same ?? this.#cache.find(offset, offset);
+  }
+
+  /** With a limit, batches are cut to the remaining records, so their page cannot be shared. */
+  get #trims(): boolean {
+    const ends = this.#recordsLeft < Infinity || this.#bytesLeft < Infinity;
+    return ends && this.format.kind === "batches";
+  }
+
+  #enter(page: Page): Page {
+    this.#pageKey = page.startOffset;
+    this.#hasReadTo(page.endOffset);
+    return page;
+  }
+
+  #hasReadTo(endOffset: number): void {
+    if (this.#isOneRead) this.#endOffset = Math.min(this.#endOffset, endOffset);
+  }
+
+  #runInMemory(): Run | undefined {
+    const batches = this.#tails.log.readCached(this.#offset, limits.readChunkBytes);
+    if (batches === undefined || batches.length === 0) return undefined;
+    return this.format.kind === "batches" ? { batches, inflated: undefined } : asPlainRun(batches);
+  }
+
+  #pageOf(run: Run): Page {
+    const offset = this.#offset;
+    if (this.format.kind === "records") {
+      return this.#cache.find(firstOffset(run), offset) ?? new RecordPage(this.format, run);
+    }
+    const batches = trimBatches(run.batches, offset, this.#recordsLeft, this.#bytesLeft);
+    return new BatchPage(batches, offset, this.#tails.log);
+  }
+
+  /**
+   * Pages of records are used again by the same stream. Pages of batches are useful only to other
+   * streams.
+   */
+  #keep(page: Page): void {
+    const shared = this.#tails.shares(this.format) && !this.#trims;
+    if (this.format.kind === "records" || shared) this.#cache.keep(page);
+  }
+
+  #takeRead(): Run | undefined {
+    const read = this.#read;
+    if (read === undefined) return undefined;
+    this.#dropRead();
+    const { run, erasures } = read;
+    if (run === undefined) throw failureOf(read.error);
+    return isOutdated(this.#tails.log, erasures, run.batches) ? undefined : run;
+  }
+
+  #dropRead(): void {
+    if (this.#read === undefined) return;
+    this.#read.reads.release(this.#read, this);
+    this.#read = undefined;
+  }
+}
+
+function stepIn(page: Page, offset: number, keep: boolean): Step<Buffer> {
+  return { chunk: page.chunkAt(offset, keep), nextOffset: page.after(offset), isPartial: false };
+}

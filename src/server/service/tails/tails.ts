@@ -1,0 +1,403 @@
+import {
+  limitError,
+  ProglogError,
+  Quota,
+  reported,
+  reportLimit,
+  Semaphore,
+  silentObserver,
+  systemClock,
+} from "#base";
+import type { Clock, Observer } from "#base";
+import * as limits from "../limits.ts";
+import { LinkedList, LinkedTurns } from "../linked-list.ts";
+import { processMeter } from "../memory/meter.ts";
+import { SearchTurns } from "../search/search-turns.ts";
+import type { PartitionReader, Topics } from "../topics.ts";
+import { cutRun } from "./cut.ts";
+import { inflateRun } from "./inflate.ts";
+import { LargeBatches } from "./large-batches.ts";
+import { KeptPages, PageCache } from "./page.ts";
+import type { TailFormat } from "./page.ts";
+import { TailReads } from "./reads.ts";
+import type { ReadKind } from "./reads.ts";
+import { TailEntry, TailStream } from "./stream.ts";
+import type { TailHost, TailOptions, TailSink } from "./stream.ts";
+
+/**
+ * All streams and calls that wait for the end of a partition, for every protocol. A commit moves them
+ * to a queue. They are served for at most `limits.tailTurnMs` in one turn of the event loop, after
+ * its input and output, so that ten thousand readers of one record do not delay other calls. A
+ * record is encoded once for all readers with the same format, and read once for all readers at the
+ * same offset.
+ *
+ * All partitions share the turns of the event loop, the memory for pages and large batches, and the
+ * number of reads from the disk. Subjects take turns in these, and each has a share of the entries.
+ */
+export class Tails {
+  readonly topics: Topics;
+  /** Limits the reads of calls that request a single record. */
+  readonly recordReads: Semaphore = new Semaphore(limits.recordReadsMax);
+  readonly reads: Semaphore = new Semaphore(limits.tailReadsMax);
+  readonly pages: KeptPages = new KeptPages();
+  readonly large: LargeBatches;
+  readonly searches: SearchTurns = new SearchTurns();
+  readonly clock: Clock;
+  /** The partitions with readers. */
+  readonly active: Set<PartitionTails> = new Set<PartitionTails>();
+  /** Counts the records that readers get. */
+  onRead: (records: number) => void = () => undefined;
+  /** Hears of reads that a limit refuses. */
+  observer: Observer = silentObserver;
+  readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
+  readonly #runSoon: (task: () => void) => void;
+  readonly #ready = new LinkedTurns<TailEntry>();
+  readonly #entries = new Quota(limits.tailWaitersMax);
+  readonly #wholeTopics = new Quota(limits.wholeTopicWaitersMax);
+  #scheduled = false;
+  #turnEndsAt = 0;
+  #closed: ProglogError | undefined;
+
+  /** `schedule` runs a task after the input and output of this turn of the event loop. */
+  constructor(
+    topics: Topics,
+    clock: Clock = systemClock,
+    schedule: (task: () => void) => void = (task) => void setImmediate(task),
+  ) {
+    this.topics = topics;
+    this.clock = clock;
+    this.large = new LargeBatches(clock, processMeter(), (subject) =>
+      reportLimit(this.observer, "read_memory", subject),
+    );
+    this.#runSoon = schedule;
+  }
+
+  /** The readers of a partition. */
+  of(log: PartitionReader): PartitionTails {
+    let tails = this.#partitions.get(log);
+    if (tails === undefined) {
+      tails = new PartitionTails(this, log);
+      this.#partitions.set(log, tails);
+    }
+    return tails;
+  }
+
+  /** The number of streams and calls that are served. */
+  get count(): number {
+    return this.#entries.total;
+  }
+
+  /** Ends all entries that wait for new records with this error. New ones are still accepted. */
+  dismiss(error: ProglogError): void {
+    for (const partition of [...this.active]) partition.endWaiting(error);
+  }
+
+  /** Ends all entries with this error, and rejects new ones with it. */
+  close(error: ProglogError): void {
+    if (this.#closed !== undefined) return;
+    this.#closed = error;
+    for (const partition of [...this.active]) partition.end(error);
+    endAll(this.#ready, error);
+  }
+
+  /** Counts places in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
+  takeShare(places: number, subject = ""): void {
+    this.#take(this.#wholeTopics, subject, places, "read whole topics");
+  }
+
+  releaseShare(places: number, subject = ""): void {
+    this.#wholeTopics.add(subject, -places);
+  }
+
+  // For `PartitionTails` and `TopicStream`.
+
+  /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
+  admit(subject = ""): void {
+    if (this.#closed !== undefined) throw this.#closed;
+    this.#take(this.#entries, subject, 1, "follow the log");
+  }
+
+  /** Like `admit`, for a place that the subject has left just now. Others may have made its share smaller. */
+  readmit(subject: string): void {
+    if (this.#closed !== undefined) throw this.#closed;
+    this.#entries.add(subject, 1);
+  }
+
+  leave(subject = ""): void {
+    this.#entries.add(subject, -1);
+  }
+
+  ready(entry: TailEntry): void {
+    this.#ready.of(entry.subject).push(entry);
+    this.#schedule();
+  }
+
+  readyAll(subject: string, entries: LinkedList<TailEntry>): void {
+    if (entries.empty) return;
+    this.#ready.of(subject).takeAll(entries);
+    this.#schedule();
+  }
+
+  #take(quota: Quota, subject: string, places: number, what: string): void {
+    if (!quota.admits(subject, places)) {
+      const message = `too many streams ${what}: retry later or on another server`;
+      throw reported(this.observer, limitError("waiting_reads", message), subject);
+    }
+    quota.add(subject, places);
+  }
+
+  turnIsOver(): boolean {
+    return this.clock.monotonic() >= this.#turnEndsAt;
+  }
+
+  #schedule(): void {
+    if (this.#scheduled || this.#ready.peek() === undefined) return;
+    this.#scheduled = true;
+    this.#runSoon(() => {
+      this.#scheduled = false;
+      this.#run();
+    });
+  }
+
+  #run(): void {
+    this.#turnEndsAt = this.clock.monotonic() + limits.tailTurnMs;
+    do {
+      const entry = this.#ready.shift();
+      if (entry === undefined) return;
+      entry.turn();
+    } while (!this.turnIsOver());
+    this.#schedule();
+  }
+}
+
+/** The streams and calls that wait for the end of one partition. */
+export class PartitionTails implements TailHost {
+  /** The readers of all partitions. */
+  readonly all: Tails;
+  readonly log: PartitionReader;
+  readonly reads: Readonly<Record<ReadKind, TailReads>>;
+  /** By subject, so that a commit moves all entries of each in one step. */
+  readonly #waiting = new Map<string, LinkedList<TailEntry>>();
+  readonly #held = new LinkedList<TailEntry>();
+  readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
+  /** The streams and calls of this partition. */
+  #count = 0;
+  /** Ends the subscription to commits. */
+  #unsubscribe: (() => void) | undefined;
+
+  constructor(all: Tails, log: PartitionReader) {
+    this.all = all;
+    this.log = log;
+    this.reads = {
+      records: new TailReads(log, this.all.reads, (batches, _offset, subject) =>
+        inflateRun(batches, subject),
+      ),
+      batches: new TailReads(log, this.all.reads, (batches) => ({
+        batches,
+        inflated: undefined,
+      })),
+      cut: new TailReads(log, this.all.reads, cutRun),
+    };
+  }
+
+  countRead(records: number): void {
+    this.all.onRead(records);
+  }
+
+  get large(): LargeBatches {
+    return this.all.large;
+  }
+
+  /**
+   * Writes the log from `options.offset` on to the sink, until the stream is closed, reaches its
+   * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `Tails.close`
+   * the error that was passed to it. `hadPlace`: see `Tails.readmit`.
+   */
+  follow(sink: TailSink, options: TailOptions, hadPlace = false): TailStream {
+    this.#admit(options.subject ?? "", hadPlace);
+    let format = this.#formats.get(options.format);
+    if (format === undefined) {
+      format = { cache: new PageCache(this.all.pages, () => this.log.erasures), streams: 0 };
+      this.#formats.set(options.format, format);
+    }
+    format.streams += 1;
+    const stream = new TailStream(this, format.cache, sink, options);
+    this.ready(stream);
+    return stream;
+  }
+
+  /** Resolves when this server has `offset`; with `stableOffset`, when it can also be read. */
+  async waitFor(
+    offset: number,
+    signal?: AbortSignal,
+    subject = "",
+    end: End = "highWatermark",
+  ): Promise<void> {
+    if (offset < this.log[end]) return;
+    signal?.throwIfAborted();
+    this.#admit(subject);
+    await new Promise<void>((resolve, reject) => {
+      this.wait(new OffsetWaiter(this, { offset, end, subject, signal, resolve, reject }));
+    });
+  }
+
+  /**
+   * Tells the listener of each change of the partition or its topic, until the result is closed. It
+   * counts as a waiting stream, and throws like `follow`.
+   */
+  watch(listener: ChangeListener): ChangeWatch {
+    this.#admit(listener.subject);
+    const watch = new ChangeWatch(this, listener);
+    this.wait(watch);
+    return watch;
+  }
+
+  /** Ends the entries that wait for new records with this error. */
+  endWaiting(error: ProglogError): void {
+    for (const list of [...this.#waiting.values()]) endAll(list, error);
+  }
+
+  /** Ends the entries that are not ready with this error. */
+  end(error: ProglogError): void {
+    for (const list of [...this.#waiting.values(), this.#held]) endAll(list, error);
+  }
+
+  // The methods of `TailHost`, for the entries.
+
+  wait(entry: TailEntry): void {
+    let list = this.#waiting.get(entry.subject);
+    if (list === undefined) this.#waiting.set(entry.subject, (list = new LinkedList()));
+    list.push(entry);
+  }
+
+  ready(entry: TailEntry): void {
+    this.all.ready(entry);
+  }
+
+  hold(entry: TailEntry): void {
+    this.#held.push(entry);
+  }
+
+  forget(entry: TailEntry): void {
+    entry.unlink();
+    if (this.#waiting.get(entry.subject)?.empty === true) this.#waiting.delete(entry.subject);
+    this.all.leave(entry.subject);
+    this.#count -= 1;
+    if (this.#count === 0) {
+      this.#unsubscribe?.();
+      this.all.active.delete(this);
+    }
+    if (!(entry instanceof TailStream)) return;
+    const format = this.#formats.get(entry.format);
+    if (format === undefined || --format.streams > 0) return;
+    format.cache.clear();
+    this.#formats.delete(entry.format);
+  }
+
+  turnIsOver(): boolean {
+    return this.all.turnIsOver();
+  }
+
+  shares(format: TailFormat): boolean {
+    return (this.#formats.get(format)?.streams ?? 0) > 1;
+  }
+
+  #admit(subject: string, hadPlace = false): void {
+    if (hadPlace) this.all.readmit(subject);
+    else this.all.admit(subject);
+    this.#count += 1;
+    if (this.#count > 1) return;
+    this.all.active.add(this);
+    this.#unsubscribe = this.log.onCommit(() => {
+      for (const [subject, list] of this.#waiting) this.all.readyAll(subject, list);
+    });
+  }
+}
+
+function endAll(list: Pick<LinkedList<TailEntry>, "shift">, error: ProglogError): void {
+  for (let entry = list.shift(); entry !== undefined; entry = list.shift()) entry.fail(error);
+}
+
+export interface ChangeListener {
+  readonly subject: string;
+  /** Must not throw. */
+  onChange(partition: number): void;
+  /** The watch has ended. */
+  fail(error: ProglogError): void;
+}
+
+export class ChangeWatch extends TailEntry {
+  readonly #tails: PartitionTails;
+  readonly #listener: ChangeListener;
+  #isClosed = false;
+
+  constructor(tails: PartitionTails, listener: ChangeListener) {
+    super(listener.subject);
+    this.#tails = tails;
+    this.#listener = listener;
+  }
+
+  override turn(): void {
+    this.#tails.wait(this);
+    this.#listener.onChange(this.#tails.log.partition);
+  }
+
+  override fail(error: ProglogError): void {
+    this.close();
+    this.#listener.fail(error);
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#tails.forget(this);
+  }
+}
+
+type End = "highWatermark" | "stableOffset";
+
+interface OffsetWait {
+  readonly offset: number;
+  readonly end: End;
+  readonly subject: string;
+  readonly signal: AbortSignal | undefined;
+  readonly resolve: () => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+class OffsetWaiter extends TailEntry {
+  readonly #tails: PartitionTails;
+  readonly #wait: OffsetWait;
+  readonly #onAbort = (): void => this.fail(ProglogError.from(this.#wait.signal?.reason));
+
+  constructor(tails: PartitionTails, wait: OffsetWait) {
+    super(wait.subject);
+    this.#tails = tails;
+    this.#wait = wait;
+    wait.signal?.addEventListener("abort", this.#onAbort);
+  }
+
+  override turn(): void {
+    try {
+      if (this.#wait.offset >= this.#tails.log[this.#wait.end]) {
+        this.#tails.wait(this);
+        return;
+      }
+    } catch (deleted) {
+      this.fail(ProglogError.from(deleted));
+      return;
+    }
+    this.#end();
+    this.#wait.resolve();
+  }
+
+  override fail(error: ProglogError): void {
+    this.#end();
+    this.#wait.reject(error);
+  }
+
+  #end(): void {
+    this.#wait.signal?.removeEventListener("abort", this.#onAbort);
+    this.#tails.forget(this);
+  }
+}

@@ -1,0 +1,110 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import type { PartitionReader, Topics } from "../topics.ts";
+import { partitionCountFor } from "../whole-topic.ts";
+import type { RecordFormat } from "./page.ts";
+import { Tails } from "./tails.ts";
+import { TopicStream } from "./topic-stream.ts";
+
+const FORMAT: RecordFormat = { kind: "records", encode: () => Buffer.from("x") };
+const COUNT = 4 * limits.tailReadsMax;
+
+async function settle(): Promise<void> {
+  for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+}
+
+/** A stream of partitions with one record each, which is not in memory. Its sink is always full. */
+async function slowStream() {
+  const log = new MemoryCommitLog();
+  await log.append({ value: Buffer.from("x") });
+  const seen = { reads: 0, written: 0, heldBytes: 0, error: "" };
+  const partitions = Array.from({ length: COUNT }, (_, partition): PartitionReader => ({
+    ...log.reader,
+    partition,
+    readCached: () => undefined,
+    read: (offset, bytes) => {
+      seen.reads += 1;
+      return log.reader.read(offset, bytes);
+    },
+  }));
+  const tails = new Tails(log);
+  const sink = {
+    write: () => (seen.written += 1) < 0,
+    end: () => undefined,
+    fail: ({ code }: ProglogError) => (seen.error = code),
+    onPartitions: (_: number, bytes: number) => (seen.heldBytes += bytes),
+  };
+  const options = {
+    partitions,
+    offsets: [],
+    endOffsets: undefined,
+    maxRecords: 0,
+    formatOf: () => FORMAT,
+  };
+  const stream = new TopicStream(tails, sink, options);
+  await settle();
+  return { tails, stream, seen, log, sink, options };
+}
+
+test("a full sink stops the reads of all partitions, each of which is counted", async () => {
+  const { tails, stream, seen } = await slowStream();
+  assert.deepEqual([seen.reads, seen.written], [1, 1]);
+  assert.ok(tails.count >= COUNT && seen.heldBytes >= COUNT * 1024);
+  stream.resume();
+  await settle();
+  assert.deepEqual([seen.reads, seen.written, stream.position.slice(0, 3)], [2, 2, [1, 1, 0]]);
+  stream.close();
+  assert.deepEqual([tails.count, tails.active.size], [0, 0]);
+});
+
+test("a server without a leader ends the stream, and nothing stays counted", async () => {
+  const { tails, seen } = await slowStream();
+  tails.dismiss(new ProglogError("NOT_LEADER", "there is no leader"));
+  assert.deepEqual([seen.error, tails.count], ["NOT_LEADER", 0]);
+});
+
+test("a running stream continues when all places are taken", async () => {
+  const { tails, stream: first, seen, log, sink, options } = await slowStream();
+  first.close();
+  const offsets = options.partitions.map(() => 1);
+  const partitions = options.partitions.map((each): PartitionReader =>
+    Object.defineProperty({ ...each }, "stableOffset", { get: () => log.reader.stableOffset }),
+  );
+  const stream = new TopicStream(tails, sink, { ...options, partitions, offsets });
+  while (tails.count < limits.tailWaitersMax) tails.admit();
+  await log.append({ value: Buffer.from("y") });
+  await settle();
+  stream.resume();
+  await settle();
+  assert.deepEqual([seen.error, stream.position.slice(0, 3)], ["", [2, 2, 1]]);
+  stream.close();
+  assert.equal(tails.count, limits.tailWaitersMax - COUNT - 1);
+});
+
+test("streams of whole topics take only their share of the places", async () => {
+  const { tails, stream, sink, options } = await slowStream();
+  tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
+  assert.throws(() => new TopicStream(tails, sink, options), /read whole topics/);
+  assert.equal(tails.count, COUNT + 1);
+  stream.close();
+  stream.close();
+  tails.takeShare(2 * COUNT + 1);
+  assert.throws(() => tails.takeShare(1), { code: "RESOURCE_EXHAUSTED" });
+});
+
+test("a follower of an older leader catches up before it chooses partitions", async () => {
+  for (const known of [undefined, { partitionCount: 1 }]) {
+    let topic = known;
+    const follower = {
+      isLeading: false,
+      readBarrier: () => Promise.resolve().then(() => (topic = { partitionCount: 8 })),
+      named: () => topic,
+      partition: () => ({}),
+    } as unknown as Topics;
+    const to = { topic: "orders", partition: 0, create: true };
+    assert.equal(await partitionCountFor(follower, to, new AbortController().signal), 8);
+  }
+});

@@ -1,0 +1,246 @@
+import { assert } from "#base";
+import type { ProglogError } from "#base";
+import { failureOf } from "../failures.ts";
+import type { PartitionReader } from "../topics.ts";
+import { inPartition, partitionsFrom } from "../whole-topic.ts";
+import type { RecordFormat } from "./page.ts";
+import type { TailOptions, TailSink, TailStream } from "./stream.ts";
+import type { ChangeListener, ChangeWatch, Tails } from "./tails.ts";
+
+/** The objects for one partition of a stream, with those that its first reader creates. An estimate. */
+const PARTITION_BYTES = 2 * 1024;
+
+export interface TopicSink extends TailSink {
+  /**
+   * The stream has `count` partitions now, and holds `moreBytes` more memory until it ends. If this
+   * throws, the stream fails with the error.
+   */
+  onPartitions(count: number, moreBytes: number): void;
+}
+
+export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
+  /** All partitions of a topic, in their order. */
+  readonly partitions: readonly PartitionReader[];
+  /** The first offset of each. */
+  readonly offsets: readonly number[];
+  /**
+   * The offset of each before which the stream ends; some must be above their first offsets. Without
+   * them, it waits for new records, also in partitions that are added.
+   */
+  readonly endOffsets: readonly number[] | undefined;
+  /** Over all partitions; 0: no limit. */
+  readonly maxRecords: number;
+  readonly formatOf: (partition: PartitionReader) => RecordFormat;
+}
+
+/** A partition of the stream. */
+interface Source {
+  readonly log: PartitionReader;
+  readonly endOffset: number;
+  readonly watch: ChangeWatch | undefined;
+}
+
+/**
+ * Writes all partitions of a topic to one sink. Partitions with records take turns, and a turn is one
+ * read of the log. So the stream holds one page, read or large batch at a time, as the stream of a
+ * partition does, and a client that stops reading holds none of the places for reads.
+ */
+export class TopicStream implements ChangeListener {
+  readonly subject: string;
+  readonly #tails: Tails;
+  readonly #sink: TopicSink;
+  readonly #endOffsets: readonly number[] | undefined;
+  readonly #formatOf: TopicStreamOptions["formatOf"];
+  readonly #sources: Source[] = [];
+  readonly #offsets: number[] = [];
+  /** The partitions that have records, in the order of their turns. */
+  readonly #queue = new Set<number>();
+  /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
+  #unfinishedCount = 0;
+  #turn: { readonly partition: number; readonly stream: TailStream } | undefined;
+  #recordsLeft: number;
+  /** The turns that are left in this round, and the part of the limit that each of them gets. */
+  #roundTurns = 0;
+  #roundRecords = 0;
+  /** The places in the share of whole topics: one for the turns, and one for each watch. */
+  #sharePlaces = 0;
+  /** Between turns, the stream keeps their place, so that it continues on a full server. */
+  #keepsPlace = false;
+  #isFull = false;
+  #ended = false;
+
+  /** Nothing is written before the next turn of the event loop. Throws like `PartitionTails.follow`. */
+  constructor(tails: Tails, sink: TopicSink, options: TopicStreamOptions) {
+    this.subject = options.subject ?? "";
+    this.#tails = tails;
+    this.#sink = sink;
+    this.#endOffsets = options.endOffsets;
+    this.#formatOf = options.formatOf;
+    this.#recordsLeft = options.maxRecords || Infinity;
+    try {
+      this.#takeShare(1);
+      tails.admit(this.subject);
+      this.#keepsPlace = true;
+      this.#add(options.partitions, options.offsets);
+      // The topic may have grown since the caller looked.
+      if (this.#follows) this.#addNew();
+      assert(this.#unfinishedCount > 0, "a stream that ends has records");
+      this.#next();
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+  }
+
+  /** The next offset of each partition. During `write`, it is behind the record that is written. */
+  get position(): readonly number[] {
+    return this.#offsets;
+  }
+
+  get #follows(): boolean {
+    return this.#endOffsets === undefined;
+  }
+
+  /** The sink has room again. */
+  resume(): void {
+    this.#isFull = false;
+    this.#turn?.stream.resume();
+  }
+
+  /** The reader is closed. The sink is not called any more. */
+  close(): void {
+    this.#ended = true;
+    this.#turn?.stream.close();
+    for (const { watch } of this.#sources) watch?.close();
+    this.#releasePlace();
+    this.#tails.releaseShare(this.#sharePlaces, this.subject);
+    this.#sharePlaces = 0;
+  }
+
+  fail(error: ProglogError): void {
+    if (this.#ended) return;
+    this.close();
+    this.#sink.fail(error);
+  }
+
+  onChange(partition: number): void {
+    try {
+      if (this.#follows) this.#addNew();
+      if (partition !== this.#turn?.partition) this.#enqueue(partition);
+      this.#next();
+    } catch (caught) {
+      this.fail(failureOf(caught));
+    }
+  }
+
+  #takeShare(places: number): void {
+    this.#tails.takeShare(places, this.subject);
+    this.#sharePlaces += places;
+  }
+
+  #keepPlace(): void {
+    this.#tails.readmit(this.subject);
+    this.#keepsPlace = true;
+  }
+
+  #releasePlace(): void {
+    if (this.#keepsPlace) this.#tails.leave(this.subject);
+    this.#keepsPlace = false;
+  }
+
+  #addNew(): void {
+    const { log } = this.#sources[0] as Source;
+    const added = partitionsFrom(this.#tails.topics, log, this.#sources.length);
+    if (added.length > 0) this.#add(added, []);
+  }
+
+  /** Partitions without an offset begin at their start. */
+  #add(partitions: readonly PartitionReader[], offsets: readonly number[]): void {
+    const count = this.#sources.length + partitions.length;
+    if (this.#follows) this.#takeShare(partitions.length);
+    this.#sink.onPartitions(count, partitions.length * PARTITION_BYTES);
+    for (const log of partitions) {
+      const offset = offsets[log.partition] ?? log.lowestOffset;
+      const endOffset = this.#endOffsets?.[log.partition] ?? Infinity;
+      this.#offsets.push(offset);
+      if (offset < endOffset) this.#unfinishedCount += 1;
+      const waits = endOffset > log.stableOffset;
+      if (waits && !this.#follows) this.#takeShare(1);
+      const watch = waits ? this.#tails.of(log).watch(this) : undefined;
+      this.#sources.push({ log, endOffset, watch });
+      this.#enqueue(log.partition);
+    }
+  }
+
+  #enqueue(partition: number): void {
+    const { log, endOffset } = this.#sources[partition] as Source;
+    const offset = this.#offsets[partition] as number;
+    if (offset < Math.min(endOffset, log.stableOffset)) this.#queue.add(partition);
+  }
+
+  #next(): void {
+    if (this.#turn !== undefined) return;
+    const [partition] = this.#queue;
+    if (partition === undefined) return;
+    if (this.#roundTurns === 0) {
+      this.#roundTurns = this.#queue.size;
+      this.#roundRecords = Math.ceil(this.#recordsLeft / this.#roundTurns);
+    }
+    this.#roundTurns -= 1;
+    this.#queue.delete(partition);
+    const { log, endOffset } = this.#sources[partition] as Source;
+    this.#releasePlace();
+    const options = {
+      subject: this.subject,
+      format: this.#formatOf(log),
+      offset: this.#offsets[partition] as number,
+      endOffset,
+      maxRecords: Math.min(this.#roundRecords, this.#recordsLeft),
+      isOneRead: true,
+    };
+    const stream = this.#tails.of(log).follow(this.#turnSink, options, true);
+    this.#turn = { partition, stream };
+  }
+
+  /** Takes over the offset of the current turn, and returns its partition. */
+  #advance(isInRecord: boolean): number {
+    assert(this.#turn !== undefined, "only the stream of the turn calls its sink");
+    const { partition, stream } = this.#turn;
+    this.#offsets[partition] = stream.offset + (isInRecord ? 1 : 0);
+    return partition;
+  }
+
+  #endTurn(): void {
+    const partition = this.#advance(false);
+    this.#turn = undefined;
+    const { endOffset } = this.#sources[partition] as Source;
+    if ((this.#offsets[partition] as number) >= endOffset) this.#unfinishedCount -= 1;
+    try {
+      this.#keepPlace();
+      this.#enqueue(partition);
+      if (this.#recordsLeft > 0 && this.#unfinishedCount > 0) {
+        this.#next();
+        return;
+      }
+    } catch (caught) {
+      this.fail(failureOf(caught));
+      return;
+    }
+    this.close();
+    this.#sink.end();
+  }
+
+  readonly #turnSink: TailSink = {
+    // The sink can be full from the last record of the turn before.
+    hasRoom: () => !this.#isFull && this.#sink.hasRoom?.() !== false,
+    releaseRoom: () => this.#sink.releaseRoom?.(),
+    write: (chunk, isPartial = false) => {
+      this.#advance(isPartial);
+      if (!isPartial) this.#recordsLeft -= 1;
+      this.#isFull = !this.#sink.write(chunk, isPartial);
+      return !this.#isFull;
+    },
+    end: () => this.#endTurn(),
+    fail: (error) => this.fail(inPartition(error, this.#advance(false))),
+  };
+}

@@ -1,0 +1,134 @@
+/** The partition that a request of gRPC or HTTP names. */
+import type { RequestedTarget, RequestedTopic } from "#protocols/api";
+import {
+  checkNotInternal,
+  DEFAULT_TARGET,
+  DEFAULT_TOPIC,
+  isInternalName,
+  missingPartition,
+  ProglogError,
+  topicEpochOf,
+  unknownPartition,
+} from "#base";
+import type { AppendTarget, TopicLookup, TopicPartition } from "#base";
+import type { CallAccess } from "./access/call-access.ts";
+import type { PartitionTails, Tails } from "./tails/tails.ts";
+import type { PartitionReader, Topics } from "./topics.ts";
+
+/** What a call may use; undefined without access control. */
+export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
+
+/**
+ * The partition that a request names; an empty name means `default`. That topic never gets more
+ * partitions, so `UNKNOWN_LOG` for another one is thrown here, without asking the leader.
+ */
+export function partitionIn({
+  log,
+  partition = 0,
+  create,
+  partitionCount,
+}: RequestedTarget): AppendTarget {
+  const topic = log || DEFAULT_TOPIC;
+  if (topic !== DEFAULT_TOPIC) return { topic, partition, create, partitionCount };
+  if (partition !== 0) throw unknownPartition({ topic, partition }, 1);
+  return DEFAULT_TARGET;
+}
+
+/**
+ * The partition for an append. The leader finds out whether the topic exists. Throws
+ * `PERMISSION_DENIED`, `INVALID_ARGUMENT` for an internal topic, and like `partitionIn`.
+ */
+export function targetOf(
+  request: RequestedTarget,
+  access: Access,
+  topics: TopicLookup,
+): AppendTarget {
+  const { log, partition } = request;
+  access?.check(log);
+  checkNotInternal(log, topics);
+  // If a user's topic with a reserved name is deleted meanwhile, the append must not create the server's.
+  return partitionIn(isInternalName(log) ? { log, partition } : request);
+}
+
+/** Throws `UNAVAILABLE` if this server must not answer reads: its log may be empty or far behind. */
+export function checkReadable(topics: Topics): void {
+  const refusal = topics.readRefusal?.();
+  if (refusal !== undefined) throw refusal;
+}
+
+/**
+ * The readers of the partition that a request names. Returns a promise if this server must first
+ * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
+ * with its name. Throws or rejects with `PERMISSION_DENIED`, like `checkReadable`, and with
+ * `UNKNOWN_LOG` also if another topic has the name now.
+ */
+export function tailsOf(
+  tails: Tails,
+  request: RequestedTopic & { readonly linearizable?: boolean | undefined },
+  access: Access,
+  signal: () => AbortSignal,
+): PartitionTails | Promise<PartitionTails> {
+  access?.check(request.log);
+  const of = partitionIn(request);
+  checkReadable(tails.topics);
+  // The topic that this server knows may have been deleted and created again.
+  const known = request.linearizable === true ? undefined : tails.topics.partition(of);
+  const isMeant = known !== undefined && epochFits(known, request);
+  return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
+}
+
+/** A topic without an epoch is never replaced, so it fits every request. */
+function epochFits(
+  { topicId }: PartitionReader,
+  { topicEpoch: asked, topicEpochMin = 0 }: RequestedTopic,
+): boolean {
+  const epoch = topicEpochOf(topicId);
+  return epoch === undefined || (epoch >= topicEpochMin && (asked ?? epoch) === epoch);
+}
+
+/** Whether this server does not have the record yet that a request waits for. */
+export function isBehind(log: PartitionReader, request: Freshness): boolean {
+  return neededEnd(log, request) > log.highWatermark;
+}
+
+/**
+ * Where a read ends that does not follow the log: before the first open transaction, unless the request
+ * needs records behind that, for which it then waits.
+ */
+export function endOfRead(log: PartitionReader, request: Freshness): number {
+  if (request.linearizable === true) return log.highWatermark;
+  return Math.max(log.stableOffset, neededEnd(log, request));
+}
+
+/** What a request must see. */
+export interface Freshness extends RequestedTopic {
+  readonly minOffset: number | undefined;
+  readonly linearizable?: boolean | undefined;
+}
+
+function neededEnd({ topicId }: PartitionReader, { minOffset, topicEpochMin }: Freshness): number {
+  // The offset is that of an earlier topic with this name.
+  if (topicEpochMin !== undefined && topicEpochMin < topicId) return 0;
+  return minOffset === undefined ? 0 : minOffset + 1;
+}
+
+async function findTails(
+  tails: Tails,
+  of: TopicPartition,
+  request: RequestedTopic,
+  signal: () => AbortSignal,
+): Promise<PartitionTails> {
+  await tails.topics.readBarrier(signal());
+  const found = findPartition(tails.topics, of);
+  if (epochFits(found, request)) return tails.of(found);
+  const { topic } = of;
+  const message = `the topic "${topic}" was deleted, and another one has its name now`;
+  throw new ProglogError("UNKNOWN_LOG", message, { details: { topic }, notAppended: true });
+}
+
+/** Throws `UNKNOWN_LOG` if this server does not know the partition. */
+export function findPartition(topics: Topics, of: TopicPartition): PartitionReader {
+  const found = topics.partition(of);
+  if (found !== undefined) return found;
+  throw missingPartition(of, topics.named(of.topic), topics.listed.names);
+}

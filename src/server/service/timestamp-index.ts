@@ -1,0 +1,148 @@
+/**
+ * What searches by time have learned about partitions. A committed record never changes its timestamp,
+ * and no record is inserted before it. So the largest timestamp that a search has seen in a range of
+ * offsets stays an upper bound after retention, compaction and erasure, and nothing must be invalidated.
+ */
+import { firstIndexWhere } from "#base";
+import * as limits from "./limits.ts";
+
+/** The offsets from the end of the previous span on. */
+export interface Span {
+  /** The offset after its last one. */
+  readonly to: number;
+  /** No record in it has a later timestamp. */
+  readonly newestMs: number;
+  /** The cost of reading it. */
+  readonly bytes: number;
+}
+
+/** Consecutive spans of one partition. Later offsets have not been read, and can have any timestamp. */
+export class TimestampIndex {
+  #from = 0;
+  #spans: Span[] = [];
+
+  get spanCount(): number {
+    return this.#spans.length;
+  }
+
+  /** Forgets deleted offsets. */
+  startAt(lowestOffset: number): void {
+    if (lowestOffset === this.#from) return;
+    this.#spans = lowestOffset < this.#from ? [] : this.#spans.slice(this.#placeOf(lowestOffset));
+    this.#from = lowestOffset;
+  }
+
+  /** The first offset from `offset` on that may have this timestamp or a later one. */
+  candidate(offset: number, timestampMs: number): number {
+    let next = offset;
+    for (let at = this.#placeOf(offset); at < this.#spans.length; at++) {
+      const { to, newestMs } = this.#spans[at] as Span;
+      if (newestMs >= timestampMs) break;
+      next = to;
+    }
+    return next;
+  }
+
+  /** No record before the offset `end` has a later timestamp. */
+  newestBefore(end: number): number {
+    let [next, newestMs] = [this.#from, -Infinity];
+    for (const span of this.#spans) {
+      if (next >= end) break;
+      newestMs = Math.max(newestMs, span.newestMs);
+      next = span.to;
+    }
+    return next < end ? Infinity : newestMs;
+  }
+
+  /** Replaces what is known of the offsets from `from` to the end of `read`. */
+  note(from: number, read: Span): void {
+    const spans = this.#spans;
+    if (read.to <= this.#from || from > (spans.at(-1)?.to ?? this.#from)) return;
+    const [first, last] = [this.#placeOf(from), this.#placeOf(read.to)];
+    const [cut, rest] = [spans[first], spans[last]];
+    // The previous span is included, so that the short reads at the end of a partition are joined.
+    const start = Math.max(0, first - 1);
+    const pieces = spans.slice(start, first);
+    if (cut !== undefined && from > (pieces[0]?.to ?? this.#from))
+      pieces.push({ to: from, newestMs: cut.newestMs, bytes: cut.bytes });
+    pieces.push(read);
+    if (rest !== undefined && last === first) {
+      const bytes = Math.max(0, rest.bytes - read.bytes);
+      spans[last] = { to: rest.to, newestMs: rest.newestMs, bytes };
+    }
+    this.#spans = spans.toSpliced(start, last - start, ...joined(pieces, limits.timeSpanBytes));
+    if (this.spanCount > limits.timeSpansPerIndexMax)
+      this.shrinkTo(limits.timeSpansPerIndexMax / 2);
+  }
+
+  /** Joins spans. Answers stay exact, and the next search in a joined span divides it again. */
+  shrinkTo(countMax: number): void {
+    if (this.spanCount <= countMax) return;
+    const totalBytes = this.#spans.reduce((sum, { bytes }) => sum + bytes, 1);
+    // Any two neighbours that stay apart have more bytes than this, which limits their number.
+    this.#spans = joined(this.#spans, (2 * totalBytes) / (countMax - 1));
+  }
+
+  /** The place of the span with an offset, or the number of spans. */
+  #placeOf(offset: number): number {
+    return firstIndexWhere(this.#spans.length, (at) => (this.#spans[at] as Span).to > offset);
+  }
+}
+
+function joined(spans: readonly Span[], bytesMax: number): Span[] {
+  const result: Span[] = [];
+  for (const span of spans) {
+    const last = result.at(-1);
+    if (last === undefined || last.bytes + span.bytes > bytesMax) result.push(span);
+    else {
+      const newestMs = Math.max(last.newestMs, span.newestMs);
+      result[result.length - 1] = { to: span.to, newestMs, bytes: last.bytes + span.bytes };
+    }
+  }
+  // An array that has grown has room for 16 more elements.
+  return result.slice();
+}
+
+/**
+ * Keeps the spans of all indexes below a limit. The largest indexes become coarser, and none is dropped:
+ * a request for more partitions than a cache holds would read all of them each time.
+ */
+export class SpanBudget {
+  readonly #spansMax: number;
+  /** An index lives as long as its partition. */
+  #indexes: WeakRef<TimestampIndex>[] = [];
+  #added = 0;
+
+  constructor(spansMax: number = limits.timeSpansMax) {
+    this.#spansMax = spansMax;
+  }
+
+  open(): TimestampIndex {
+    const index = new TimestampIndex();
+    this.#indexes.push(new WeakRef(index));
+    this.#grow(1);
+    return index;
+  }
+
+  note(index: TimestampIndex, from: number, read: Span): void {
+    const before = index.spanCount;
+    index.note(from, read);
+    this.#grow(Math.max(0, index.spanCount - before));
+  }
+
+  /** One half of the limit is for what a shrink leaves, and the other for the growth until the next. */
+  #grow(count: number): void {
+    const half = this.#spansMax / 2;
+    this.#added += count;
+    if (this.#added < half) return;
+    this.#added = 0;
+    const found = this.#indexes.map((each) => each.deref());
+    this.#indexes = this.#indexes.filter((_, at) => found[at] !== undefined);
+    const counts = found.map((index) => index?.spanCount ?? 0);
+    const totalWith = (countMax: number): number =>
+      counts.reduce((sum, each) => sum + Math.min(each, countMax), 0);
+    let countMax = limits.timeSpansPerIndexMax;
+    while (countMax > 1 && totalWith(countMax) > half) countMax = Math.floor(countMax / 2);
+    for (const index of found) index?.shrinkTo(countMax);
+  }
+}

@@ -1,0 +1,261 @@
+import type { Offsets } from "#protocols/api";
+import { batchBaseOffset, batchEndOffset, withFields } from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  AppendOutcome,
+  CompactionRound,
+  Isolation,
+  ProducerIdentity,
+  ProglogError,
+  ReclaimStatus,
+  RecordInput,
+  RetentionSettings,
+  ServersInfo,
+  TargetedBatch,
+  TopicPartition,
+  TopicState,
+} from "#base";
+
+/**
+ * The topics of the cluster, as every protocol uses them. `default` is one of them, with the id 0 and
+ * one partition. `ClusterLog` implements this; the agent connects them.
+ *
+ * Lookups see what this server knows to be committed, and return undefined for the rest.
+ */
+export interface Topics {
+  named(name: string): TopicState | undefined;
+
+  withId(id: number): TopicState | undefined;
+
+  readonly listed: TopicList;
+
+  /** The same object as long as the topic exists, so that its readers can share their work. */
+  partition(of: TopicPartition): PartitionReader | undefined;
+
+  /**
+   * The records of a partition from an offset up to `to` or the stable offset, without markers and
+   * aborted records. It answers from memory, and so estimates where old transactions are.
+   */
+  countRecords(
+    of: Pick<PartitionReader, "topicId" | "partition">,
+    from: number,
+    to?: number,
+  ): number;
+
+  /**
+   * Appends one record; resolves when it is committed. Rejects with `notAppended` if the record was
+   * rejected before anything was written.
+   */
+  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
+
+  /**
+   * Like `append` for each record, in their order, at little more than the cost of one. The records
+   * must be valid and fit into one batch. Resolves when all of them have an outcome.
+   */
+  appendEach(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendOutcome[]>;
+
+  /**
+   * Appends one RecordBatch (magic 2) and validates it. The log takes ownership of the array and
+   * writes base offset and leader epoch into it, so the caller must not use it again.
+   */
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
+
+  /** The producer belongs to the subject of `origin`; without one, every subject may use it. */
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity>;
+
+  /**
+   * Appends batches to several partitions of topics, all or none. Resolves with their offsets in the
+   * same order. `default` cannot be among them.
+   */
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: Pick<AppendOptions, "origin" | "signal" | "span">,
+  ): Promise<readonly AppendedBatch[]>;
+
+  /**
+   * Resolves when this replica has everything that was committed before the call (ReadIndex,
+   * section 6.4 of the Raft dissertation). The high watermark then includes it.
+   */
+  readBarrier(signal?: AbortSignal): Promise<void>;
+
+  /**
+   * Why clients must not read records, offsets and topics from this server now: it has no cluster, or
+   * is behind. Undefined if they may.
+   */
+  readRefusal?(): ProglogError | undefined;
+
+  servers(): ServersInfo;
+
+  /** Whether this server is the leader, and can decide appends. */
+  readonly isLeading: boolean;
+
+  /** Whether the leader is known, and any leader refuses appends with an outdated `partitionCount`. */
+  readonly isPlacementAlwaysChecked?: boolean;
+
+  /**
+   * Whether this leader has accepted the deletion of a topic, or a change of its partitions, that `named` may
+   * not show yet. An append without an origin is decided after those that were accepted before it.
+   */
+  isChanging?(topic: string): boolean;
+
+  /** See `PartitionCompaction`. */
+  deferredUntilMs?(of: Pick<PartitionReader, "topicId" | "partition">): number | undefined;
+
+  /** The retention of `default`, which has no settings; 0: no limit. */
+  readonly retention: RetentionSettings;
+
+  /** The removed records on this server's disk. */
+  readonly reclaimStatus: ReclaimStatus;
+}
+
+/**
+ * The topics that lists show, with their sizes. Lists omit `default`, because programs delete all
+ * topics that they get.
+ */
+export interface TopicList {
+  /** In the order of their creation. */
+  readonly all: Iterable<ListedTopic>;
+  /** In the order of their names. The same array until a topic is created or deleted. */
+  readonly sorted: readonly ListedTopic[];
+  readonly names: Iterable<string>;
+  named(name: string): ListedTopic | undefined;
+  withId(id: number): ListedTopic | undefined;
+}
+
+/** A topic with the offsets and sizes of its partitions. */
+export interface ListedTopic extends TopicState {
+  readonly partitions: readonly {
+    readonly lowestOffset: number;
+    readonly nextOffset: number;
+    readonly stableOffset: number;
+    /** With the records that compaction has kept. */
+    readonly sizeBytes: number;
+    /** The first offset that no round of compaction has covered, and the size from there on. */
+    readonly ownLowestOffset: number;
+    readonly ownBytes: number;
+    readonly lastRound: CompactionRound | undefined;
+  }[];
+}
+
+/**
+ * The committed records of one partition on this server. After the deletion of its topic, offsets and
+ * reads fail with `UNKNOWN_LOG`, even if a new topic has the same name.
+ */
+export interface PartitionReader extends TopicPartition {
+  readonly topicId: number;
+
+  /** The first offset that can be read. */
+  readonly lowestOffset: number;
+  /** One past the highest committed offset. */
+  readonly highWatermark: number;
+  /**
+   * The first offset of the oldest open transaction, but at least the lowest offset. Without one, it is
+   * the high watermark.
+   */
+  readonly stableOffset: number;
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  readonly visibleEnd?: number | undefined;
+
+  /**
+   * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
+   * The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
+   * `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS`
+   * if the stored records are damaged.
+   *
+   * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
+   * aborted batch and marker. Those count towards `maxBytes` with their stored size.
+   */
+  read(
+    offset: number,
+    maxBytes: number,
+    signal?: AbortSignal,
+    isolation?: Isolation,
+  ): Promise<readonly Uint8Array[]>;
+
+  /** The same from memory; undefined if the disk would have to be read. */
+  readCached(
+    offset: number,
+    maxBytes: number,
+    isolation?: Isolation,
+  ): readonly Uint8Array[] | undefined;
+
+  /** The first offset appended at or after a time (ms since 1970); undefined if there is none. */
+  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined>;
+
+  /**
+   * Calls back after each increase of the high watermark or the stable offset. Returns a function that
+   * unsubscribes. The listener must not throw.
+   */
+  onCommit(listener: () => void): () => void;
+
+  /**
+   * Another number after each erasure of records, and after each round of compaction. Batches that were
+   * read before may have records that are gone, and other boundaries.
+   */
+  readonly erasures: number;
+
+  /** Use `isOutdated`. */
+  hasChanged?(erasures: number, from: number, to: number): boolean;
+
+  /** Whether this or another server may have packed the records into other batches. */
+  readonly isCompacted?: boolean;
+
+  /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
+  isErased(offset: number): boolean;
+
+  /** The number of erased offsets from this one on. */
+  erasedFrom?(offset: number): number;
+
+  /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
+  readonly lastErasure?: number | undefined;
+}
+
+/** The lowest and the next offset, and the stable one if it is below the next. */
+export function offsetsOf(log: PartitionReader, next: number = log.highWatermark): Offsets {
+  const { lowestOffset: lowest, stableOffset: stable } = log;
+  const atTimestamp = undefined;
+  return stable < next ? { lowest, next, atTimestamp, stable } : { lowest, next, atTimestamp };
+}
+
+/**
+ * The same, and the first offset appended at or after a time. If there is none,
+ * `next` is the end of the log before the search: records appended during the search are also newer
+ * than the time, and a client that continues from `next` must get them.
+ */
+export async function offsetsSince(
+  log: PartitionReader,
+  timestampMs: number,
+  signal?: AbortSignal,
+): Promise<Offsets> {
+  const end = log.highWatermark;
+  const atTimestamp = await log.offsetAtTime(timestampMs, signal);
+  const next = atTimestamp === undefined ? end : log.highWatermark;
+  return withFields(offsetsOf(log, next), { atTimestamp });
+}
+
+/**
+ * Whether batches must be read again, because their records may have been erased or compacted since
+ * `log.erasures` had this value. That number alone also changes with other records and topics. Without
+ * batches, each change of the partition counts.
+ */
+export function isOutdated(
+  log: PartitionReader,
+  erasures: number,
+  batches: readonly Uint8Array[],
+): boolean {
+  if (erasures === log.erasures) return false;
+  const [first, last] = [batches[0], batches.at(-1)];
+  const from = first === undefined ? 0 : batchBaseOffset(first);
+  const to = last === undefined ? Infinity : batchEndOffset(last);
+  return log.hasChanged?.(erasures, from, to) ?? true;
+}

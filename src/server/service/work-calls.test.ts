@@ -1,0 +1,102 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ProglogError, silentObserver } from "#base";
+import type { Observer, WorkRequest, WorkResponse } from "#base";
+import * as limits from "./limits.ts";
+import { AnswerRoom } from "./memory/answer-room.ts";
+import { Holding, Meter } from "./memory/meter.ts";
+import { WorkCalls } from "./work-calls.ts";
+import type { WorkCall } from "./work-calls.ts";
+
+const MiB = 1024 * 1024;
+const POLL: WorkRequest = {
+  topic: "orders",
+  group: "billing",
+  worker: "",
+  requestId: "",
+  results: [],
+  maxLeases: 1,
+  runRecords: 0,
+  waitMs: 1_000,
+  settings: {},
+};
+
+function leased(bytes: number): WorkResponse {
+  const value = new Uint8Array(bytes);
+  const records = [{ offset: 7, term: 1, timestampMs: 1, key: null, value, headers: [] }];
+  const lease = { lease: "token", topic: "orders", partition: 0, attempt: 1, records };
+  return { leases: [lease], refused: [], lagRecords: 1 };
+}
+
+function callOf(signal: AbortSignal = new AbortController().signal): WorkCall<WorkResponse> {
+  const encode = (response: WorkResponse): WorkResponse => response;
+  return { access: undefined, signal: () => signal, holding: undefined, room: undefined, encode };
+}
+
+test("leases for a client that has left are released, unless it may have repeated the call", async () => {
+  for (const requestId of ["", "r1"]) {
+    const client = new AbortController();
+    const requests: WorkRequest[] = [];
+    const work = (request: WorkRequest): Promise<WorkResponse> => {
+      requests.push(request);
+      client.abort(new ProglogError("CANCELLED", "left"));
+      return Promise.resolve(leased(1));
+    };
+    const calls = new WorkCalls({ work: { work } });
+    await calls.answer({ ...POLL, requestId }, callOf(client.signal)).catch(() => undefined);
+    const released = requestId === "" ? [{ lease: "token", offset: 7, outcome: "release" }] : [];
+    assert.deepEqual(
+      requests.flatMap(({ results }) => results),
+      released,
+    );
+  }
+});
+
+test("a stop ends waiting polls with its error, and lets calls with results finish", async () => {
+  let finish = (): void => undefined;
+  const calls = new WorkCalls({
+    work: {
+      work: ({ results }, { signal }) =>
+        new Promise((resolve) => {
+          const answer = (): void => resolve({ leases: [], refused: [], lagRecords: 0 });
+          signal?.addEventListener("abort", answer);
+          if (results.length > 0) finish = answer;
+        }),
+    },
+  });
+  const poll = calls.answer(POLL, callOf());
+  const results = [{ lease: "token", offset: 7, outcome: "done" } as const];
+  const report = calls.answer({ ...POLL, results }, callOf());
+  calls.stop(new ProglogError("UNAVAILABLE", "stopping"));
+  await assert.rejects(poll, { code: "UNAVAILABLE" });
+  await assert.rejects(calls.answer(POLL, callOf()), { code: "UNAVAILABLE" });
+  finish();
+  await report;
+});
+
+test("polls that are all answered at once stay within the memory, and no connection is closed", async () => {
+  const meter = new Meter({ bytesMax: 16 * MiB, callsBytesMax: MiB });
+  const response = leased(MiB);
+  let nowMs = 0;
+  const work = { work: () => Promise.resolve(response) };
+  const reports = new Set<string>();
+  const log: Observer["log"] = (_level, event, { limit } = {}) => reports.add(`${event} ${limit}`);
+  const observer = { ...silentObserver, log };
+  const calls = new WorkCalls({ work, meter, observer, clock: { monotonic: () => nowMs } });
+  const poll = (): Promise<string> => {
+    const account = meter.open(() => assert.fail("a connection was closed"));
+    const holding = new Holding(account, 100);
+    const encode = (): string => {
+      holding.holdAnswer(MiB);
+      return "answered";
+    };
+    const call = { ...callOf(), holding, room: new AnswerRoom(account), encode };
+    return calls.answer(POLL, call).catch((error: unknown) => ProglogError.from(error).code);
+  };
+  const outcomes = await Promise.all(Array.from({ length: 100 }, poll));
+  assert.deepEqual([...new Set(outcomes)].sort(), ["RESOURCE_EXHAUSTED", "answered"]);
+  assert.deepEqual([...reports], ["limit.reached read_memory"]);
+  assert.equal(meter.free, 2 * MiB);
+  nowMs += limits.workAnswerPatienceMs;
+  assert.equal(await poll(), "answered", "memory that others hold does not stop workers for ever");
+});

@@ -1,0 +1,266 @@
+/** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { limitError, onAbort, ProglogError, reported, silentObserver, systemClock } from "#base";
+import type { Clock, Observer, WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
+import type { CallAccess } from "./access/call-access.ts";
+import type { Gate } from "./access/gate.ts";
+import { OPERATIONS } from "./access/permissions.ts";
+import type { WorkControl } from "./consumer-control.ts";
+import { failureOf } from "./failures.ts";
+import * as limits from "./limits.ts";
+import type { AnswerRoom } from "./memory/answer-room.ts";
+import { processMeter } from "./memory/meter.ts";
+import type { Holding, Meter } from "./memory/meter.ts";
+import type { Tails } from "./tails/tails.ts";
+
+export interface WorkCallsOptions {
+  /** Default: `Work` is refused with `UNKNOWN_METHOD`. */
+  readonly work?: WorkControl | undefined;
+  /** Counts the leased records as read. */
+  readonly tails?: Pick<Tails, "onRead"> | undefined;
+  readonly gate?: Gate | undefined;
+  readonly observer?: Observer | undefined;
+  readonly meter?: Meter | undefined;
+  readonly clock?: Pick<Clock, "monotonic"> | undefined;
+}
+
+/** One call at its port. */
+export interface WorkCall<T> {
+  /** Undefined without access control. */
+  readonly access: CallAccess | undefined;
+  /** Aborted when the client has left. */
+  readonly signal: () => AbortSignal;
+  readonly holding: Pick<Holding, "hold"> | undefined;
+  readonly room: AnswerRoom | undefined;
+  /** Encodes the answer, and counts it as held. */
+  readonly encode: (response: WorkResponse) => T;
+}
+
+/** The objects of a decoded result, output or header, or of a leased record. An estimate. */
+const OBJECT_BYTES = 200;
+
+/** Whether a call waits if there is no lease for it. */
+export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
+  return results.length === 0 && waitMs > 0 && maxLeases > 0;
+}
+
+/** The calls of workers at one port. */
+export class WorkCalls {
+  readonly #control: WorkControl | undefined;
+  readonly #tails: WorkCallsOptions["tails"];
+  readonly #gate: Gate | undefined;
+  readonly #observer: Observer;
+  readonly #meter: Meter;
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #polls = new Set<AbortController>();
+  #stopped: ProglogError | undefined;
+  #largeAnswerAtMs = -Infinity;
+
+  constructor({
+    work,
+    tails,
+    gate,
+    observer = silentObserver,
+    meter = processMeter(),
+    clock = systemClock,
+  }: WorkCallsOptions) {
+    this.#control = work;
+    this.#tails = tails;
+    this.#gate = gate;
+    this.#observer = observer;
+    this.#meter = meter;
+    this.#clock = clock;
+  }
+
+  /** Ends the calls that wait, and rejects new ones. Calls with results are completed. */
+  stop(error: ProglogError): void {
+    this.#stopped = error;
+    for (const poll of this.#polls) poll.abort(error);
+  }
+
+  async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
+    const { access, holding } = call;
+    if (this.#gate !== undefined && access === undefined) {
+      throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
+    }
+    access?.check(request.topic);
+    const control = this.#control;
+    if (control === undefined) {
+      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+    }
+    holding?.hold(objectBytesOf(request));
+    const hasOutputs = request.results.some(({ outputs }) => outputs !== undefined);
+    const { allowed, denied } =
+      access !== undefined && hasOutputs
+        ? await failDenied(request, access)
+        : { allowed: request, denied: [] };
+    if (this.#stopped !== undefined) throw this.#stopped;
+    const subject = access?.caller.subject ?? "";
+    const response = isPoll(request)
+      ? await this.#poll(control, allowed, call, subject)
+      : await control.work(allowed, { subject });
+    try {
+      return await this.#deliver(request, shownTo(access, response, denied), call);
+    } catch (error) {
+      release(control, request, response, subject);
+      throw error;
+    }
+  }
+
+  async #poll(
+    control: WorkControl,
+    request: WorkRequest,
+    { access, signal }: WorkCall<unknown>,
+    subject: string,
+  ): Promise<WorkResponse> {
+    const client = signal();
+    client.throwIfAborted();
+    const poll = new AbortController();
+    const unsubscribe = onAbort(client, () => poll.abort(client.reason));
+    const unwatch = access && this.#gate?.watch(access, (error) => poll.abort(error));
+    this.#polls.add(poll);
+    try {
+      const response = await control.work(request, { subject, signal: poll.signal });
+      if (response.leases.length === 0) poll.signal.throwIfAborted();
+      return response;
+    } catch (error) {
+      poll.signal.throwIfAborted();
+      throw error;
+    } finally {
+      this.#polls.delete(poll);
+      unwatch?.();
+      unsubscribe();
+    }
+  }
+
+  async #deliver<T>(request: WorkRequest, response: WorkResponse, call: WorkCall<T>): Promise<T> {
+    const { access, signal, holding, room, encode } = call;
+    const make = (): T => {
+      const refusal = access?.refusalAfterWait(request.topic);
+      // Results may have been applied, so `notAppended` must not be set.
+      if (refusal !== undefined) throw new ProglogError(refusal.code, refusal.message);
+      if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
+      this.#tails?.onRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
+      return encode(response);
+    };
+    const bytes = recordBytesOf(response);
+    if (room === undefined || bytes <= limits.answersBytesMin) return make();
+    this.#checkMemory(bytes, access?.caller.subject);
+    // The records are in memory while the answer waits for its turn.
+    holding?.hold(bytes);
+    return room.run(signal, () => {
+      holding?.hold(-bytes);
+      return Promise.resolve(make());
+    });
+  }
+
+  /**
+   * One append can answer thousands of polls, and the meter would close the connections of workers that do read.
+   * Now and then an answer passes in any case, so that the meter closes those that hold the memory.
+   */
+  #checkMemory(bytes: number, subject: string | undefined): void {
+    const nowMs = this.#clock.monotonic();
+    const isOverdue = nowMs - this.#largeAnswerAtMs >= limits.workAnswerPatienceMs;
+    if (2 * bytes > this.#meter.free && !isOverdue) {
+      const message = "the server has not enough memory for the leased records: repeat the call";
+      throw reported(this.#observer, limitError("read_memory", message), subject);
+    }
+    this.#largeAnswerAtMs = nowMs;
+  }
+}
+
+/** Turns each result with an output that the caller may not append into a failure. */
+async function failDenied(
+  request: WorkRequest,
+  access: CallAccess,
+): Promise<{ readonly allowed: WorkRequest; readonly denied: readonly WorkRefusal[] }> {
+  const producer = access.withPermission(OPERATIONS.produce);
+  const decided = new Map<string, ProglogError | undefined>();
+  const denied: WorkRefusal[] = [];
+  const results: WorkResult[] = [];
+  for (const result of request.results) {
+    let error: ProglogError | undefined;
+    for (const { topic } of result.outputs ?? []) {
+      if (!decided.has(topic)) {
+        decided.set(topic, producer.refusal(topic));
+        if (decided.size % limits.policyDecisionsPerTurn === 0) await nextTurn();
+      }
+      error = decided.get(topic);
+      if (error !== undefined) break;
+    }
+    const { lease, offset } = result;
+    if (error !== undefined) denied.push({ lease, error });
+    results.push(error ? { lease, offset, outcome: "fail", error: error.message } : result);
+  }
+  return {
+    allowed: denied.length === 0 ? request : Object.assign({}, request, { results }),
+    denied,
+  };
+}
+
+/** The answer with the refusals of this port, and without names of topics that the caller may not see. */
+function shownTo(
+  access: CallAccess | undefined,
+  response: WorkResponse,
+  denied: readonly WorkRefusal[],
+): WorkResponse {
+  if (denied.length === 0 && response.refused.length === 0) return response;
+  const ended = new Set(denied.map(({ lease }) => lease));
+  const others = response.refused
+    .filter(({ lease }) => !ended.has(lease))
+    .map(({ lease, error }) => ({ lease, error: access?.shown(error) ?? error }));
+  const { leases, lagRecords, heldBack, topicEpoch } = response;
+  return { leases, refused: [...denied, ...others], lagRecords, heldBack, topicEpoch };
+}
+
+/**
+ * Gives back the leases of an answer that is not sent. With a request id they stay until they expire: the worker may
+ * have repeated the call, also at another server, and be handling the records now.
+ */
+function release(
+  control: WorkControl,
+  { topic, group, worker, requestId, settings }: WorkRequest,
+  { leases, topicEpoch }: WorkResponse,
+  subject: string,
+): void {
+  if (requestId !== "" || leases.length === 0) return;
+  const results = leases.map(({ lease, records }): WorkResult => {
+    return { lease, offset: records[0]?.offset ?? 0, outcome: "release" };
+  });
+  const request: WorkRequest = {
+    topic,
+    topicEpoch,
+    group,
+    worker,
+    requestId,
+    results,
+    maxLeases: 0,
+    runRecords: 0,
+    waitMs: 0,
+    settings,
+  };
+  // If this fails, the leases expire.
+  control.work(request, { subject }).catch(failureOf);
+}
+
+/** The port counts the bytes of the request. A few of them can decode to an object. */
+function objectBytesOf({ results }: WorkRequest): number {
+  let count = results.length;
+  for (const { outputs = [] } of results) {
+    for (const { record } of outputs) count += 1 + (record.headers?.length ?? 0);
+  }
+  return count * OBJECT_BYTES;
+}
+
+function recordBytesOf({ leases }: WorkResponse): number {
+  let bytes = 0;
+  for (const { records } of leases) {
+    for (const { key, value, headers } of records) {
+      bytes += OBJECT_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
+      for (const header of headers) {
+        bytes += OBJECT_BYTES + header.key.length + (header.value?.length ?? 0);
+      }
+    }
+  }
+  return bytes;
+}

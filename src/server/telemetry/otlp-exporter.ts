@@ -1,0 +1,57 @@
+import { createRequire } from "node:module";
+import { ExportResultCode } from "@opentelemetry/core";
+import type { ExportResult } from "@opentelemetry/core";
+import type * as Otlp from "@opentelemetry/exporter-trace-otlp-proto";
+import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
+import type { Observer } from "#base";
+import * as limits from "./limits.ts";
+import { otlpTimeoutMs } from "./otel-variables.ts";
+
+const require = createRequire(import.meta.url);
+
+/**
+ * Sends spans to the collector in the variables `OTEL_EXPORTER_OTLP_*`. Spans that it does not
+ * accept are counted, and logged at an interval. An unreachable collector does not affect the
+ * server.
+ */
+export class OtlpExporter implements SpanExporter {
+  readonly #otlp: Otlp.OTLPTraceExporter;
+  readonly #observer: Pick<Observer, "log" | "count">;
+  #loggedAtMs = -Infinity;
+
+  constructor(
+    observer: Pick<Observer, "log" | "count">,
+    env: Readonly<Record<string, string | undefined>>,
+  ) {
+    this.#observer = observer;
+    // The library reads endpoint, headers, certificates and compression from the variables. The
+    // timeout is set here, because the library's ten seconds would delay the shutdown. The package
+    // is loaded only if there is a collector: it is a tenth of the server's code.
+    const { OTLPTraceExporter } =
+      require("@opentelemetry/exporter-trace-otlp-proto") as typeof Otlp;
+    this.#otlp = new OTLPTraceExporter({ timeoutMillis: otlpTimeoutMs(env) });
+  }
+
+  export(spans: ReadableSpan[], done: (result: ExportResult) => void): void {
+    this.#otlp.export(spans, (result) => {
+      if (result.code !== ExportResultCode.SUCCESS) this.#lost(spans.length, result.error);
+      done(result);
+    });
+  }
+
+  forceFlush(): Promise<void> {
+    return this.#otlp.forceFlush();
+  }
+
+  shutdown(): Promise<void> {
+    return this.#otlp.shutdown();
+  }
+
+  #lost(spans: number, error: Error | undefined): void {
+    this.#observer.count("spans_lost_total", spans);
+    const now = performance.now();
+    if (now - this.#loggedAtMs < limits.telemetryComplaintIntervalMs) return;
+    this.#loggedAtMs = now;
+    this.#observer.log("warn", "traces.not-taken", { spans, error: error?.message });
+  }
+}

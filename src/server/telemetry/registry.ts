@@ -1,0 +1,144 @@
+import { printableLabel } from "#base";
+import type { Labels } from "#base";
+import { definitionOf, DEFINITIONS } from "./catalogue.ts";
+import type { Definition, MetricKind } from "./catalogue.ts";
+import { Distribution } from "./distribution.ts";
+import * as limits from "./limits.ts";
+
+/** The values of one metric for one set of labels. */
+export interface Series {
+  /** Escaped, because clients choose some values. */
+  readonly labels: Labels;
+  /** For counters and gauges. */
+  value: number;
+  /** For histograms. */
+  readonly distribution: Distribution | undefined;
+}
+
+export interface Metric {
+  readonly definition: Definition;
+  readonly series: readonly Series[];
+}
+
+const NO_LABELS: Labels = Object.freeze({});
+/** The label value of the series for all labels beyond the limit. */
+const OTHER = "other";
+
+/**
+ * All metrics since the start. Updates are far more frequent than collections, so an update costs
+ * two look-ups and an addition, without an allocation. OpenTelemetry's instruments would look up
+ * their attributes at each measurement, which costs microseconds where a whole call costs tens of
+ * them. The price: no views, no exemplars and no push of metrics.
+ */
+export class Registry {
+  readonly #metrics = new Map<string, SeriesOfMetric>();
+  readonly #refreshers: (() => void)[] = [];
+
+  constructor() {
+    // Counters start at 0, because Prometheus needs a first value to compute a rate.
+    for (const { name, kind, labels } of DEFINITIONS) {
+      if (kind !== "gauge" && labels === undefined) this.#metric(name, kind).at(NO_LABELS);
+    }
+  }
+
+  readonly count = (name: string, by = 1, labels: Labels = NO_LABELS): void => {
+    this.#metric(name, "counter").at(labels).value += by;
+  };
+
+  readonly gauge = (name: string, value: number | undefined, labels: Labels = NO_LABELS): void => {
+    const metric = this.#metric(name, "gauge");
+    if (value === undefined) metric.remove(labels);
+    else metric.at(labels).value = value;
+  };
+
+  readonly measure = (name: string, value: number, labels: Labels = NO_LABELS): void => {
+    this.#metric(name, "histogram").at(labels).distribution?.add(value);
+  };
+
+  /** The callback runs before each collection, to set gauges that are computed only then. */
+  onCollect(refresh: () => void): void {
+    this.#refreshers.push(refresh);
+  }
+
+  /** The series of one metric as they are, without the callbacks of a collection. */
+  readonly read = (name: string): readonly Series[] => this.#metrics.get(name)?.all() ?? [];
+
+  /** Sorted by name, so that two collections can be compared. */
+  collect(): Metric[] {
+    for (const refresh of this.#refreshers) refresh();
+    return [...this.#metrics.values()]
+      .map(({ definition, all }) => ({ definition, series: all() }))
+      .filter(({ series }) => series.length > 0)
+      .sort((a, b) => (a.definition.name < b.definition.name ? -1 : 1));
+  }
+
+  /** If a name is used with another kind, the first kind is kept. */
+  #metric(name: string, kind: MetricKind): SeriesOfMetric {
+    const known = this.#metrics.get(name);
+    if (known !== undefined) return known;
+    const metric = new SeriesOfMetric(definitionOf(name, kind));
+    this.#metrics.set(name, metric);
+    return metric;
+  }
+}
+
+class SeriesOfMetric {
+  readonly definition: Definition;
+  readonly #byLabels = new Map<Labels, Series>();
+  readonly #byText = new Map<string, Series>();
+
+  constructor(definition: Definition) {
+    this.definition = definition;
+  }
+
+  at(labels: Labels): Series {
+    return this.#byLabels.get(labels) ?? this.#find(labels);
+  }
+
+  remove(labels: Labels): void {
+    const series = this.#byText.get(textOf(labels));
+    if (series === undefined) return;
+    this.#byText.delete(textOf(labels));
+    for (const [known, at] of this.#byLabels) if (at === series) this.#byLabels.delete(known);
+  }
+
+  readonly all = (): readonly Series[] => [...this.#byText.values()];
+
+  #find(labels: Labels): Series {
+    const text = textOf(labels);
+    let series = this.#byText.get(text);
+    if (series === undefined && this.#byText.size >= limits.metricSeriesMax)
+      return this.#rest(labels);
+    if (series === undefined) {
+      series = this.#make(labels);
+      this.#byText.set(text, series);
+    }
+    // Callers that create new label objects each time are found by text, so this map needs a limit.
+    if (this.#byLabels.size < 2 * limits.metricSeriesMax) this.#byLabels.set(labels, series);
+    return series;
+  }
+
+  /** One series for all labels beyond the limit. */
+  #rest(labels: Labels): Series {
+    const others = Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER]));
+    const text = textOf(others);
+    const known = this.#byText.get(text);
+    if (known !== undefined) return known;
+    const series = this.#make(others);
+    this.#byText.set(text, series);
+    return series;
+  }
+
+  #make(labels: Labels): Series {
+    const { bounds } = this.definition;
+    const distribution = bounds === undefined ? undefined : new Distribution(bounds);
+    const shown = Object.entries(labels).map(
+      ([name, value]) => [name, printableLabel(value)] as const,
+    );
+    return { labels: Object.fromEntries(shown), value: 0, distribution };
+  }
+}
+
+function textOf(labels: Labels): string {
+  return JSON.stringify(Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1)));
+}

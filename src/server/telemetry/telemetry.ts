@@ -1,0 +1,162 @@
+import { hrTime } from "@opentelemetry/core";
+import { resourceFromAttributes } from "@opentelemetry/resources";
+import type { Resource } from "@opentelemetry/resources";
+import type { SpanExporter } from "@opentelemetry/sdk-trace";
+import { systemClock } from "#base";
+import type { CallObserver, Clock, Labels, LogLevel, Observer, Span } from "#base";
+import { Calls } from "./calls.ts";
+import type { AccessLog } from "./calls.ts";
+import { DebugFiles } from "./debug-files.ts";
+import type { LineSink } from "./line-writer.ts";
+import { Logger } from "./logger.ts";
+import { prometheusText, resourceMetrics } from "./metric-data.ts";
+import { readOtelVariables } from "./otel-variables.ts";
+import { OtlpExporter } from "./otlp-exporter.ts";
+import { ProcessMetrics } from "./process-metrics.ts";
+import { Registry } from "./registry.ts";
+import { Tracing } from "./tracing.ts";
+
+export interface TelemetryOptions {
+  /** The destination of log lines. Default: no logs. */
+  readonly logs?: LineSink | undefined;
+  readonly logLevel: LogLevel;
+  readonly logFormat: "json" | "text";
+  readonly accessLog: AccessLog;
+  /** Enables metrics and traces. */
+  readonly measures: boolean;
+  /**
+   * The share of traced calls, for callers without a sampling decision; `auto`: from the variables
+   * `OTEL_*`.
+   */
+  readonly traceSampling: number | "auto";
+  /** A directory for files with metrics and traces; empty: none. */
+  readonly debugDirectory: string;
+  /** Labels of `build_info`. */
+  readonly build: Labels;
+  /** The name of the server in traces. */
+  readonly instance: string;
+  readonly clock?: Clock | undefined;
+  /** Additional exporters for spans, for example in tests. */
+  readonly spanExporters?: readonly SpanExporter[] | undefined;
+  readonly env?: Readonly<Record<string, string | undefined>> | undefined;
+}
+
+/** The telemetry of one server. */
+export interface Telemetry {
+  /** For all parts of the server, including its services. */
+  readonly observer: CallObserver;
+  /** Whether calls have to be reported at all. */
+  readonly observesCalls: boolean;
+  /** Returns the content of `/metrics`; undefined without metrics. */
+  readonly render: (() => string) | undefined;
+  /** The series of one metric, also if metrics are not exported. Gauges of `onCollect` may be outdated. */
+  readonly read: Registry["read"];
+  /** Continues a trace that another server has begun; undefined without tracing. */
+  resumeTrace(traceparent: string, name: string): Span | undefined;
+  /** The callback runs before each collection of the metrics. */
+  onCollect(refresh: () => void): void;
+  /** Writes and sends the remaining data. */
+  close(): Promise<void>;
+}
+
+/** Throws the error of the file system if the debug directory cannot be written to. */
+export function startTelemetry(options: TelemetryOptions): Telemetry {
+  const registry = new Registry();
+  const logger = loggerOf(options, registry);
+  const log: CallObserver["log"] = (level, event, fields) => logger?.log(level, event, fields);
+  if (!options.measures && options.debugDirectory === "") {
+    return withoutMeasures(options, registry, logger, log);
+  }
+  const resource = resourceOf(options);
+  const startTime = hrTime();
+  const render = (): string => prometheusText(resourceMetrics(registry, resource, startTime));
+  const processMetrics = new ProcessMetrics(registry, options.build);
+  const files =
+    options.debugDirectory === "" ? undefined : new DebugFiles(options.debugDirectory, render, log);
+  const tracing = tracingOf(options, resource, { log, count: registry.count }, files);
+  const calls = callsOf(options, registry, logger, tracing);
+  const { count, gauge, measure } = registry;
+  const begin: CallObserver["begin"] = (kind, facts) => calls.begin(kind, facts);
+  return {
+    observer: { log, count, gauge, measure, begin },
+    observesCalls: true,
+    render,
+    read: registry.read,
+    resumeTrace: (traceparent, name) => tracing?.resume(traceparent, name),
+    onCollect: (refresh) => registry.onCollect(refresh),
+    close: async () => {
+      await tracing?.close();
+      files?.close();
+      processMetrics.stop();
+      logger?.flush();
+    },
+  };
+}
+
+/** Exports no metrics and traces. Calls are reported only if the access log is enabled. */
+function withoutMeasures(
+  options: TelemetryOptions,
+  registry: Registry,
+  logger: Logger | undefined,
+  log: CallObserver["log"],
+): Telemetry {
+  const calls = callsOf(options, registry, logger, undefined);
+  const { count, gauge, measure, read } = registry;
+  return {
+    observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },
+    read,
+    observesCalls: options.accessLog !== "off" && logger !== undefined,
+    render: undefined,
+    resumeTrace: () => undefined,
+    onCollect: () => undefined,
+    close: () => {
+      logger?.flush();
+      return Promise.resolve();
+    },
+  };
+}
+
+function loggerOf(options: TelemetryOptions, registry: Registry): Logger | undefined {
+  const { logs: sink, logLevel: level, logFormat: format } = options;
+  if (sink === undefined) return undefined;
+  const onDropped = (lines: number): void => registry.count("log_lines_dropped_total", lines);
+  return new Logger({ sink, level, format, onDropped });
+}
+
+function callsOf(
+  { accessLog, clock = systemClock }: TelemetryOptions,
+  registry: Registry,
+  logger: Logger | undefined,
+  tracing: Tracing | undefined,
+): Calls {
+  return new Calls({ registry, logger, accessLog, tracing, clock });
+}
+
+/** Creates traces only if there is an exporter. */
+function tracingOf(
+  options: TelemetryOptions,
+  resource: Resource,
+  observer: Pick<Observer, "log" | "count">,
+  files: DebugFiles | undefined,
+): Tracing | undefined {
+  const { env = process.env, traceSampling, spanExporters = [] } = options;
+  const variables = readOtelVariables(env);
+  const exporters = files === undefined ? spanExporters : [...spanExporters, files.exporter];
+  const { sendsOtlp } = variables;
+  if (exporters.length === 0 && !sendsOtlp) return undefined;
+  const chosen = traceSampling === "auto" ? variables.sampleRatio : traceSampling;
+  const sampleRatio = files === undefined ? chosen : 1;
+  const collector = sendsOtlp ? new OtlpExporter(observer, env) : undefined;
+  const onSpan = (): void => observer.count("spans_total");
+  return new Tracing({ resource, sampleRatio, exporters, collector, onSpan });
+}
+
+function resourceOf({ instance, build, env = process.env }: TelemetryOptions): Resource {
+  const { serviceName, resourceAttributes } = readOtelVariables(env);
+  return resourceFromAttributes({
+    "service.name": serviceName,
+    "service.instance.id": instance,
+    "service.version": build["version"] ?? "",
+    ...resourceAttributes,
+  });
+}

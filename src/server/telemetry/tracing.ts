@@ -1,0 +1,197 @@
+import { createRequire } from "node:module";
+import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from "@opentelemetry/api";
+import type { Span as OtelSpan, Tracer as OtelTracer } from "@opentelemetry/api";
+import type { Resource } from "@opentelemetry/resources";
+import type * as Sdk from "@opentelemetry/sdk-trace";
+import type { SpanExporter } from "@opentelemetry/sdk-trace";
+import { systemClock, within } from "#base";
+import type { CallFacts, CallKind, Fields, Span } from "#base";
+import * as limits from "./limits.ts";
+import { plainText } from "./redact.ts";
+
+// The SDK is loaded at the start of a server that has an exporter.
+const require = createRequire(import.meta.url);
+
+interface TracingOptions {
+  readonly resource: Resource;
+  /**
+   * The share of traced calls, for callers without a sampling decision; 0 to 1. A caller's decision
+   * is always followed.
+   */
+  readonly sampleRatio: number;
+  /** Exporters that get each span when it ends: for tests and files. */
+  readonly exporters: readonly SpanExporter[];
+  /** An exporter that gets spans in batches after a few seconds: for a collector. */
+  readonly collector: SpanExporter | undefined;
+  readonly onSpan: () => void;
+}
+
+/** Creates spans for the sampled calls only. */
+export class Tracing {
+  readonly #provider: Sdk.TracerProvider;
+  readonly #tracer: OtelTracer;
+  readonly #options: TracingOptions;
+
+  constructor(options: TracingOptions) {
+    const sdk = require("@opentelemetry/sdk-trace") as typeof Sdk;
+    this.#options = options;
+    const spanProcessors = options.exporters.map(
+      (exporter) => new sdk.SimpleSpanProcessor({ exporter }),
+    );
+    const { collector } = options;
+    // Sampling is decided before a span is created, so every created span is recorded.
+    this.#provider = new sdk.TracerProvider({
+      resource: options.resource,
+      sampler: new sdk.AlwaysOnSampler(),
+      spanProcessors:
+        collector === undefined ? spanProcessors : [...spanProcessors, batchesFor(sdk, collector)],
+    });
+    this.#tracer = this.#provider.getTracer("proglog");
+  }
+
+  /** The span of a call, if it is sampled. */
+  beginCall(kind: CallKind, facts: CallFacts): Span | undefined {
+    const caller = parseTraceparent(facts.header("traceparent"));
+    const isSampled = caller?.isSampled ?? Math.random() < this.#options.sampleRatio;
+    if (!isSampled) return undefined;
+    const parent = caller === undefined ? undefined : contextOf(caller);
+    const name = kind.system === "grpc" ? `${kind.service}/${kind.method}` : kind.method;
+    const span = this.#tracer.startSpan(
+      name,
+      { kind: SpanKind.SERVER, attributes: attributesOf(kind, facts) },
+      parent ?? ROOT_CONTEXT,
+    );
+    this.#options.onSpan();
+    return new RecordedSpan(span, this.#tracer);
+  }
+
+  /** Continues the trace of another server; undefined if it is not sampled or invalid. */
+  resume(traceparent: string, name: string): Span | undefined {
+    const caller = parseTraceparent(traceparent);
+    if (caller?.isSampled !== true) return undefined;
+    const span = this.#tracer.startSpan(name, { kind: SpanKind.SERVER }, contextOf(caller));
+    return new RecordedSpan(span, this.#tracer);
+  }
+
+  /** Sends the remaining spans, with a time limit. */
+  async close(): Promise<void> {
+    // An unreachable collector must not delay or fail the shutdown.
+    const sent = this.#provider.shutdown().catch(() => undefined);
+    await within(systemClock, limits.telemetryFlushTimeoutMs, sent);
+  }
+}
+
+function batchesFor(sdk: typeof Sdk, exporter: SpanExporter): Sdk.BatchSpanProcessor {
+  return new sdk.BatchSpanProcessor({ exporter, maxQueueSize: limits.spansWaitingMax });
+}
+
+class RecordedSpan implements Span {
+  readonly #span: OtelSpan;
+  readonly #tracer: OtelTracer;
+
+  constructor(span: OtelSpan, tracer: OtelTracer) {
+    this.#span = span;
+    this.#tracer = tracer;
+  }
+
+  get traceId(): string {
+    return this.#span.spanContext().traceId;
+  }
+
+  get traceparent(): string {
+    const { traceId, spanId } = this.#span.spanContext();
+    return formatTraceparent({ traceId, spanId, isSampled: true });
+  }
+
+  child(name: string, fields: Fields = {}, startedAtMs?: number): Span {
+    const options = {
+      attributes: { ...fields },
+      ...(startedAtMs === undefined ? undefined : { startTime: startedAtMs }),
+    };
+    const span = this.#tracer.startSpan(name, options, trace.setSpan(ROOT_CONTEXT, this.#span));
+    return new RecordedSpan(span, this.#tracer);
+  }
+
+  end(error?: string, fields?: Fields): void {
+    if (fields !== undefined) this.#span.setAttributes({ ...fields });
+    if (error !== undefined) {
+      this.#span.setStatus({ code: SpanStatusCode.ERROR, message: plainText(error) });
+    }
+    this.#span.end();
+  }
+}
+
+function contextOf({ traceId, spanId }: TraceContext): typeof ROOT_CONTEXT {
+  const traceFlags = TraceFlags.SAMPLED;
+  return trace.setSpanContext(ROOT_CONTEXT, { traceId, spanId, traceFlags, isRemote: true });
+}
+
+/** Source: OpenTelemetry semantic conventions for RPC and for HTTP. */
+function attributesOf({ system, service, method }: CallKind, facts: CallFacts): Fields {
+  const peer = { "network.peer.address": plainText(facts.peer()) };
+  if (system === "grpc") {
+    return { "rpc.system": "grpc", "rpc.service": service, "rpc.method": method, ...peer };
+  }
+  const [verb, route] = method.split(" ");
+  if (route === undefined) return { "http.request.method": "_OTHER", ...peer };
+  return { "http.request.method": verb, "http.route": route, ...peer };
+}
+
+/** gRPC's status codes in numerical order. */
+const GRPC_CODES: readonly string[] = [
+  ...["OK", "CANCELLED", "UNKNOWN", "INVALID_ARGUMENT", "DEADLINE_EXCEEDED", "NOT_FOUND"],
+  ...["ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION"],
+  ...["ABORTED", "OUT_OF_RANGE", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"],
+  "UNAUTHENTICATED",
+];
+const GRPC_SERVER_ERRORS: ReadonlySet<string> = new Set([
+  ...["UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"],
+]);
+/** The client disconnected before the answer was complete. No response has this status. */
+const CLIENT_LEFT = "499";
+
+/**
+ * The outcome of a call for its span. Source: the same conventions. A status that the client caused
+ * is not an error of a server span.
+ */
+export function outcomeOf(system: CallKind["system"], code: string): Outcome {
+  if (system === "kafka") return { isError: code !== "OK", fields: {} };
+  const isGrpc = system === "grpc";
+  const isError = isGrpc ? GRPC_SERVER_ERRORS.has(code) : /^5\d\d$/.test(code);
+  const error = isError ? { "error.type": code } : undefined;
+  if (isGrpc) {
+    const number = GRPC_CODES.indexOf(code);
+    return { isError, fields: { "rpc.grpc.status_code": number < 0 ? 2 : number, ...error } };
+  }
+  if (code === CLIENT_LEFT) return { isError, fields: {} };
+  return { isError, fields: { "http.response.status_code": Number(code), ...error } };
+}
+
+interface Outcome {
+  readonly isError: boolean;
+  readonly fields: Fields;
+}
+
+/** The trace context of a caller. Source: W3C Trace Context, level 1. */
+interface TraceContext {
+  readonly traceId: string;
+  readonly spanId: string;
+  readonly isSampled: boolean;
+}
+
+const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
+
+/** Parses a header `traceparent`; undefined if it is invalid. */
+export function parseTraceparent(header: string | undefined): TraceContext | undefined {
+  // No supported version of the header is longer.
+  if (header === undefined || header.length > 128) return undefined;
+  const [, version = "", traceId = "", spanId = "", flags = "", more] =
+    TRACEPARENT.exec(header) ?? [];
+  const isKnown = version === "00" ? more === undefined : version !== "" && version !== "ff";
+  if (!isKnown || /^0+$/.test(traceId) || /^0+$/.test(spanId)) return undefined;
+  return { traceId, spanId, isSampled: (parseInt(flags, 16) & 1) === 1 };
+}
+
+export function formatTraceparent({ traceId, spanId, isSampled }: TraceContext): string {
+  return `00-${traceId}-${spanId}-${isSampled ? "01" : "00"}`;
+}

@@ -1,0 +1,261 @@
+import { ProglogError, randomId, Semaphore, systemClock, systemRandom } from "#base";
+import type { Clock, Random } from "#base";
+import * as limits from "../limits.ts";
+import type { Pack } from "../packs/pack.ts";
+import { keyOf } from "../packs/row.ts";
+import type { Row, RowName } from "../packs/row.ts";
+import { isMissingObject } from "../packs/stored.ts";
+import { bodyOf } from "../stores/body.ts";
+import type { ObjectStore, Retry } from "../stores/object-store.ts";
+import { retrying, retryingStore } from "../stores/retry.ts";
+import type { RetryingStoreOptions } from "../stores/retry.ts";
+import { encodeHead, HEAD_KEY, readHead, readHeadSummary } from "./head.ts";
+import type { ArchiveKind, Head } from "./head.ts";
+import { pageKey } from "./keys.ts";
+import { newPage, paginate } from "./pages.ts";
+import type { Page } from "./pages.ts";
+
+export interface CatalogPorts {
+  readonly store: ObjectStore;
+  readonly random: Random;
+  readonly signal?: AbortSignal | undefined;
+  /** Runs a step that may be repeated. A server gives up sooner than a command, and begins again. */
+  readonly retry: Retry;
+  readonly pageRowsMax?: number | undefined;
+}
+
+/** What a command needs to read or change an archive. */
+export interface CommandOptions {
+  readonly store: ObjectStore;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Called before each wait for a store or a server that does not answer. */
+  readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
+  /** Default: `commandRetriesMsMax`. */
+  readonly giveUpAfterMs?: number | undefined;
+}
+
+export function commandPorts(
+  options: CommandOptions & Pick<RetryingStoreOptions, "sharesProgress">,
+): CatalogPorts {
+  const { store, signal, onRetry, clock = systemClock, random = systemRandom } = options;
+  const { giveUpAfterMs = limits.commandRetriesMsMax, sharesProgress } = options;
+  const retries = { clock, random, signal, onRetry, giveUpAfterMs };
+  return {
+    store: retryingStore(store, { ...retries, sharesProgress }),
+    random,
+    signal,
+    retry: (step) => retrying(step, retries),
+  };
+}
+
+export interface CatalogState {
+  readonly head: Head;
+  readonly pages: readonly Page[];
+  readonly packs: readonly Row[];
+}
+
+export type CatalogChange = Partial<
+  Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "isFirstUpload" | "tails" | "erasures"> &
+    Pick<CatalogState, "packs">
+>;
+
+/** The state of a place without an archive. */
+export function emptyState(kind: ArchiveKind, owner: string, random: Random): CatalogState {
+  const numbers = { token: 0, epoch: 0, packsEnd: 0, featureLevel: 0, goalIndex: 0 };
+  const lists = { pages: [], rows: [], tails: [], erasures: [] };
+  const head = {
+    archiveId: randomId(random),
+    kind,
+    owner,
+    isFirstUpload: false,
+    ...numbers,
+    ...lists,
+  };
+  return { head, pages: [], packs: [] };
+}
+
+/** Whether an error says that another writer has claimed the archive. */
+export function isDeposed(error: unknown): boolean {
+  return error instanceof ProglogError && error.details["reason"] === "deposed";
+}
+
+export function deposed({ location }: Pick<ObjectStore, "location">): ProglogError {
+  return new ProglogError(
+    "LOCKED",
+    `another process has claimed the archive ${location}, or has deleted it. Run only one writer at a time`,
+    { details: { reason: "deposed" } },
+  );
+}
+
+/**
+ * An archive as the writer of one epoch knows it, and that writer's only way to change `head`.
+ *
+ * Invariant: at most one write of `head` has an unknown outcome, and no other write and no sweep
+ * begins before `settle` has found it out.
+ */
+export class Catalog {
+  readonly ports: CatalogPorts;
+  /** The store may have packs or pages that `head` does not list. */
+  hasGarbage = true;
+  readonly #turn = new Semaphore(1);
+  /** The keys of packs that their uploader may still list. */
+  readonly #uploads = new Set<string>();
+  #state: CatalogState;
+  #version: string | undefined;
+  #unsettled: { readonly state: CatalogState; readonly bytes: Uint8Array } | undefined;
+  #serial = 0;
+
+  /** `version` is that of the stored `head`; undefined if there is none. */
+  constructor(ports: CatalogPorts, state: CatalogState, version: string | undefined) {
+    this.ports = { ...ports, retry: (step) => ports.retry(() => this.#asOwner(step)) };
+    this.#state = state;
+    this.#version = version;
+  }
+
+  /** The last `head` that is known to be stored. */
+  get head(): Head {
+    return this.#state.head;
+  }
+
+  get packs(): readonly Row[] {
+    return this.#state.packs;
+  }
+
+  get pages(): readonly Page[] {
+    return this.#state.pages;
+  }
+
+  /** Stores a lost page again. Its bytes are the same as before. */
+  async restorePage({ link, rows }: Page): Promise<void> {
+    const { store, retry, signal } = this.ports;
+    await retry(() => store.put(pageKey(link), bodyOf(newPage(rows, link).bytes), { signal }));
+  }
+
+  /** Stores a pack under a new name. Call `release` when `update` has listed it, or never will. */
+  async upload(pack: Pack): Promise<Row> {
+    const { store, retry, signal } = this.ports;
+    const { key, row, body } = pack.named(this.#newName());
+    this.#uploads.add(key);
+    try {
+      await retry(() => store.put(key, body, { signal }));
+    } catch (error) {
+      this.release(row);
+      throw error;
+    }
+    return row;
+  }
+
+  release(row: Row): void {
+    this.#uploads.delete(keyOf(row));
+    if (this.packs.lastIndexOf(row) < 0) this.hasGarbage = true;
+  }
+
+  /**
+   * Replaces `head`. Throws `deposed` if another writer has replaced it. After any other error, the
+   * change may still take effect.
+   */
+  update(change: (state: CatalogState) => CatalogChange): Promise<void> {
+    return this.#turn.run(async () => {
+      await this.#settle();
+      const { packs = this.packs, ...fields } = change(this.#state);
+      const { pages, rows } = await this.#storePages(packs);
+      const last = packs.at(-1);
+      const packsEnd = last?.after.index ?? 0;
+      const head: Head = {
+        ...this.head,
+        ...fields,
+        token: randomId(this.ports.random),
+        packsEnd,
+        featureLevel: last?.featureLevel ?? 0,
+        pages: pages.map(({ link }) => link),
+        rows,
+        tails: (fields.tails ?? this.head.tails).filter(({ end }) => end > packsEnd),
+      };
+      this.#unsettled = { state: { head, pages, packs }, bytes: encodeHead(head) };
+      await this.#settle();
+    });
+  }
+
+  /** Completes an `update` whose outcome is unknown. */
+  settle(): Promise<void> {
+    return this.#turn.run(() => this.#settle());
+  }
+
+  /** Throws `deposed` unless the stored `head` still has this epoch. */
+  async confirm(): Promise<void> {
+    const { store, signal } = this.ports;
+    const stored = await readHeadSummary(store, { signal });
+    const { archiveId, epoch } = this.head;
+    if (stored?.archiveId !== archiveId || stored.epoch !== epoch) throw deposed(store);
+  }
+
+  /**
+   * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever
+   * list again. The test is right for all objects that exist while the epoch is this one.
+   */
+  snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
+    return this.#turn.run(async () => {
+      // Otherwise the packs of a write that takes effect later would count as unused.
+      await this.#settle();
+      const { head, packs } = this.#state;
+      const used = new Set([...packs.map(keyOf), ...head.pages.map(pageKey), ...this.#uploads]);
+      const lastSerial = this.#serial;
+      const isLater = ({ epoch, serial }: RowName): boolean =>
+        epoch === head.epoch && serial > lastSerial;
+      return { head, isUnused: (key, name) => !isLater(name) && !used.has(key) };
+    });
+  }
+
+  /** A listed object that is missing is lost only if no successor can have replaced it. */
+  async #asOwner<T>(step: () => Promise<T>): Promise<T> {
+    try {
+      return await step();
+    } catch (error) {
+      if (isMissingObject(error)) await this.confirm();
+      throw error;
+    }
+  }
+
+  #newName(): RowName {
+    this.#serial += 1;
+    return { epoch: this.head.epoch, serial: this.#serial };
+  }
+
+  async #storePages(
+    packs: readonly Row[],
+  ): Promise<Pick<CatalogState, "pages"> & Pick<Head, "rows">> {
+    const { store, retry, signal, pageRowsMax = limits.pageRowsMax } = this.ports;
+    // A claim changes no rows, and must store nothing before its epoch is its own.
+    if (packs === this.packs) return { pages: this.#state.pages, rows: this.head.rows };
+    const divided = paginate(packs, this.#state.pages, pageRowsMax);
+    const pages: Page[] = [];
+    for (const { rows, same } of divided.pages) {
+      if (same !== undefined) {
+        pages.push(same);
+        continue;
+      }
+      const { page, bytes } = newPage(rows, this.#newName());
+      await retry(() => store.put(pageKey(page.link), bodyOf(bytes), { signal }));
+      pages.push(page);
+    }
+    return { pages, rows: divided.rest };
+  }
+
+  async #settle(): Promise<void> {
+    if (this.#unsettled === undefined) return;
+    const { store, retry, signal } = this.ports;
+    const { state, bytes } = this.#unsettled;
+    this.#version = await retry(async () => {
+      const version = await store.swap(HEAD_KEY, bytes, this.#version, { signal });
+      if (version !== undefined) return version;
+      // The condition also fails if an earlier attempt of this write has taken effect.
+      const stored = await readHead(store, { signal });
+      if (stored?.head.token !== state.head.token) throw deposed(store);
+      return stored.version;
+    });
+    this.#state = state;
+    this.#unsettled = undefined;
+  }
+}

@@ -1,0 +1,326 @@
+/**
+ * How a process becomes the only writer of an archive:
+ *
+ * 1. It reads the archive, and checks the owner and that its log has the last entry.
+ * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
+ * 3. It reads and checks again, and stores where the tail of the former writers ends.
+ */
+import { hasCode, misconfigured, printable, ProglogError } from "#base";
+import type { Cursor } from "#storage/log";
+import * as limits from "../limits.ts";
+import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import type { BackupSource } from "../packs/source.ts";
+import { isMissingObject, readRow } from "../packs/stored.ts";
+import { commandText, rebuildSteps } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
+import { checkConditions } from "../stores/conditions.ts";
+import { Catalog, commandPorts, deposed, emptyState, isDeposed } from "./catalog.ts";
+import type { CatalogPorts, CatalogState, CommandOptions } from "./catalog.ts";
+import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
+import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
+import { asTail, nameInKey } from "./keys.ts";
+import type { ListedTail } from "./keys.ts";
+import type { TailChain } from "./tail.ts";
+import { noArchive, readArchive, withListing } from "./view.ts";
+import type { ArchiveView, Listing } from "./view.ts";
+
+/** The log that is to continue an archive. */
+export type ComparedLog = Pick<BackupSource, "barrier" | "cursorAt">;
+
+export interface ClaimRequest {
+  readonly kind: ArchiveKind;
+  /** A cluster id. */
+  readonly owner: string;
+  /** Absent if the log will be restored from the archive. */
+  readonly log?: ComparedLog | undefined;
+  /** Whether the log may have deleted the archive's last entry. */
+  readonly allowsGap: boolean;
+  /** Whether the archive may have another owner. It must exist then. */
+  readonly isTakeOver?: boolean;
+  /** For a server: it begins anew in a place that an operator has emptied, despite its own late uploads. */
+  readonly beginsAnew?: { readonly former: FormerArchive | undefined };
+}
+
+export interface Claimed {
+  readonly catalog: Catalog;
+  /** The tail of the former writers. It can lack an object. */
+  readonly chain: TailChain;
+  /** The position after the last entry that could be read; undefined in an archive without any. */
+  readonly end: Cursor | undefined;
+}
+
+/** Why a log may not continue an archive: it has another owner, or other entries. */
+export function refusalOf(error: ProglogError): "foreign" | "diverged" | undefined {
+  const { reason } = error.details;
+  return reason === "foreign" || reason === "diverged" ? reason : undefined;
+}
+
+/** Creates the archive in an empty place. Throws `CONFIGURATION` if the log may not continue it. */
+export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await claimOnce(ports, request);
+    } catch (error) {
+      // The former writer has listed a pack between the reading and the write.
+      if (!isDeposed(error) || attempt === limits.claimAttemptsMax) throw error;
+    }
+  }
+}
+
+/** The first step of a claim, which changes nothing. Throws like `claim`. */
+export function inspectForClaim(ports: CatalogPorts, request: ClaimRequest): Promise<Inspected> {
+  const { log, beginsAnew } = request;
+  return ports.retry(async () => {
+    try {
+      return await inspect(ports, request, (head) => checkOwner(ports.store, head, request));
+    } catch (error) {
+      const isHeadless = error instanceof ProglogError && error.details["reason"] === "headless";
+      if (!isHeadless || log === undefined || beginsAnew === undefined) throw error;
+      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.former);
+      return { usedEpoch, commitIndex: await compare(ports, request, {}) };
+    }
+  });
+}
+
+async function inspect(
+  ports: CatalogPorts,
+  request: ClaimRequest,
+  admit: (head: Head) => void,
+): Promise<Inspected> {
+  const { store, signal } = ports;
+  const found = await withListing(store, { signal, admit }, async (listing) => {
+    return { listing, end: (await lastRow(ports, request, listing))?.after };
+  });
+  return { ...found, commitIndex: await compare(ports, request, found ?? {}) };
+}
+
+/** With a log, damaged tail objects are skipped: its writer can replace them only after the claim. */
+async function lastRow(
+  { store, signal }: CatalogPorts,
+  { log }: ClaimRequest,
+  { packs, chain }: Listing,
+): Promise<Row | undefined> {
+  for (const object of chain.objects.toReversed()) {
+    const read = (): Promise<Row> => readRow(store, object, { signal });
+    const unlessDamaged = (error: unknown): undefined => {
+      if (!hasCode(error, "DATA_LOSS") || isMissingObject(error) || log === undefined) throw error;
+    };
+    // The first download may have been spoilt on its way.
+    const row = (await read().catch(unlessDamaged)) ?? (await read().catch(unlessDamaged));
+    if (row !== undefined) return row;
+  }
+  return packs.at(-1);
+}
+
+async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
+  const { store, random, retry } = ports;
+  const { kind, owner } = request;
+  const first = await inspectForClaim(ports, request);
+  if (first.listing === undefined && request.isTakeOver === true) throw noArchive(store);
+  const state = first.listing ?? emptyState(kind, owner, random);
+  const nextIndex = first.listing?.chain.nextIndex ?? 0;
+  const isPart = nextIndex > 0 && isIncomplete(state.head, nextIndex);
+  if (isPart && request.log === undefined)
+    throw firstUploadUnfinished(store, { head: state.head, nextIndex });
+  const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
+  const catalog = new Catalog(ports, state, first.listing?.version);
+  // Late uploads and deletions for an archive that was here before must not meet the new one's names.
+  const formerEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
+  const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, formerEpoch) + 1;
+  const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
+  // A restore must still see that the former owner had entries which the archive lacks.
+  const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
+  await catalog.update(({ head }) => {
+    return { epoch, kind, owner, goalIndex, isFirstUpload, tails: [...head.tails, ...own] };
+  });
+  let last = first;
+  if (state.head.tails.some(({ end }) => end === Infinity)) {
+    // The former writer may have counted an upload between the first listing and the new epoch.
+    last = await retry(() =>
+      inspect(ports, request, ({ token }) => {
+        if (token !== catalog.head.token) throw deposed(store);
+      }),
+    );
+    if (last.listing === undefined) throw deposed(store);
+    const { epochs } = last.listing.chain;
+    await catalog.update(() => ({ tails: [...epochs, ...own] }));
+  }
+  return { catalog, chain: last.listing?.chain ?? NO_TAIL, end: last.end };
+}
+
+const NO_TAIL: TailChain = { objects: [], epochs: [], nextIndex: 0, missingIndex: undefined };
+
+interface Inspected {
+  readonly listing?: Listing;
+  readonly end?: Cursor | undefined;
+  /** The highest epoch of the objects in a place without `head`. */
+  readonly usedEpoch?: number;
+  /** Of the log, after the archive was read. */
+  readonly commitIndex: number;
+}
+
+/** `lastExact` is the last index that can be restored, if one is known. */
+export function firstUploadUnfinished(
+  place: Place,
+  { head, nextIndex }: Pick<ArchiveView, "head" | "nextIndex">,
+  lastExact?: number,
+): ProglogError {
+  const flags = `--data-dir DIRECTORY --to-index ${lastExact ?? 0}`;
+  const restore =
+    lastExact === undefined ? "" : `run ${commandText("restore", place, flags)}, and `;
+  return misconfigured(
+    `the first upload to ${place.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
+      `Let its server finish it. If that is lost, ${restore}use another location for the archive`,
+  );
+}
+
+/** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
+export function checkOwner(place: Place, head: HeadSummary, request: ClaimRequest): void {
+  const { location } = place;
+  if (head.owner === NO_OWNER) return;
+  if (head.kind !== request.kind) {
+    const message =
+      head.kind === "backup"
+        ? `${location} has backups, so a server cannot use it as its archive. Use another location`
+        : `${location} is the continuous archive of a cluster, so it cannot take a backup. Use another location`;
+    throw misconfigured(message);
+  }
+  if (head.owner === request.owner || request.isTakeOver === true) return;
+  const advice =
+    head.kind === "backup"
+      ? "Use another location"
+      : `Use another location. If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, "--data-dir DIRECTORY")}`;
+  throw new ProglogError(
+    "CONFIGURATION",
+    `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
+    { details: { reason: "foreign", owner: head.owner } },
+  );
+}
+
+/** Checks that the log continues the archive. Returns its commit index. */
+async function compare(
+  { store, signal }: CatalogPorts,
+  { log, allowsGap }: ClaimRequest,
+  { listing, end }: Omit<Inspected, "commitIndex">,
+): Promise<number> {
+  if (log === undefined) return 0;
+  // The barrier follows the listing, so the log has every entry that any leader of its cluster has archived.
+  const { firstIndex, commitIndex } = await log.barrier(signal);
+  if (listing === undefined || end === undefined) return commitIndex;
+  const diverged = (why: string): ProglogError =>
+    new ProglogError(
+      "CONFIGURATION",
+      // Neither side can tell the original from the copy, so the advice must destroy neither.
+      `this log does not continue the archive ${store.location}: ${why}. ` +
+        "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
+        "Both can have records that the other lacks, so keep the data directory. To continue with this log, use another location",
+      { details: { reason: "diverged" } },
+    );
+  const lastIndex = listing.chain.nextIndex - 1;
+  if (commitIndex < lastIndex)
+    throw diverged(`the log ends at index ${commitIndex}, and the archive at index ${lastIndex}`);
+  const isGap = firstIndex > end.index;
+  if (isGap && !(allowsGap && listing.head.owner !== NO_OWNER))
+    throw diverged(
+      `the log begins at index ${firstIndex}, and the archive ends at index ${lastIndex}`,
+    );
+  const cursor = await log.cursorAt(Math.max(end.index, firstIndex), signal);
+  if (cursor === undefined) {
+    const message = "retention deleted entries while the log was compared with its archive";
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+  const fits = isGap
+    ? cursor.term >= end.term && cursor.offset >= end.offset
+    : isSameCursor(cursor, end);
+  if (!fits) throw diverged(`they have different entries at index ${end.index - 1}`);
+  return commitIndex;
+}
+
+export interface TakeOverOptions extends CommandOptions {
+  /** The cluster id of the new owner. */
+  readonly owner: string;
+  /** The new owner's log, unless it will be restored from the result. */
+  readonly log?: ComparedLog | undefined;
+}
+
+/**
+ * Gives a continuous archive to another cluster, and returns it as it is afterwards: the former owner
+ * can add nothing to it. The log of the new owner must begin with exactly these entries.
+ */
+export async function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
+  const ports = commandPorts(options);
+  const { store, signal, retry } = ports;
+  const { owner, log } = options;
+  await checkConditions(store, ports);
+  const request = { kind: "continuous", owner, log, allowsGap: false, isTakeOver: true } as const;
+  const { catalog } = await claim(ports, request);
+  const view = await retry(() => readArchive(store, { signal }));
+  if (view?.head.token !== catalog.head.token) throw deposed(store);
+  return view;
+}
+
+export interface StartOptions extends CommandOptions {
+  /** The cluster id of the server that starts. */
+  readonly owner: string;
+  /** Rejects an archive with entries that the server cannot start from, before its owner loses it. */
+  readonly check?: ((view: ArchiveView) => Promise<void> | void) | undefined;
+}
+
+/**
+ * For a server with an empty directory: takes the archive over, and returns what it must restore.
+ * Undefined if there is no entry, so that it may create a new log. After an error it must not start.
+ */
+export async function takeOverForStart(options: StartOptions): Promise<ArchiveView | undefined> {
+  const { store, signal, retry } = commandPorts(options);
+  const found = await retry(() => readArchive(store, { signal }));
+  if (found === undefined) return undefined;
+  if (found.nextIndex > 0) await options.check?.(found);
+  const view = await takeOver(options);
+  return view.nextIndex > 0 ? view : undefined;
+}
+
+/** The archive as this process wrote it last. */
+export type FormerArchive = Pick<CatalogState, "head" | "packs">;
+
+/**
+ * A writer that runs while an operator empties its archive leaves objects there, and no `head`. They must
+ * not keep it from beginning anew. A place that has lost only its `head` must stay as it is, for a rebuild.
+ *
+ * Returns the highest epoch of such remains. A new archive continues after it, so that its sweep deletes
+ * them. Throws `DATA_LOSS` if a pack may have been listed, or if the tail is that of another log.
+ */
+async function epochOfRemains(
+  { store, signal }: CatalogPorts,
+  log: ComparedLog,
+  former: FormerArchive | undefined,
+): Promise<number> {
+  const refusal = (what: string, advice: string): ProglogError =>
+    new ProglogError("DATA_LOSS", `${store.location} has ${what}, but no ${HEAD_KEY}. ${advice}`, {
+      details: { key: HEAD_KEY, reason: "headless" },
+    });
+  const listed = new Set(former?.packs.map(keyOf));
+  let epoch = 0;
+  let newest: ListedTail | undefined;
+  for await (const object of store.list("", { signal })) {
+    const { key } = object;
+    const tail = asTail(object);
+    const name = tail ?? nameInKey(key);
+    if (name === undefined) continue;
+    if (key.startsWith(PACK_PREFIX) && (name.epoch !== former?.head.epoch || listed.has(key))) {
+      const rebuild = rebuildSteps(store, { hasHead: false });
+      throw refusal("packs", `To keep them, ${rebuild}. To begin anew, delete all objects there`);
+    }
+    epoch = Math.max(epoch, name.epoch);
+    if (key > (newest?.key ?? "")) newest = tail ?? newest;
+  }
+  if (newest === undefined || newest.epoch === former?.head.epoch) return epoch;
+  const { after } = await readRow(store, newest, { signal });
+  await log.barrier(signal);
+  const cursor = await log.cursorAt(after.index, signal);
+  if (cursor !== undefined && isSameCursor(cursor, after)) return epoch;
+  throw refusal(
+    "tail objects that this log lacks",
+    "They cannot be restored without packs. Delete them, or use another location",
+  );
+}

@@ -1,0 +1,267 @@
+/** The object `head`: the only one that is ever replaced. `docs/format.md` describes its bytes. */
+import { crc32 } from "node:zlib";
+import {
+  assert,
+  concatBytes,
+  FieldReader,
+  FieldWriter,
+  getU32,
+  getU64,
+  ProglogError,
+  putU32,
+  putU64,
+} from "#base";
+import { checkFeatureLevel } from "#storage/log";
+import type { KnownErasure } from "#storage/log";
+import * as limits from "../limits.ts";
+import { decodeRow, encodeRow } from "../packs/row.ts";
+import type { Row, RowName } from "../packs/row.ts";
+import type { ReadableStore } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
+import { bytesOf } from "../stores/body.ts";
+import type { CallOptions } from "../stores/object-store.ts";
+
+export const HEAD_KEY = "head";
+
+/** The owner of a rebuilt `head`. The first log that has the archive's last entry becomes its owner. */
+export const NO_OWNER = "";
+
+export type ArchiveKind = "backup" | "continuous";
+
+/** The first bytes of `head`. They have their own checksum, because servers read them often. */
+export interface HeadSummary {
+  /** Random. It tells an archive from an earlier one in the same place. */
+  readonly archiveId: number;
+  /** Random for each write. It tells a writer whether a write without an answer took effect. */
+  readonly token: number;
+  /** Raised by each claim. Only the writer of this epoch may change the archive. */
+  readonly epoch: number;
+  /** The index after the last pack; 0 if there is none. */
+  readonly packsEnd: number;
+  /** Of the last pack. */
+  readonly featureLevel: number;
+  readonly kind: ArchiveKind;
+  /** A cluster id. */
+  readonly owner: string;
+}
+
+export interface Head extends HeadSummary {
+  /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
+  readonly goalIndex: number;
+  /** Whether the archive had reached no goal before the last claim. */
+  readonly isFirstUpload: boolean;
+  /** The rows of all packs: first those in the pages, then these. */
+  readonly pages: readonly PageLink[];
+  readonly rows: readonly Row[];
+  /** The epochs whose tail objects count, oldest first. */
+  readonly tails: readonly TailEpoch[];
+  /** Erasures whose records can still be in packs. */
+  readonly erasures: readonly KnownErasure[];
+}
+
+export interface PageLink extends RowName {
+  /** The index of the first entry in its first pack. */
+  readonly firstIndex: number;
+  readonly rowCount: number;
+  /** CRC-32 of the page. */
+  readonly checksum: number;
+}
+
+export interface TailEpoch {
+  readonly epoch: number;
+  /** The index after its last entry that counts; `Infinity` until the next claim has ended it. */
+  readonly end: number;
+}
+
+export interface StoredHead {
+  readonly head: Head;
+  /** For `swap`. */
+  readonly version: string;
+}
+
+/** Whether an archive whose entries end before `nextIndex` lacks some that were committed at its last claim. */
+export function isUnfinished({ goalIndex }: Head, nextIndex: number): boolean {
+  return Math.max(0, nextIndex - 1) < goalIndex;
+}
+
+/**
+ * Whether its end is not a whole copy: that of an interrupted backup, or of a first upload, which can be
+ * of any age. A continuous archive that has caught up once may lag, like after every append.
+ */
+export function isIncomplete(head: Head, nextIndex: number): boolean {
+  return isUnfinished(head, nextIndex) && (head.kind === "backup" || head.isFirstUpload);
+}
+
+const MAGIC = 0x48414c50; // "PLAH"
+const VERSION = 1;
+const KINDS = ["backup", "continuous"] as const;
+const SUMMARY_BYTES = 96;
+const AT = {
+  summaryChecksum: 4,
+  version: 8,
+  restChecksum: 12,
+  archiveId: 16,
+  token: 24,
+  epoch: 32,
+  packsEnd: 40,
+  featureLevel: 48,
+  kind: 52,
+  ownerLength: 53,
+  isFirstUpload: 54,
+  owner: 56,
+} as const;
+
+/** Throws `RESOURCE_EXHAUSTED` above `headBytesMax`. */
+export function encodeHead(head: Head): Uint8Array {
+  const rest = encodeRest(head);
+  const owner = new TextEncoder().encode(head.owner);
+  assert(owner.length <= SUMMARY_BYTES - AT.owner, "a cluster id has 32 characters");
+  const bytes = new Uint8Array(SUMMARY_BYTES);
+  putU32(bytes, 0, MAGIC);
+  putU32(bytes, AT.version, VERSION);
+  putU32(bytes, AT.restChecksum, crc32(rest));
+  putU64(bytes, AT.archiveId, head.archiveId);
+  putU64(bytes, AT.token, head.token);
+  putU64(bytes, AT.epoch, head.epoch);
+  putU64(bytes, AT.packsEnd, head.packsEnd);
+  putU32(bytes, AT.featureLevel, head.featureLevel);
+  bytes[AT.kind] = KINDS.indexOf(head.kind);
+  bytes[AT.ownerLength] = owner.length;
+  bytes[AT.isFirstUpload] = Number(head.isFirstUpload);
+  bytes.set(owner, AT.owner);
+  putU32(bytes, AT.summaryChecksum, crc32(bytes.subarray(AT.version)));
+  if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
+  throw new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten, or use a new archive`,
+  );
+}
+
+function encodeRest({ goalIndex, pages, rows, tails, erasures }: Head): Uint8Array {
+  const fields = new FieldWriter();
+  const list = <T>(items: readonly T[], write: (item: T) => void): void => {
+    fields.u32(items.length);
+    for (const item of items) write(item);
+  };
+  fields.u64(goalIndex);
+  list(pages, ({ firstIndex, epoch, serial, rowCount, checksum }) => {
+    for (const number of [firstIndex, epoch, serial]) fields.u64(number);
+    fields.u32(rowCount);
+    fields.u32(checksum);
+  });
+  list(rows, (row) => fields.bytes(encodeRow(row)));
+  list(tails, ({ epoch, end }) => {
+    fields.u64(epoch);
+    fields.u64(end === Infinity ? 0 : end);
+  });
+  list(erasures, ({ topicId, partition, from, to, index }) => {
+    fields.u64(topicId);
+    fields.u32(partition);
+    for (const number of [from, to, index]) fields.u64(number);
+  });
+  return fields.finishAsView();
+}
+
+function damaged(place: Place, why: string): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `${HEAD_KEY} in the archive ${place.location} is damaged: it ${why}. To write it again, ${rebuildSteps(place, { hasHead: true })}`,
+    { details: { key: HEAD_KEY } },
+  );
+}
+
+function hasSummary(bytes: Uint8Array): boolean {
+  if (bytes.length < SUMMARY_BYTES || getU32(bytes, 0) !== MAGIC) return false;
+  return getU32(bytes, AT.summaryChecksum) === crc32(bytes.subarray(AT.version, SUMMARY_BYTES));
+}
+
+/** Undefined if the bytes are damaged, or of another version. */
+export function epochOfHead(bytes: Uint8Array): number | undefined {
+  const isKnown = hasSummary(bytes) && getU32(bytes, AT.version) === VERSION;
+  return isKnown ? getU64(bytes, AT.epoch) : undefined;
+}
+
+function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
+  if (bytes.length < SUMMARY_BYTES) throw damaged(place, "is truncated");
+  if (!hasSummary(bytes)) throw damaged(place, "has a wrong checksum");
+  const version = getU32(bytes, AT.version);
+  const kind = KINDS[bytes[AT.kind] as number];
+  if (version !== VERSION || kind === undefined) {
+    throw new ProglogError(
+      "UNSUPPORTED_FORMAT",
+      `the archive ${place.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+    );
+  }
+  const featureLevel = getU32(bytes, AT.featureLevel);
+  checkFeatureLevel(featureLevel);
+  const owner = bytes.subarray(AT.owner, AT.owner + (bytes[AT.ownerLength] as number));
+  return {
+    archiveId: getU64(bytes, AT.archiveId),
+    token: getU64(bytes, AT.token),
+    epoch: getU64(bytes, AT.epoch),
+    packsEnd: getU64(bytes, AT.packsEnd),
+    featureLevel,
+    kind,
+    owner: new TextDecoder().decode(owner),
+  };
+}
+
+/** Throws `DATA_LOSS` or `UNSUPPORTED_FORMAT`. */
+export function decodeHead(bytes: Uint8Array, place: Place): Head {
+  const summary = decodeSummary(bytes, place);
+  const rest = bytes.subarray(SUMMARY_BYTES);
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) throw damaged(place, "has a wrong checksum");
+  const fields = new FieldReader(rest, (why) => damaged(place, why));
+  const list = <T>(read: () => T): T[] => {
+    const items: T[] = [];
+    for (let left = fields.u32(); left > 0; left--) items.push(read());
+    return items;
+  };
+  const goalIndex = fields.u64();
+  const pages = list(() => ({
+    firstIndex: fields.u64(),
+    epoch: fields.u64(),
+    serial: fields.u64(),
+    rowCount: fields.u32(),
+    checksum: fields.u32(),
+  }));
+  const rows = list(() => {
+    const row = decodeRow(fields.bytesAsView());
+    if (row === undefined) throw damaged(place, "has an invalid row");
+    return row;
+  });
+  const tails = list(() => ({ epoch: fields.u64(), end: fields.u64() || Infinity }));
+  const erasures = list(() => ({
+    topicId: fields.u64(),
+    partition: fields.u32(),
+    from: fields.u64(),
+    to: fields.u64(),
+    index: fields.u64(),
+  }));
+  fields.end();
+  const isFirstUpload = bytes[AT.isFirstUpload] === 1;
+  return { ...summary, goalIndex, isFirstUpload, pages, rows, tails, erasures };
+}
+
+/** Undefined if there is no `head`. */
+export async function readHead(
+  store: ReadableStore,
+  { signal }: CallOptions = {},
+): Promise<StoredHead | undefined> {
+  const object = await store.get(HEAD_KEY, { signal });
+  if (object === undefined) return undefined;
+  const bytes = await bytesOf(object, limits.headBytesMax);
+  if (bytes === undefined) throw damaged(store, "is too large");
+  return { head: decodeHead(bytes, store), version: object.version };
+}
+
+export async function readHeadSummary(
+  store: ReadableStore,
+  { signal }: CallOptions = {},
+): Promise<HeadSummary | undefined> {
+  const object = await store.get(HEAD_KEY, { range: { from: 0, to: SUMMARY_BYTES }, signal });
+  if (object === undefined) return undefined;
+  const bytes = await bytesOf(object, limits.headBytesMax);
+  return decodeSummary(bytes ?? new Uint8Array(0), store);
+}

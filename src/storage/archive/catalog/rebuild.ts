@@ -1,0 +1,147 @@
+/**
+ * Writes a lost `head` again, from the rows at the ends of the objects. The store can also have objects
+ * that no `head` listed: of failed uploads, of deposed writers, and packs that were rewritten since.
+ */
+import { ProglogError } from "#base";
+import type { KnownErasure } from "#storage/log";
+import { erasuresIn } from "#storage/log";
+import * as limits from "../limits.ts";
+import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readErasures, readRow, readSide } from "../packs/stored.ts";
+import type { ListedObject } from "../stores/object-store.ts";
+import { Catalog, commandPorts, emptyState } from "./catalog.ts";
+import type { CatalogPorts, CommandOptions } from "./catalog.ts";
+import { NO_OWNER, readHead } from "./head.ts";
+import type { TailEpoch } from "./head.ts";
+import { byKey, firstIndexOfPack, nameInKey } from "./keys.ts";
+import type { ListedTail } from "./keys.ts";
+import { chainOf, listTail } from "./tail.ts";
+import { inParallel, noArchive } from "./view.ts";
+
+export interface RebuildOptions extends CommandOptions {
+  /** Called for each damaged pack, once the new `head` is stored without it. */
+  readonly onLeftOut?: ((key: string) => void) | undefined;
+}
+
+/**
+ * Returns false and changes nothing if there is a `head`. The new one has no owner, and all erasures in
+ * the packs are pending again.
+ */
+export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
+  const ports = commandPorts(options);
+  const { store, random, signal, retry } = ports;
+  if ((await retry(() => readHead(store, { signal }))) !== undefined) return false;
+  const listed = await retry(() => listTail(store, { signal }));
+  const objects = await retry(() => listPacks(ports));
+  if (objects.length === 0 && listed.length === 0) throw noArchive(store);
+  const damaged = new Set<string>();
+  const unlessDamaged: UnlessDamaged = async (key, read) => {
+    // The first download may have been spoilt on its way, and a sweep deletes what is left out.
+    const found =
+      (await retry(read).catch(undefinedIfDamaged)) ??
+      (await retry(read).catch(undefinedIfDamaged));
+    if (found === undefined) damaged.add(key);
+    return found;
+  };
+  const found = await inParallel(objects, ports, (object) =>
+    unlessDamaged(object.key, () => readRow(store, object, { signal })),
+  );
+  const tails = tailEpochs(listed);
+  let packs: Row[];
+  let erasures: readonly KnownErasure[];
+  // Each repetition has fewer packs. An older copy can take the place of a damaged one.
+  do {
+    const rows = found.flatMap((row) => (row === undefined || damaged.has(keyOf(row)) ? [] : row));
+    packs = choosePacks(rows, listed, tails);
+    erasures = await erasuresOf(ports, packs, unlessDamaged);
+  } while (packs.some((row) => damaged.has(keyOf(row))));
+  if (packs.length === 0) {
+    const message = `${store.location} has no intact pack, and nothing can be restored without one: use another archive`;
+    throw new ProglogError("DATA_LOSS", message);
+  }
+  const names = [...objects.flatMap(({ key }) => nameInKey(key) ?? []), ...listed];
+  const lastEpoch = names.reduce((last, { epoch }) => Math.max(last, epoch), 0);
+  // Without a damaged last pack, the archive must not look like a shorter one that is complete.
+  const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
+  const state = emptyState(listed.length > 0 ? "continuous" : "backup", NO_OWNER, random);
+  const head = { ...state.head, epoch: lastEpoch + limits.rebuildEpochsSkipped, goalIndex };
+  await new Catalog(ports, { ...state, head }, undefined).update(() => ({
+    packs,
+    tails,
+    erasures,
+  }));
+  for (const key of [...damaged].sort()) options.onLeftOut?.(key);
+  return true;
+}
+
+/** Reads from the pack with this key. Undefined if that is damaged. */
+type UnlessDamaged = <T>(key: string, read: () => Promise<T>) => Promise<T | undefined>;
+
+async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[]> {
+  const found: ListedObject[] = [];
+  for await (const object of store.list(PACK_PREFIX, { signal })) {
+    if (nameInKey(object.key) !== undefined) found.push(object);
+  }
+  return found.sort(byKey);
+}
+
+/** A claim continues at the archive's end, so what earlier writers stored behind it did not count. */
+function endFor(epoch: number, listed: readonly ListedTail[]): number {
+  const later = listed.filter((object) => object.epoch > epoch);
+  return later.reduce((end, { firstIndex }) => Math.min(end, firstIndex), Infinity);
+}
+
+function tailEpochs(listed: readonly ListedTail[]): TailEpoch[] {
+  return [...new Set(listed.map(({ epoch }) => epoch))].map((epoch) => {
+    const endMax = endFor(epoch, listed);
+    const own = listed.filter((object) => object.epoch === epoch && object.nextIndex <= endMax);
+    return { epoch, end: own.reduce((end, { nextIndex }) => Math.max(end, nextIndex), 0) };
+  });
+}
+
+/** Of packs that overlap or do not fit together, the newer one counts. */
+function choosePacks(
+  rows: readonly Row[],
+  listed: readonly ListedTail[],
+  tails: readonly TailEpoch[],
+): Row[] {
+  const ends = new Map(rows.map(({ epoch }) => [epoch, 0]));
+  for (const epoch of ends.keys()) ends.set(epoch, endFor(epoch, listed));
+  const isNewer = (a: Row, b: Row): boolean => (a.epoch - b.epoch || a.serial - b.serial) > 0;
+  const conflicts = ({ after }: Row, { before }: Row): boolean =>
+    after.index > before.index || (after.index === before.index && !isSameCursor(after, before));
+  const packs: Row[] = [];
+  // They are in the order of their first indexes.
+  for (const row of rows) {
+    if (row.after.index > (ends.get(row.epoch) ?? 0)) continue;
+    const last = packs.at(-1);
+    if (last === undefined || !conflicts(last, row)) packs.push(row);
+    else if (isNewer(row, last)) packs[packs.length - 1] = row;
+  }
+  // Packs are uploaded in parallel, so the last one can exist although the one before it failed.
+  const [before, last] = packs.slice(-2);
+  if (before !== undefined && last !== undefined && before.after.index < last.before.index) {
+    const chain = chainOf({ packsEnd: before.after.index, tails }, listed);
+    if (chain.missingIndex === undefined && chain.nextIndex >= last.before.index) packs.pop();
+  }
+  return packs;
+}
+
+async function erasuresOf(
+  { store, signal }: CatalogPorts,
+  packs: readonly Row[],
+  unlessDamaged: UnlessDamaged,
+): Promise<readonly KnownErasure[]> {
+  const found: (readonly KnownErasure[])[] = [];
+  for (const [at, row] of packs.entries()) {
+    const key = keyOf(row);
+    if (at > 0 && packs[at - 1]?.after.index !== row.before.index) {
+      const side = await unlessDamaged(key, () => readSide(store, row, { signal }));
+      if (side !== undefined) found.push(erasuresIn(side.state));
+    }
+    found.push((await unlessDamaged(key, () => readErasures(store, row, { signal }))) ?? []);
+  }
+  return erasureTable(found.flat()).all;
+}

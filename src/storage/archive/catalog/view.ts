@@ -1,0 +1,238 @@
+/** Reads an archive while its writer may be changing it. */
+import { setMaxListeners } from "node:events";
+import { hasCode, misconfigured, printable, ProglogError } from "#base";
+import type { KnownErasure } from "#storage/log";
+import * as limits from "../limits.ts";
+import { isSameCursor, PACK_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { damagedObject, readErasures, readRow } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
+import { PROBE_PREFIX } from "../stores/conditions.ts";
+import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
+import { HEAD_KEY, readHead } from "./head.ts";
+import type { Head, StoredHead } from "./head.ts";
+import { asTail, nameInKey, pageKey } from "./keys.ts";
+import type { ListedTail } from "./keys.ts";
+import { readPage } from "./pages.ts";
+import type { Page } from "./pages.ts";
+import { chainOf, listTail } from "./tail.ts";
+import type { TailChain } from "./tail.ts";
+
+export type ListableStore = Pick<ObjectStore, "get" | "list" | "location" | "commandWords">;
+
+/** An archive at one moment. It has everything that was archived before the reading began. */
+export interface ArchiveView {
+  readonly head: Head;
+  /** In the order of their indexes. There can be gaps between them. */
+  readonly packs: readonly Row[];
+  /** They continue the last pack without a gap. The first one can begin inside that pack. */
+  readonly tail: readonly Row[];
+  /** Those of `head` and of the whole tail. Every restore applies all of them. */
+  readonly erasures: readonly KnownErasure[];
+  /** The index after the last entry; 0 if there is none. */
+  readonly nextIndex: number;
+  /**
+   * Why `tail` and `nextIndex` end before the archive does. `erasures` has those of the later objects
+   * too, but lacks those of the lost entries.
+   */
+  readonly damage?: ProglogError | undefined;
+}
+
+/** `head` with its pages, and the tail objects that count for it. */
+export interface Listing extends StoredHead {
+  readonly pages: readonly Page[];
+  readonly packs: readonly Row[];
+  readonly chain: TailChain;
+}
+
+export function noArchive({ location }: ListableStore): ProglogError {
+  const message = `there is no archive in ${location}: it is empty or does not exist. Check the location`;
+  return misconfigured(message);
+}
+
+/**
+ * Undefined only if the store has confirmed that the place is empty. Throws `DATA_LOSS` if `head`,
+ * a page or a tail object is missing or damaged, and `CONFIGURATION` if the place has other files.
+ */
+export async function readArchive(
+  store: ListableStore,
+  options: CallOptions = {},
+): Promise<ArchiveView | undefined> {
+  const view = await readIntactPart(store, options);
+  if (view?.damage !== undefined) throw view.damage;
+  return view;
+}
+
+interface TailFacts {
+  readonly row: Row;
+  readonly erasures: readonly KnownErasure[];
+}
+
+/** Like `readArchive`, but a tail object that is missing or damaged only ends the view. */
+export async function readIntactPart(
+  store: ListableStore,
+  options: CallOptions = {},
+): Promise<ArchiveView | undefined> {
+  const known = new Map<string, TailFacts>();
+  const read = async (object: ListedTail): Promise<TailFacts | ProglogError> => {
+    try {
+      const row = known.get(object.key)?.row ?? (await readRow(store, object, options));
+      const facts = known.get(object.key) ?? {
+        row,
+        erasures: await readErasures(store, row, options),
+      };
+      known.set(object.key, facts);
+      return facts;
+    } catch (error) {
+      if (hasCode(error, "DATA_LOSS")) return error;
+      throw error;
+    }
+  };
+  let last: ArchiveView | undefined;
+  try {
+    return await withListing(store, options, async (listing) => {
+      last = viewOf(store, listing, await inParallel(listing.chain.objects, options, read));
+      // Only `withListing` can tell a loss from a deletion by the writer.
+      if (last.damage !== undefined) throw last.damage;
+      return last;
+    });
+  } catch (error) {
+    if (last?.damage === undefined || error !== last.damage) throw error;
+    return last;
+  }
+}
+
+/** `found` has the result for each object of the chain. */
+function viewOf(
+  store: ListableStore,
+  { head, packs, chain }: Listing,
+  found: readonly (TailFacts | ProglogError)[],
+): ArchiveView {
+  const { missingIndex = Infinity } = chain;
+  const tail: Row[] = [];
+  const erasures = [...head.erasures];
+  let damage: ProglogError | undefined;
+  for (const [at, facts] of found.entries()) {
+    const { key, nextIndex } = chain.objects[at] as ListedTail;
+    if (nextIndex > missingIndex) damage ??= tailMissing(store, missingIndex);
+    if (facts instanceof ProglogError) {
+      damage ??= facts;
+      continue;
+    }
+    if (damage === undefined) {
+      const { before } = facts.row;
+      const { after } = (tail.at(-1) ?? packs.at(-1)) as Row;
+      if (after.index === before.index && !isSameCursor(after, before)) {
+        damage = damagedObject(store, key, "it does not continue the entries before it");
+        continue;
+      }
+      tail.push(facts.row);
+    }
+    for (const erasure of facts.erasures) erasures.push(erasure);
+  }
+  if (missingIndex !== Infinity) damage ??= tailMissing(store, missingIndex);
+  if (damage === undefined) return { head, packs, tail, erasures, nextIndex: chain.nextIndex };
+  const nextIndex = tail.at(-1)?.after.index ?? head.packsEnd;
+  return { head, packs, tail, erasures, nextIndex, damage };
+}
+
+function tailMissing({ location }: ListableStore, index: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the tail object with entry ${index} is missing from the archive ${location}: put it back if you have a copy`,
+  );
+}
+
+/**
+ * Calls `use` with a listing. If either meets `DATA_LOSS`, the writer may have deleted an object
+ * meanwhile, or a listing in another order may have missed an upload and shown the next one. So a loss
+ * counts only if the same one repeats under the same `head`. Undefined if the place is empty. `admit`
+ * can reject a `head` before its pages are read.
+ */
+export async function withListing<T>(
+  store: ListableStore,
+  options: CallOptions & { readonly admit?: (head: Head) => void },
+  use: (listing: Listing) => Promise<T>,
+): Promise<T | undefined> {
+  const known = new Map<string, Page>();
+  const losses = new Set<string>();
+  for (let attempt = 0; attempt < limits.viewAttemptsMax; attempt++) {
+    // In this order: a tail object is deleted only after a `head` that no longer needs it.
+    const listed = await listTail(store, options);
+    const stored = await readHead(store, options);
+    const token = stored?.head.token ?? 0;
+    try {
+      if (stored === undefined) {
+        await requireEmpty(store, options);
+        return undefined;
+      }
+      const { head } = stored;
+      options.admit?.(head);
+      const pages = await inParallel(head.pages, options, async (link) => {
+        const page = known.get(pageKey(link)) ?? (await readPage(store, link, options));
+        known.set(pageKey(link), page);
+        return page;
+      });
+      const packs = [...pages.flatMap(({ rows }) => rows), ...head.rows];
+      return await use({ ...stored, pages, packs, chain: chainOf(head, listed) });
+    } catch (error) {
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      const loss = `${token} ${error.message}`;
+      if (losses.has(loss)) throw error;
+      losses.add(loss);
+    }
+  }
+  const message = `the archive ${store.location} changes too fast to be read: try again`;
+  throw new ProglogError("UNAVAILABLE", message);
+}
+
+async function requireEmpty(store: ListableStore, { signal }: CallOptions): Promise<void> {
+  const { location } = store;
+  const headless = (advice: string): ProglogError =>
+    new ProglogError(
+      "DATA_LOSS",
+      `${location} has objects of an archive, but no ${HEAD_KEY}. ${advice}`,
+      { details: { key: HEAD_KEY, reason: "headless" } },
+    );
+  let hasObjects = false;
+  for await (const object of store.list("", { signal })) {
+    const { key } = object;
+    if (key.startsWith(PROBE_PREFIX)) continue;
+    const isOwn = (nameInKey(key) ?? asTail(object)) !== undefined;
+    if (key === HEAD_KEY || (isOwn && key.startsWith(PACK_PREFIX)))
+      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}`);
+    if (!isOwn) {
+      const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;
+      throw misconfigured(message);
+    }
+    hasObjects = true;
+  }
+  if (hasObjects)
+    throw headless(
+      "They cannot be restored, because there is no pack. Delete them, or use another location",
+    );
+}
+
+/** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */
+export async function inParallel<T, R>(
+  items: readonly T[],
+  { signal }: CallOptions,
+  call: (item: T) => Promise<R>,
+): Promise<R[]> {
+  // Each request listens to the signal, and Node warns of more than ten listeners.
+  if (signal !== undefined) setMaxListeners(0, signal);
+  const results: R[] = [];
+  let next = 0;
+  const work = async (): Promise<void> => {
+    try {
+      for (let at = next++; at < items.length; at = next++)
+        results[at] = await call(items[at] as T);
+    } finally {
+      next = items.length;
+    }
+  };
+  const workers = Array.from({ length: Math.min(items.length, limits.catalogReadsMax) }, work);
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+  return results;
+}

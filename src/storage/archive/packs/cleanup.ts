@@ -1,0 +1,261 @@
+/** Finds the packs with erased or removed records, and rewrites them. */
+import { assert, DEFAULT_TOPIC_ID, hasCode } from "#base";
+import type { Entry } from "#base";
+import {
+  encodeFrames,
+  entryWithoutErased,
+  Erasures,
+  flagsOfTable,
+  isRemovedIn,
+  ReplayedState,
+  shareBelow,
+  topicBytesBetween,
+  TopicRows,
+  topicsIn,
+  withoutRemoved,
+} from "#storage/log";
+import type { Frames, KnownErasure, PrefixMarker, Removed, SideState } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { CallOptions } from "../stores/object-store.ts";
+import { PackBuilder } from "./pack.ts";
+import type { Pack } from "./pack.ts";
+import type { Row } from "./row.ts";
+import { readCopiedRanges, readObject, readSide } from "./stored.ts";
+import type { ReadableStore } from "./stored.ts";
+
+export interface StateOptions extends CallOptions {
+  /** A new state of the component above the log. Without it, that state is left out. */
+  readonly above?: SideState | undefined;
+}
+
+/**
+ * The topics, the log start and the configuration after the entry `index`. `rows` are packs, then
+ * tail objects, and have that entry. Reads at most one pack, and the tail up to the entry.
+ */
+export async function stateAfter(
+  store: ReadableStore,
+  rows: readonly Row[],
+  index: number,
+  options: StateOptions = {},
+): Promise<ReplayedState> {
+  const first = rows.findLastIndex(
+    ({ kind, before }) => kind === "pack" && before.index <= index + 1,
+  );
+  assert(first >= 0, "a pack begins at or before the entry");
+  const state = new ReplayedState(
+    await readSide(store, rows[first] as Row, options),
+    options.above,
+  );
+  const frames = ({ entries }: Frames): void => {
+    for (const entry of entries) {
+      // A tail object can begin inside the last pack.
+      if (entry.index === state.cursor.index && entry.index <= index) state.apply(entry);
+    }
+  };
+  for (const row of rows.slice(first)) {
+    if (state.cursor.index > index) break;
+    await readObject(store, row, { frames }, options);
+  }
+  assert(state.cursor.index === index + 1, "the objects have the entry");
+  return state;
+}
+
+export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
+  const table = new Erasures();
+  for (const erasure of erasures) table.add(erasure);
+  return table;
+}
+
+/**
+ * The packs that can have records of these erasures, in order, each with those erasures. It reads no
+ * entries.
+ */
+export async function packsWithErased(
+  store: ReadableStore,
+  packs: readonly Row[],
+  erasures: readonly KnownErasure[],
+  options: CallOptions = {},
+): Promise<Map<Row, readonly KnownErasure[]>> {
+  const originals = await packsWithOriginals(store, packs, erasures, options);
+  const found = new Map<Row, readonly KnownErasure[]>();
+  for (const row of packs) {
+    const copied = await erasuresInCopies(store, row, erasures, options);
+    const all = new Set([...(originals.get(row) ?? []), ...copied]);
+    if (all.size > 0) found.set(row, [...all]);
+  }
+  return found;
+}
+
+/** The erasures whose records compaction may have copied into a pack. */
+async function erasuresInCopies(
+  store: ReadableStore,
+  row: Row,
+  erasures: readonly KnownErasure[],
+  options: CallOptions,
+): Promise<readonly KnownErasure[]> {
+  if (row.sectionBytes.copies === 0) return [];
+  // Copies after an erasure do not get its content.
+  const sought = erasures.filter(
+    ({ topicId, index }) =>
+      topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index,
+  );
+  if (sought.length === 0) return [];
+  const copied = await readCopiedRanges(store, row, options).catch(undefinedIfDamaged);
+  if (copied === undefined) return sought;
+  return sought.filter((erasure) => copied.overlaps(erasure, erasure));
+}
+
+/** One binary search for all erasures, over the offsets before each pack. */
+async function packsWithOriginals(
+  store: ReadableStore,
+  packs: readonly Row[],
+  erasures: readonly KnownErasure[],
+  options: CallOptions = {},
+): Promise<Map<Row, readonly KnownErasure[]>> {
+  const found = new Map<Row, readonly KnownErasure[]>();
+  const search = async (from: number, to: number, all: readonly KnownErasure[]): Promise<void> => {
+    const first = packs[from];
+    if (first === undefined) return;
+    // An erasure is after its records.
+    const sought = all.filter(({ index }) => index > first.before.index);
+    if (sought.length === 0) return;
+    if (to - from === 1) {
+      found.set(first, sought);
+      return;
+    }
+    const middle = (from + to) >>> 1;
+    const { earlier, later } = await divide(store, packs[middle] as Row, sought, options);
+    await search(from, middle, earlier);
+    await search(middle, to, later);
+  };
+  await search(0, packs.length, erasures);
+  return found;
+}
+
+/** The erasures that can have records before a pack, and those that can have some from it on. */
+async function divide(
+  store: ReadableStore,
+  row: Row,
+  erasures: readonly KnownErasure[],
+  options: CallOptions,
+): Promise<{ readonly earlier: KnownErasure[]; readonly later: KnownErasure[] }> {
+  const earlier: KnownErasure[] = [];
+  const later: KnownErasure[] = [];
+  let topics: Promise<TopicRows | undefined> | undefined;
+  const offsetOf = async (erasure: KnownErasure): Promise<number | undefined> => {
+    if (erasure.topicId === DEFAULT_TOPIC_ID) return row.before.offset;
+    if (erasure.topicId >= row.before.index) return 0;
+    if (erasure.index <= row.before.index) return erasure.to;
+    topics ??= reliableTopicsBefore(store, row, options);
+    return (await topics)?.find(erasure)?.nextOffset;
+  };
+  for (const erasure of erasures) {
+    const offset = await offsetOf(erasure);
+    if (offset === undefined || erasure.from < offset) earlier.push(erasure);
+    if (offset === undefined || erasure.to > offset) later.push(erasure);
+  }
+  return { earlier, later };
+}
+
+/** Undefined if they are damaged, or if the server computed them without damaged entries. */
+async function reliableTopicsBefore(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions,
+): Promise<TopicRows | undefined> {
+  const side = await readSide(store, row, options).catch(undefinedIfDamaged);
+  if (side === undefined) return undefined;
+  const topics = topicsIn(side.state);
+  return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
+}
+
+/** For `catch`: damage gives undefined, and other errors are thrown again. */
+export function undefinedIfDamaged(error: unknown): undefined {
+  if (hasCode(error, "DATA_LOSS")) return undefined;
+  throw error;
+}
+
+/**
+ * The packs of which about half would go without the records that are removed in `state`. It compares
+ * the states before each pack and before the next one, so it needs one request for each, and passes
+ * over a pack without a next one. Packs below the log start are left out too: they can be deleted.
+ */
+export async function* packsWithRemoved(
+  store: ReadableStore,
+  packs: readonly Row[],
+  state: ReplayedState,
+  options: CallOptions = {},
+): AsyncGenerator<Row, void, undefined> {
+  const { topics, lowestOffset } = removedIn(state);
+  let known: { readonly row: Row; readonly topics: TopicRows } | undefined;
+  const topicsBefore = async (row: Row): Promise<TopicRows> => {
+    if (known?.row !== row)
+      known = { row, topics: new TopicRows(topicsIn((await readSide(store, row, options)).state)) };
+    return known.topics;
+  };
+  for (const [at, row] of packs.entries()) {
+    const next = packs[at + 1];
+    if (row.after.index > state.cursor.index || topics.isIncomplete) return;
+    if (next?.before.index !== row.after.index) continue;
+    if (row.after.index <= state.control.logStart.index) continue;
+    const share = shareBelow(lowestOffset, row.before.offset, row.after.offset);
+    const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - share);
+    const wantedBytes = row.sectionBytes.log * limits.rewrittenShareMin;
+    if (goesAtMostBytes < wantedBytes) continue;
+    const before = await topicsBefore(row);
+    const { keptBytes } = await topicBytesBetween(before, await topicsBefore(next), topics);
+    if (goesAtMostBytes - keptBytes >= wantedBytes) yield row;
+  }
+}
+
+export function removedIn({ topics, control }: ReplayedState): Removed {
+  return { topics, lowestOffset: control.logStart.offset };
+}
+
+export interface RewriteOptions extends CallOptions {
+  readonly erasures: readonly KnownErasure[];
+  /** A state after the pack. Its removed records are emptied, and its index becomes `needs`. */
+  readonly removed?: ReplayedState | undefined;
+  /** Called after each step with its size, to limit the rate. */
+  readonly pause?: ((bytes: number) => Promise<void>) | undefined;
+}
+
+/**
+ * The pack without erased and removed records, in memory; undefined if it has none. Throws
+ * `UNSUPPORTED_COMPRESSION` for a batch that cannot be stored without some of its records.
+ */
+export async function rewritePack(
+  store: ReadableStore,
+  row: Row,
+  options: RewriteOptions,
+): Promise<Pack | undefined> {
+  const { removed, pause } = options;
+  // In an earlier state, topics that are created in the pack would count as deleted.
+  assert((removed?.cursor.index ?? Infinity) >= row.after.index, "the state is after the pack");
+  const isRemoved = removed && isRemovedIn(removedIn(removed));
+  const erasures = erasureTable(options.erasures);
+  const chunks: Uint8Array[] = [];
+  const found = { needs: row.needs, isChanged: false };
+  let builder: PackBuilder | undefined;
+  const side = async (start: PrefixMarker): Promise<void> => {
+    builder = await PackBuilder.after(start);
+  };
+  const frames = async (step: Frames): Promise<void> => {
+    const entries: Entry[] = [];
+    for (const entry of step.entries) {
+      const left = isRemoved === undefined ? entry : withoutRemoved(entry, isRemoved);
+      if (left !== entry) found.needs = Math.max(found.needs, (removed?.cursor.index ?? 0) - 1);
+      const erasing = entryWithoutErased(left, erasures);
+      const kept = erasing === undefined ? left : await erasing;
+      found.isChanged ||= kept !== entry && Buffer.compare(kept.payload, entry.payload) !== 0;
+      entries.push(kept);
+    }
+    const rewritten = encodeFrames(entries);
+    builder?.add(rewritten);
+    chunks.push(rewritten.bytes);
+    await pause?.(step.bytes.length);
+  };
+  await readObject(store, row, { side, frames }, options);
+  assert(builder !== undefined, "only packs are rewritten");
+  return found.isChanged ? builder.finish(found.needs, () => chunks) : undefined;
+}

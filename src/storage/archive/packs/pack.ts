@@ -1,0 +1,241 @@
+/** Builds packs and tail objects from entries. */
+import { createHash } from "node:crypto";
+import type { Hash } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { assert, concatBytes, ENTRY_TYPE, formerBatchBytes, getU32, isEmptiedBatch } from "#base";
+import type { Entry } from "#base";
+import {
+  cursorAfter,
+  cursorOfMarker,
+  decodeLogStart,
+  decodeRemovals,
+  Erasures,
+  erasuresIn,
+  Indexes,
+  logWire,
+  offsetsOf,
+  partsIn,
+} from "#storage/log";
+import type { Cursor, Frames, KnownErasure, PrefixMarker } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { ObjectBody } from "../stores/object-store.ts";
+import { CopiedRanges } from "./copied-ranges.ts";
+import { encodeRow, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
+import type { Row, RowFacts, RowName } from "./row.ts";
+
+/** A pack or a tail object that is ready for its upload, before it has a name. */
+export interface Pack {
+  readonly facts: RowFacts;
+  /** What its entries erase. */
+  readonly erasures: readonly KnownErasure[];
+  /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
+  readonly earlierErasures: readonly KnownErasure[];
+  named(name: RowName): NamedPack;
+}
+
+export interface NamedPack {
+  readonly key: string;
+  readonly row: Row;
+  /**
+   * The body of a log's pack reads the log again. If the entries have changed there, it throws an
+   * `UNAVAILABLE` that is not retryable: make the pack again.
+   */
+  readonly body: ObjectBody;
+}
+
+export interface PackOptions {
+  /** Computes the MD5 of the body together with the row, for a store that needs it. */
+  readonly needsMd5?: boolean | undefined;
+}
+
+type Chunks = ObjectBody["chunks"];
+
+/** Collects what a row says about entries. */
+export class EntryFacts {
+  readonly erasures: Erasures = new Erasures();
+  readonly copied: CopiedRanges = new CopiedRanges();
+  after: Cursor;
+  logStart = 0;
+  featureLevel = 0;
+  hasEmptied = false;
+  logBytes = 0;
+  batchBytes = 0;
+  defaultBytes = 0;
+
+  constructor(before: Cursor) {
+    this.after = before;
+  }
+
+  add({ bytes, entries }: Frames): void {
+    assert(entries[0]?.index === this.after.index, "the entries of an object have no gaps");
+    for (const entry of entries) this.#note(entry);
+    this.after = cursorAfter(entries[entries.length - 1] as Entry);
+    this.logBytes += bytes.length;
+  }
+
+  #note(entry: Entry): void {
+    const { type, payload, index } = entry;
+    for (const { batch, origin } of partsIn(entry)) {
+      this.#noteBatch(batch);
+      if (origin !== undefined) this.copied.add(origin, offsetsOf(batch));
+    }
+    if (type === ENTRY_TYPE.records) {
+      this.defaultBytes += formerBatchBytes(payload);
+      this.#noteBatch(payload);
+    } else if (type === ENTRY_TYPE.removal) {
+      for (const each of decodeRemovals(payload).erasures) this.erasures.add({ ...each, index });
+    } else if (type === ENTRY_TYPE.logStart) {
+      this.logStart = decodeLogStart(payload).index;
+    } else if (type === ENTRY_TYPE.featureLevel) {
+      this.featureLevel = getU32(payload, 0);
+    }
+  }
+
+  #noteBatch(batch: Uint8Array): void {
+    if (isEmptiedBatch(batch)) this.hasEmptied = true;
+    else this.batchBytes += batch.length;
+  }
+}
+
+/** Computes the row and the indexes of a pack. It does not keep the entries. */
+export class PackBuilder {
+  readonly entries: EntryFacts;
+  readonly #start: PrefixMarker;
+  readonly #side: Uint8Array;
+  readonly #indexes: Indexes;
+  readonly #sha256 = createHash("sha256");
+  readonly #md5: Hash | undefined;
+
+  private constructor(start: PrefixMarker, { needsMd5 }: PackOptions) {
+    this.#md5 = needsMd5 === true ? createHash("md5") : undefined;
+    this.entries = new EntryFacts(cursorOfMarker(start));
+    this.#start = start;
+    this.#side = logWire.encodeMarker(start);
+    this.#indexes = new Indexes(start.previousTerm);
+  }
+
+  static async after(start: PrefixMarker, options: PackOptions = {}): Promise<PackBuilder> {
+    const builder = new PackBuilder(start, options);
+    await builder.#hashInSteps(builder.#side);
+    return builder;
+  }
+
+  add(frames: Frames): void {
+    const { entries, positions, bytes } = frames;
+    const { logBytes } = this.entries;
+    for (let at = 0; at < entries.length; at++)
+      this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
+    this.entries.add(frames);
+    this.#hash(bytes);
+  }
+
+  /** `frames` yields the bytes of all added frames again. */
+  async finish(needs: number, frames: Chunks): Promise<Pack> {
+    const { entries } = this;
+    const start = this.#start;
+    const side = this.#side;
+    const { logBytes } = entries;
+    const index = this.#indexes.offsets.encode(logBytes);
+    const time = this.#indexes.times.encode(logBytes);
+    const parts = await this.#encodeParts(logBytes);
+    const copies = entries.copied.encode();
+    for (const section of [index, time, parts, copies]) await this.#hashInSteps(section);
+    const facts: RowFacts = {
+      ...countsOf(entries),
+      kind: "pack",
+      before: cursorOfMarker(start),
+      logStartBefore: start.logStart.index,
+      logStartAfter: entries.logStart || start.logStart.index,
+      needs,
+      featureLevel: entries.featureLevel || start.featureLevel,
+      sectionBytes: {
+        side: side.length,
+        log: logBytes,
+        index: index.length,
+        time: time.length,
+        parts: parts.length,
+        copies: copies.length,
+      },
+      sha256: new Uint8Array(this.#sha256.digest()),
+    };
+    const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
+    async function* sections(): AsyncGenerator<Uint8Array> {
+      yield* inSteps(side);
+      yield* frames();
+      for (const section of [index, time, parts, copies]) yield* inSteps(section);
+    }
+    return prepared(facts, erased, sections, this.#md5);
+  }
+
+  async #encodeParts(logBytes: number): Promise<Uint8Array> {
+    const pieces: Uint8Array[] = [];
+    const write = (bytes: Uint8Array): Promise<void> => {
+      pieces.push(bytes);
+      return pieces.length > 2 ? nextTurn() : Promise.resolve();
+    };
+    await this.#indexes.parts?.write({ write }, logBytes);
+    return concatBytes(pieces);
+  }
+
+  #hash(bytes: Uint8Array): void {
+    this.#sha256.update(bytes);
+    this.#md5?.update(bytes);
+  }
+
+  async #hashInSteps(bytes: Uint8Array): Promise<void> {
+    for (const step of inSteps(bytes)) {
+      this.#hash(step);
+      if (step.length < bytes.length) await nextTurn();
+    }
+  }
+}
+
+/** A tail object with the entries that were added to `entries`, whose frames are `chunks`. */
+export function tailObject(
+  entries: EntryFacts,
+  chunks: readonly Uint8Array[],
+  { before, needs, featureLevel }: Pick<RowFacts, "before" | "needs" | "featureLevel">,
+): Pack {
+  const facts: RowFacts = {
+    ...countsOf(entries),
+    kind: "tail",
+    before,
+    logStartBefore: 0,
+    logStartAfter: entries.logStart,
+    needs,
+    featureLevel,
+    sectionBytes: { side: 0, log: entries.logBytes, index: 0, time: 0, parts: 0, copies: 0 },
+    sha256: new Uint8Array(SHA256_BYTES),
+  };
+  return prepared(facts, { erasures: entries.erasures.all, earlierErasures: [] }, () => chunks);
+}
+
+function countsOf({ after, erasures, batchBytes, defaultBytes }: EntryFacts) {
+  return { after, erasureCount: erasures.count, batchBytes, defaultBytes };
+}
+
+function prepared(
+  facts: RowFacts,
+  erased: Pick<Pack, "erasures" | "earlierErasures">,
+  sections: Chunks,
+  sectionsMd5?: Hash,
+): Pack {
+  assert(facts.after.index > facts.before.index, "an object has at least one entry");
+  const named = ({ epoch, serial }: RowName): NamedPack => {
+    const row = { ...facts, epoch, serial };
+    const end = encodeRow(row);
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      yield* sections();
+      yield end;
+    }
+    const md5 = sectionsMd5?.copy().update(end).digest();
+    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks } };
+  };
+  return { ...erased, facts, named };
+}
+
+/** Views of at most `copyStepBytes`. */
+export function* inSteps(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
+  for (let at = 0; at < bytes.length; at += limits.copyStepBytes)
+    yield bytes.subarray(at, at + limits.copyStepBytes);
+}

@@ -1,0 +1,188 @@
+import { crc32 } from "node:zlib";
+import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
+import { checkFeatureLevel } from "#storage/log";
+import type { Cursor } from "#storage/log";
+
+/** The parts of an object before its row, in their order. A tail object has only `log`. */
+export const SECTIONS = ["side", "log", "index", "time", "parts", "copies"] as const;
+export type Section = (typeof SECTIONS)[number];
+
+/** What a row says about the content of its object. */
+export interface RowFacts {
+  readonly kind: "pack" | "tail";
+  /** The object has the entries from `before.index` to `after.index − 1`, at least one. */
+  readonly before: Cursor;
+  readonly after: Cursor;
+  /**
+   * The index of the log start at these two positions. A tail object knows only its own entries: it
+   * has 0 before them, and after them too unless one is a log start.
+   */
+  readonly logStartBefore: number;
+  readonly logStartAfter: number;
+  /** A restore that uses the object is exact from this index on; 0 if no batch in it is emptied. */
+  readonly needs: number;
+  /** The feature level of the log after the entries; in a tail object, it may be a later one. */
+  readonly featureLevel: number;
+  /** The number of ranges that the entries erase. */
+  readonly erasureCount: number;
+  /** The size of the batches that are not emptied. */
+  readonly batchBytes: number;
+  /** The size of the batches of `default` before any was emptied. */
+  readonly defaultBytes: number;
+  readonly sectionBytes: Readonly<Record<Section, number>>;
+  /** Of all sections. Zeros in a tail object: its entries have checksums, and no catalog lists it. */
+  readonly sha256: Uint8Array;
+}
+
+/** With the first index, this makes the key of an object unique. Tail objects have the serial 0. */
+export interface RowName {
+  readonly epoch: number;
+  readonly serial: number;
+}
+
+/** The last bytes of a pack or a tail object. The catalog has a copy of each pack's row. */
+export interface Row extends RowFacts, RowName {}
+
+export const ROW_BYTES = 192;
+export const SHA256_BYTES = 32;
+export const PACK_PREFIX = "packs/";
+export const TAIL_PREFIX = "tail/";
+
+const MAGIC = 0x52414c50; // "PLAR"
+const VERSION = 1;
+const KINDS = ["pack", "tail"] as const;
+/** The size of `copies` is in the three bytes after the kind. The other sizes follow each other. */
+const COPIES_FACTOR = 256;
+const AT = {
+  version: 4,
+  kind: 8,
+  featureLevel: 12,
+  epoch: 16,
+  serial: 24,
+  before: 32,
+  after: 64,
+  logStartBefore: 96,
+  logStartAfter: 104,
+  needs: 112,
+  erasureCount: 120,
+  batchBytes: 124,
+  defaultBytes: 128,
+  sections: 136,
+  sha256: 156,
+  checksum: 188,
+} as const;
+
+/** A number in a key. All have the same length, so that keys are sorted like their numbers. */
+export function keyNumber(number: number): string {
+  return String(number).padStart(16, "0");
+}
+
+/** `packs/<first index>-<epoch>-<serial>` or `tail/<epoch>/<first index>-<next index>`. */
+export function keyOf({ kind, before, after, epoch, serial }: Row): string {
+  const first = keyNumber(before.index);
+  return kind === "pack"
+    ? `${PACK_PREFIX}${first}-${keyNumber(epoch)}-${keyNumber(serial)}`
+    : `${TAIL_PREFIX}${keyNumber(epoch)}/${first}-${keyNumber(after.index)}`;
+}
+
+/** The size of the whole object. */
+export function objectBytes({ sectionBytes }: RowFacts): number {
+  return SECTIONS.reduce((sum, section) => sum + sectionBytes[section], ROW_BYTES);
+}
+
+/** The bytes `[from, to)` of a section in its object. */
+export function rangeOf(
+  { sectionBytes }: RowFacts,
+  section: Section,
+): { readonly from: number; readonly to: number } {
+  const earlier = SECTIONS.slice(0, SECTIONS.indexOf(section));
+  const from = earlier.reduce((sum, each) => sum + sectionBytes[each], 0);
+  return { from, to: from + sectionBytes[section] };
+}
+
+export function isSameCursor(a: Cursor, b: Cursor): boolean {
+  return (
+    a.index === b.index &&
+    a.offset === b.offset &&
+    a.term === b.term &&
+    a.appendedAt === b.appendedAt
+  );
+}
+
+export function encodeRow(row: Row): Uint8Array {
+  const bytes = new Uint8Array(ROW_BYTES);
+  putU32(bytes, 0, MAGIC);
+  putU32(bytes, AT.version, VERSION);
+  putU32(bytes, AT.kind, KINDS.indexOf(row.kind) + row.sectionBytes.copies * COPIES_FACTOR);
+  putU32(bytes, AT.featureLevel, row.featureLevel);
+  putU64(bytes, AT.epoch, row.epoch);
+  putU64(bytes, AT.serial, row.serial);
+  putCursor(bytes, AT.before, row.before);
+  putCursor(bytes, AT.after, row.after);
+  putU64(bytes, AT.logStartBefore, row.logStartBefore);
+  putU64(bytes, AT.logStartAfter, row.logStartAfter);
+  putU64(bytes, AT.needs, row.needs);
+  putU32(bytes, AT.erasureCount, row.erasureCount);
+  putU32(bytes, AT.batchBytes, row.batchBytes);
+  putU64(bytes, AT.defaultBytes, row.defaultBytes);
+  for (const [at, section] of SECTIONS.slice(0, -1).entries())
+    putU32(bytes, AT.sections + 4 * at, row.sectionBytes[section]);
+  bytes.set(row.sha256, AT.sha256);
+  putU32(bytes, AT.checksum, crc32(bytes.subarray(0, AT.checksum)));
+  return bytes;
+}
+
+/** Undefined if the row is damaged. Throws `UNSUPPORTED_FORMAT` if a newer version wrote it. */
+export function decodeRow(bytes: Uint8Array): Row | undefined {
+  if (bytes.length !== ROW_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
+  if (getU32(bytes, AT.checksum) !== crc32(bytes.subarray(0, AT.checksum))) return undefined;
+  const version = getU32(bytes, AT.version);
+  const kind = KINDS[bytes[AT.kind] as number];
+  if (version !== VERSION || kind === undefined) {
+    const message = `an object of the archive has version ${version} and kind ${bytes[AT.kind] as number}, which this version of proglog does not support: use a newer one`;
+    throw new ProglogError("UNSUPPORTED_FORMAT", message);
+  }
+  const featureLevel = getU32(bytes, AT.featureLevel);
+  checkFeatureLevel(featureLevel);
+  const sizeOf = (section: Section): number =>
+    getU32(bytes, AT.sections + 4 * SECTIONS.indexOf(section));
+  return {
+    kind,
+    epoch: getU64(bytes, AT.epoch),
+    serial: getU64(bytes, AT.serial),
+    before: getCursor(bytes, AT.before),
+    after: getCursor(bytes, AT.after),
+    logStartBefore: getU64(bytes, AT.logStartBefore),
+    logStartAfter: getU64(bytes, AT.logStartAfter),
+    needs: getU64(bytes, AT.needs),
+    featureLevel,
+    erasureCount: getU32(bytes, AT.erasureCount),
+    batchBytes: getU32(bytes, AT.batchBytes),
+    defaultBytes: getU64(bytes, AT.defaultBytes),
+    sectionBytes: {
+      side: sizeOf("side"),
+      log: sizeOf("log"),
+      index: sizeOf("index"),
+      time: sizeOf("time"),
+      parts: sizeOf("parts"),
+      copies: Math.floor(getU32(bytes, AT.kind) / COPIES_FACTOR),
+    },
+    sha256: new Uint8Array(bytes.subarray(AT.sha256, AT.sha256 + SHA256_BYTES)),
+  };
+}
+
+function putCursor(bytes: Uint8Array, at: number, cursor: Cursor): void {
+  putU64(bytes, at, cursor.index);
+  putU64(bytes, at + 8, cursor.offset);
+  putU64(bytes, at + 16, cursor.term);
+  putU64(bytes, at + 24, cursor.appendedAt);
+}
+
+function getCursor(bytes: Uint8Array, at: number): Cursor {
+  return {
+    index: getU64(bytes, at),
+    offset: getU64(bytes, at + 8),
+    term: getU64(bytes, at + 16),
+    appendedAt: getU64(bytes, at + 24),
+  };
+}

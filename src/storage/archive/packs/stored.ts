@@ -1,0 +1,236 @@
+/** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
+import { createHash } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { equalBytes, ProglogError, throwIfAborted } from "#base";
+import type { Entry } from "#base";
+import { cursorOfMarker, decodeSide, FrameReader, markerOf, OffsetIndex } from "#storage/log";
+import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { CallOptions, GetOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
+import { ChunkReader } from "./chunk-reader.ts";
+import { CopiedRanges } from "./copied-ranges.ts";
+import { EntryFacts, inSteps } from "./pack.ts";
+import {
+  decodeRow,
+  encodeRow,
+  isSameCursor,
+  keyOf,
+  objectBytes,
+  rangeOf,
+  ROW_BYTES,
+} from "./row.ts";
+import type { Row, Section } from "./row.ts";
+
+export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords">;
+
+/**
+ * Whether an error says that an object does not exist. The writer may have replaced it, so it is lost
+ * only if the archive still lists it afterwards.
+ */
+export function isMissingObject(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && error.details["missing"] === "true";
+}
+
+export function damagedObject(store: ReadableStore, key: string, why: string): ProglogError {
+  const message = `${key} in the archive ${store.location} is damaged: ${why}; replace it if you have a copy`;
+  return new ProglogError("DATA_LOSS", message, { details: { key } });
+}
+
+async function open(
+  store: ReadableStore,
+  { key, sizeBytes }: ListedObject,
+  options: GetOptions,
+): Promise<ChunkReader> {
+  const object = await store.get(key, options);
+  if (object === undefined) {
+    const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
+    throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
+  }
+  const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it ends early"));
+  if (object.sizeBytes === sizeBytes) return reader;
+  // A store releases an object only after its reading has begun.
+  await reader.isAtEnd().catch(() => undefined);
+  await reader.close();
+  throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
+}
+
+function listed(row: Row): ListedObject {
+  return { key: keyOf(row), sizeBytes: objectBytes(row) };
+}
+
+async function readRange(
+  store: ReadableStore,
+  object: ListedObject,
+  range: { readonly from: number; readonly to: number },
+  { signal }: CallOptions,
+): Promise<Uint8Array> {
+  const reader = await open(store, object, { range, signal });
+  return reader.bytes(range.to - range.from).finally(() => reader.close());
+}
+
+function readSection(
+  store: ReadableStore,
+  row: Row,
+  section: Section,
+  options: CallOptions,
+): Promise<Uint8Array> {
+  return readRange(store, listed(row), rangeOf(row, section), options);
+}
+
+/** The row at the end of an object, with one request. */
+export async function readRow(
+  store: ReadableStore,
+  object: ListedObject,
+  options: CallOptions = {},
+): Promise<Row> {
+  const { key, sizeBytes } = object;
+  const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
+  const row = range.from > 0 && decodeRow(await readRange(store, object, range, options));
+  if (row === false || row === undefined)
+    throw damagedObject(store, key, "it does not end with a valid row");
+  if (keyOf(row) !== key || objectBytes(row) !== sizeBytes)
+    throw damagedObject(store, key, "its row has another name or size");
+  return row;
+}
+
+/** The state before the entries of a pack, with one request. */
+export async function readSide(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions = {},
+): Promise<PrefixMarker> {
+  return sideOf(store, row, await readSection(store, row, "side", options));
+}
+
+function sideOf(store: ReadableStore, row: Row, bytes: Uint8Array): PrefixMarker {
+  const side = decodeSide(bytes);
+  if (side !== undefined && isSameCursor(cursorOfMarker(side), row.before)) return markerOf(side);
+  throw damagedObject(store, keyOf(row), "the state before its entries is invalid");
+}
+
+/** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
+export async function readCopiedRanges(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions = {},
+): Promise<CopiedRanges | undefined> {
+  return CopiedRanges.decode(await readSection(store, row, "copies", options));
+}
+
+export interface ObjectVisitor {
+  /** Called first, for a pack. */
+  readonly side?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
+  /** Called for each step, with frames whose own checksums are right. */
+  readonly frames: (frames: Frames) => Promise<void> | void;
+}
+
+/** Reads and checks every byte of an object. It is intact only if this resolves. */
+export async function readObject(
+  store: ReadableStore,
+  row: Row,
+  visitor: ObjectVisitor,
+  { signal }: CallOptions = {},
+): Promise<void> {
+  const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
+  const { side, log, index, time, parts, copies } = row.sectionBytes;
+  const hash = row.kind === "pack" ? createHash("sha256") : undefined;
+  const reader = await open(store, listed(row), { signal });
+  try {
+    if (hash !== undefined) {
+      const bytes = await reader.bytes(side);
+      for await (const step of inTurns(inSteps(bytes), signal)) hash.update(step);
+      const marker = sideOf(store, row, bytes);
+      await visitor.side?.(marker);
+    }
+    const decoder = new FrameReader(row.before, damaged);
+    for await (const piece of reader.pieces(log)) {
+      for await (const frames of inTurns(decoder.take(piece), signal)) {
+        hash?.update(frames.bytes);
+        await visitor.frames(frames);
+      }
+    }
+    if (!isSameCursor(decoder.end() ?? row.before, row.after))
+      throw damaged("its entries do not end where its row says");
+    for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
+    if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
+      throw damaged("its row is not that of the catalog");
+    if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
+    // Reading to the end lets a store use the connection again.
+    await reader.isAtEnd();
+  } finally {
+    await reader.close();
+  }
+}
+
+/** Lets other work run between the steps of one chunk, which can be large or tightly packed. */
+async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T> {
+  let count = 0;
+  for (const step of steps) {
+    // Most chunks have two steps: the frame that they complete, and the others.
+    if (++count > 2) await nextTurn();
+    throwIfAborted(signal);
+    yield step;
+  }
+}
+
+/** What the entries of an object erase. Needs no request if they erase nothing. */
+export async function readErasures(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions = {},
+): Promise<readonly KnownErasure[]> {
+  if (row.erasureCount === 0) return [];
+  const entries = new EntryFacts(row.before);
+  await readObject(store, row, { frames: (frames) => entries.add(frames) }, options);
+  return entries.erasures.all;
+}
+
+/**
+ * Some entries of an object from `fromIndex` on, at least one. Reads only a part of a pack, so only
+ * the checksums of the entries are checked.
+ */
+export async function readEntries(
+  store: ReadableStore,
+  row: Row,
+  { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
+  options: CallOptions = {},
+): Promise<Entry[]> {
+  const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
+  const { from, to } = rangeOf(row, "log");
+  const range = { from: from + (await positionOf(store, row, fromIndex, options)), to };
+  const reader = await open(store, listed(row), { range, signal: options.signal });
+  const decoder = new FrameReader(undefined, damaged);
+  const entries: Entry[] = [];
+  let bytes = 0;
+  try {
+    for await (const piece of reader.pieces(range.to - range.from)) {
+      for await (const frames of inTurns(decoder.take(piece), options.signal)) {
+        for (const entry of frames.entries) {
+          if (entry.index < fromIndex) continue;
+          if (entry.index !== fromIndex + entries.length) throw damaged("its index is wrong");
+          entries.push(entry);
+          bytes += entry.payload.length;
+          const isLast = entry.index === Math.min(toIndex, row.after.index - 1);
+          if (isLast || bytes >= limits.writeBytesMax) return entries;
+        }
+      }
+    }
+  } finally {
+    await reader.close();
+  }
+  throw damaged("its entries do not end where its row says");
+}
+
+/** The position of a frame at or before an entry, in the section `log`. */
+async function positionOf(
+  store: ReadableStore,
+  row: Row,
+  index: number,
+  options: CallOptions,
+): Promise<number> {
+  if (row.kind === "tail" || index === row.before.index) return 0;
+  const bytes = await readSection(store, row, "index", options);
+  const offsets = OffsetIndex.decode(bytes, row.before.term, row.sectionBytes.log);
+  if (offsets === undefined) throw damagedObject(store, keyOf(row), "its index is invalid");
+  return offsets.rowForIndex(index)?.position ?? 0;
+}

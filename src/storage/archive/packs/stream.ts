@@ -1,0 +1,102 @@
+/**
+ * The content of a pack on its way from a server to a backup. The receiver builds the indexes and
+ * the digest, so the server reads its log only once. Little-endian:
+ *
+ *     length u32 · the state before the entries, as a `.side`
+ *     for each read: length u32 · whole frames
+ *     0 u32 · index after the last entry u64 · needs u64 · CRC-32 of these two u32
+ */
+import { crc32 } from "node:zlib";
+import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
+import { cursorOfMarker, FrameReader, logWire } from "#storage/log";
+import type { Frames, PrefixMarker } from "#storage/log";
+import * as limits from "../limits.ts";
+import { ChunkReader } from "./chunk-reader.ts";
+import { inSteps, PackBuilder } from "./pack.ts";
+import type { Pack, PackOptions } from "./pack.ts";
+
+const LENGTH_BYTES = 4;
+const END_BYTES = 20;
+
+export function streamStart(start: PrefixMarker): Iterable<Uint8Array> {
+  return withLength([logWire.encodeMarker(start)]);
+}
+
+export function streamFrames(steps: readonly Frames[]): Iterable<Uint8Array> {
+  return withLength(steps.map(({ bytes }) => bytes));
+}
+
+export function streamEnd(nextIndex: number, needs: number): Uint8Array {
+  const bytes = new Uint8Array(LENGTH_BYTES + END_BYTES);
+  const end = bytes.subarray(LENGTH_BYTES);
+  putU64(end, 0, nextIndex);
+  putU64(end, 8, needs);
+  putU32(end, 16, crc32(end.subarray(0, 16)));
+  return bytes;
+}
+
+function withLength(pieces: readonly Uint8Array[]): Uint8Array[] {
+  const length = new Uint8Array(LENGTH_BYTES);
+  const lengthBytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  putU32(length, 0, lengthBytes);
+  return [length, ...pieces.flatMap((piece) => [...inSteps(piece)])];
+}
+
+/**
+ * Checks the chunks of `PackSource.stream`, and builds their pack in memory. The chunks must stay
+ * valid. Throws `UNAVAILABLE` if they are damaged, incomplete, or begin at another index.
+ */
+export async function receivePack(
+  chunks: AsyncIterable<Uint8Array>,
+  fromIndex: number,
+  options: PackOptions = {},
+): Promise<Pack> {
+  const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
+  try {
+    const sideBytes = await nextLength(reader, limits.sideFileBytesMax);
+    const start = logWire.decodeMarker(await reader.bytes(sideBytes));
+    if (start.firstIndex !== fromIndex)
+      throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
+    const builder = await PackBuilder.after(start, options);
+    const kept = await receiveFrames(reader, start, builder);
+    const end = await reader.bytes(END_BYTES);
+    const isWhole =
+      getU32(end, 16) === crc32(end.subarray(0, 16)) &&
+      getU64(end, 0) === builder.entries.after.index &&
+      kept.length > 0;
+    if (!isWhole || !(await reader.isAtEnd())) throw invalid("its end does not match its entries");
+    return await builder.finish(getU64(end, 8), () => kept);
+  } finally {
+    await reader.close();
+  }
+}
+
+async function receiveFrames(
+  reader: ChunkReader,
+  start: PrefixMarker,
+  builder: PackBuilder,
+): Promise<Uint8Array[]> {
+  const decoder = new FrameReader(cursorOfMarker(start), invalid);
+  const kept: Uint8Array[] = [];
+  // The read that reaches the limit of a pack is its last one.
+  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + limits.entryPayloadBytesMax);
+  for (;;) {
+    const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
+    if (length === 0) return kept;
+    for await (const piece of reader.pieces(length)) {
+      for (const frames of decoder.take(piece)) builder.add(frames);
+      kept.push(piece);
+    }
+    decoder.end();
+  }
+}
+
+async function nextLength(reader: ChunkReader, lengthMax: number): Promise<number> {
+  const length = getU32(await reader.bytes(LENGTH_BYTES), 0);
+  if (length > lengthMax) throw invalid("it is too large");
+  return length;
+}
+
+function invalid(why: string): ProglogError {
+  return new ProglogError("UNAVAILABLE", `a pack from the server is invalid: ${why}`);
+}

@@ -1,0 +1,184 @@
+/**
+ * Which indexes of an archive can be restored exactly. The entries up to an index are not always a
+ * point in time: a later removal may have emptied their batches, and retention or a gap may have
+ * taken entries that its log start still needs.
+ */
+import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
+import { decodeLogStart } from "#storage/log";
+import type { Frames } from "#storage/log";
+import { isSameCursor, keyOf } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readEntries, readObject } from "../packs/stored.ts";
+import type { ReadableStore } from "../packs/stored.ts";
+import type { CallOptions } from "../stores/object-store.ts";
+
+export interface ArchiveRows {
+  readonly packs: readonly Row[];
+  readonly tail: readonly Row[];
+}
+
+/** An object, with the indexes for which it is used. A tail object can begin earlier. */
+export interface Link {
+  readonly row: Row;
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  /** The first index after the last gap. */
+  readonly runStart: number;
+  /** The index of the log start before and after these entries. */
+  readonly logStartBefore: number;
+  readonly logStartAfter: number;
+  /** The objects up to here whose `needs` is a later index. One with a higher `needs` replaces earlier ones. */
+  readonly waiting: readonly Row[];
+}
+
+/** Restorable indexes, both included. */
+export interface IndexRange {
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+}
+
+export class Chain {
+  readonly links: readonly Link[];
+  readonly #store: ReadableStore;
+  readonly #options: CallOptions;
+
+  /** Throws `DATA_LOSS` if the rows contradict each other. */
+  constructor(store: ReadableStore, { packs, tail }: ArchiveRows, { signal }: CallOptions = {}) {
+    this.#store = store;
+    this.#options = { signal };
+    const links: Link[] = [];
+    for (const row of [...packs, ...tail]) {
+      const previous = links.at(-1);
+      if (row.after.index <= (previous?.row.after.index ?? 0)) continue;
+      if (!canFollow(previous?.row, row)) {
+        const message = `${keyOf(row)} in the archive ${store.location} does not continue the objects before it: use another archive`;
+        throw new ProglogError("DATA_LOSS", message);
+      }
+      links.push(linkAfter(previous, row));
+    }
+    this.links = links;
+  }
+
+  /** The link with this entry, or else the first one after it. */
+  from(index: number): Link | undefined {
+    const { links } = this;
+    return links[firstIndexWhere(links.length, (at) => (links[at] as Link).lastIndex >= index)];
+  }
+
+  with(index: number): Link | undefined {
+    const link = this.from(index);
+    return link !== undefined && link.firstIndex <= index ? link : undefined;
+  }
+
+  /** The index of the log start after an entry of the link. */
+  async logStartAt(link: Link, index: number): Promise<number> {
+    const { lastIndex, logStartBefore, logStartAfter } = link;
+    if (index === lastIndex || logStartBefore === logStartAfter) return logStartAfter;
+    const starts = await this.#logStartsIn(link);
+    return starts.findLast((each) => each.index <= index)?.start ?? logStartBefore;
+  }
+
+  /** Whether a restore to an entry of the link is exact, given the log start after that entry. */
+  isExact(link: Link, index: number, logStart: number): boolean {
+    return index >= exactFrom(link, logStart);
+  }
+
+  /** All exact indexes. Reads an object only if its own log start makes it exact. */
+  async exactRanges(): Promise<IndexRange[]> {
+    const ranges: IndexRange[] = [];
+    for (const link of this.links) {
+      const { lastIndex } = link;
+      if (!this.isExact(link, lastIndex, link.logStartAfter)) continue;
+      let firstIndex = await this.#firstExactIn(link);
+      if (ranges.at(-1)?.lastIndex === firstIndex - 1)
+        firstIndex = (ranges.pop() as IndexRange).firstIndex;
+      ranges.push({ firstIndex, lastIndex });
+    }
+    return ranges;
+  }
+
+  /** The log start never falls, so all later entries of the link are exact too. */
+  async #firstExactIn(link: Link): Promise<number> {
+    const before = Math.max(link.firstIndex, exactFrom(link, link.logStartBefore));
+    if (before === Math.max(link.firstIndex, exactFrom(link, link.logStartAfter))) return before;
+    const starts = await this.#logStartsIn(link);
+    return starts.reduce(
+      (first, { index, start }) => Math.min(first, Math.max(index, exactFrom(link, start))),
+      before,
+    );
+  }
+
+  async #logStartsIn(link: Link): Promise<{ readonly index: number; readonly start: number }[]> {
+    const starts: { index: number; start: number }[] = [];
+    const frames = ({ entries }: Frames): void => {
+      for (const { type, index, payload } of entries) {
+        if (type !== ENTRY_TYPE.logStart || index < link.firstIndex) continue;
+        const start = decodeLogStart(payload).index;
+        if (start !== starts.at(-1)?.start) starts.push({ index, start });
+      }
+    };
+    await readObject(this.#store, link.row, { frames }, this.#options);
+    return starts;
+  }
+
+  /** When an entry of the archive was appended. */
+  async timeOf(index: number): Promise<number> {
+    const { row, lastIndex } = this.from(index) as Link;
+    if (index === lastIndex) return row.after.appendedAt;
+    const range = { fromIndex: index, toIndex: index };
+    const [entry] = await readEntries(this.#store, row, range, this.#options);
+    return entry?.appendedAt ?? row.after.appendedAt;
+  }
+
+  /**
+   * The last entry that was appended at or before a time; 0 if there is none. `isCertain` is false if
+   * later entries up to that time may be missing, in a gap or after the end.
+   */
+  async indexAt(timeMs: number): Promise<{ readonly index: number; readonly isCertain: boolean }> {
+    // Not a binary search: times fall after the correction of a clock that was years ahead.
+    const link = this.links.findLast(
+      ({ row }) => Math.min(row.before.appendedAt, row.after.appendedAt) <= timeMs,
+    );
+    if (link === undefined) return { index: 0, isCertain: false };
+    const { before, after } = link.row;
+    if (after.appendedAt <= timeMs)
+      return { index: link.lastIndex, isCertain: after.appendedAt === timeMs };
+    let index = before.index - 1;
+    const frames = ({ entries }: Frames): void => {
+      index = entries.findLast(({ appendedAt }) => appendedAt <= timeMs)?.index ?? index;
+    };
+    await readObject(this.#store, link.row, { frames }, this.#options);
+    return { index, isCertain: true };
+  }
+}
+
+/** Only a pack can follow a gap, and only a tail object can overlap. */
+function canFollow(previous: Row | undefined, { kind, before }: Row): boolean {
+  if (before.index === previous?.after.index) return isSameCursor(previous.after, before);
+  return (kind === "pack") === before.index > (previous?.after.index ?? 0);
+}
+
+function linkAfter(former: Link | undefined, row: Row): Link {
+  const previous = row.before.index <= (former?.row.after.index ?? 0) ? former : undefined;
+  const firstIndex = previous?.row.after.index ?? row.before.index;
+  const logStartBefore = row.logStartBefore || (previous?.logStartAfter ?? 0);
+  const waiting = (previous?.waiting ?? []).filter(
+    ({ needs }) => needs > Math.max(firstIndex, row.needs),
+  );
+  if (row.needs > firstIndex) waiting.push(row);
+  return {
+    row,
+    firstIndex,
+    lastIndex: row.after.index - 1,
+    runStart: previous?.runStart ?? firstIndex,
+    logStartBefore,
+    logStartAfter: Math.max(logStartBefore, row.logStartAfter),
+    waiting,
+  };
+}
+
+/** The index from which a restore with this log start is exact. Earlier objects do not count. */
+function exactFrom({ runStart, waiting }: Link, logStart: number): number {
+  if (logStart < runStart) return Number.POSITIVE_INFINITY;
+  return waiting.find(({ after }) => after.index > logStart)?.needs ?? 0;
+}

@@ -1,0 +1,83 @@
+/** Adds to the error about a damaged object what can still be restored. */
+import { hasCode, ProglogError } from "#base";
+import { keyOf } from "../packs/row.ts";
+import { commandText } from "../stores/advice.ts";
+import { Chain } from "./chain.ts";
+import type { Reading } from "./reading.ts";
+
+export interface ArchivePoint {
+  readonly index: number;
+  /** When this entry was appended, in ms since 1970. */
+  readonly appendedAt: number;
+}
+
+const FLAG = "--allow-lost-erasures";
+const RISK = "The lost entries may have erased records, which a restore brings back";
+const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
+const NEW_PLACE = "The restored server then needs another --archive";
+
+export function timeText(timeMs: number): string {
+  const date = new Date(timeMs);
+  return Number.isNaN(date.getTime()) ? `${timeMs} ms` : date.toISOString();
+}
+
+export function pointText({ index, appendedAt }: ArchivePoint): string {
+  return `${timeText(appendedAt)} (index ${index})`;
+}
+
+/**
+ * The last exact target before the object that an error names. Undefined if there is none, or if the
+ * error is not about a damaged or missing object. The objects before that one are not checked.
+ */
+export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint | undefined {
+  if (!hasCode(error, "DATA_LOSS")) return undefined;
+  const { view, store } = reading;
+  const rows = [...view.packs, ...view.tail];
+  const count =
+    error === view.damage
+      ? rows.length
+      : rows.findIndex((row) => keyOf(row) === error.details["key"]);
+  if (count <= 0) return undefined;
+  const packs = view.packs.slice(0, count);
+  const tail = view.tail.slice(0, count - packs.length);
+  const chain = new Chain(store, { packs, tail });
+  // The end of an object needs no request, and an object is exact at its end if it is anywhere.
+  const link = chain.links.findLast((each) =>
+    chain.isExact(each, each.lastIndex, each.logStartAfter),
+  );
+  return link && { index: link.lastIndex, appendedAt: link.row.after.appendedAt };
+}
+
+/** Runs work on a reading. Its `DATA_LOSS` then names the last target before the damage. */
+export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    const point = lastPointBefore(reading, error);
+    if (point === undefined) throw error;
+    const { message, details } = error as ProglogError;
+    const isRisky = reading.view.damage !== undefined;
+    const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
+    const command = commandText("restore", reading.store, flags);
+    const advice = isRisky ? `${RISK}. To accept that, run ${command}` : `Run ${command}`;
+    const spared = isEndSpared(reading, details["key"])
+      ? " A restore of the end does not need this object."
+      : "";
+    const isContinuous = reading.view.head.kind === "continuous";
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEW_PLACE}` : ""}`;
+    throw new ProglogError("DATA_LOSS", text, { details, cause: error });
+  }
+}
+
+/** Whether the log start has passed the object, so that a restore of the end begins after it. */
+function isEndSpared({ view, chain }: Reading, key: string | undefined): boolean {
+  const next = view.packs[view.packs.findIndex((row) => keyOf(row) === key) + 1];
+  if (view.damage !== undefined || next === undefined || next === view.packs[0]) return false;
+  return next.before.index <= (chain.links.at(-1)?.logStartAfter ?? 0);
+}
+
+/** For a target before the damage of the tail. `last` is the last such target. */
+export function erasuresUnknown(damage: ProglogError, last: ArchivePoint): ProglogError {
+  const text = `${damage.message}. The last time before it that can be restored is ${pointText(last)}. ${RISK}. To accept that, add ${FLAG}`;
+  return new ProglogError("DATA_LOSS", text, { details: damage.details });
+}

@@ -1,0 +1,142 @@
+import { setMaxListeners } from "node:events";
+import { hasCode } from "#base";
+import { commandPorts } from "../catalog/catalog.ts";
+import type { CommandOptions } from "../catalog/catalog.ts";
+import { asTail } from "../catalog/keys.ts";
+import * as limits from "../limits.ts";
+import { keyOf, objectBytes } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { once } from "../stores/files.ts";
+import type {
+  GetOptions,
+  ListedObject,
+  ListOptions,
+  StoredObject,
+} from "../stores/object-store.ts";
+import { ForwardingStore } from "../stores/object-store.ts";
+
+interface Kept {
+  readonly sizeBytes: number;
+  /** Undefined if the object is missing or has another size. */
+  readonly whole: Promise<{ readonly bytes: Uint8Array; readonly of: StoredObject } | undefined>;
+}
+
+/**
+ * The store of one restore or check. These need a tail object several times: for its row, for the state
+ * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once
+ * and kept in memory, up to `keptBytesMax`. Objects that do not fit are read from the store each time.
+ */
+export class Downloads extends ForwardingStore {
+  readonly #kept = new Map<string, Kept>();
+  /** The sizes of the listed tail objects. The first request for a part of one fetches all of it. */
+  readonly #tailBytes = new Map<string, number>();
+  readonly #doubted = new Set<string>();
+  #keptBytes = 0;
+
+  /** Wraps the store of the options, unless it is a `Downloads` already. */
+  static of(options: CommandOptions): Downloads {
+    const { store } = options;
+    return store instanceof Downloads ? store : new Downloads(commandPorts(options).store);
+  }
+
+  override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
+    const sizeBytes = this.#tailBytes.get(key);
+    if (sizeBytes !== undefined)
+      this.#fetch({ key, sizeBytes }, limits.keptBytesMax, options.signal);
+    const whole = await this.#kept.get(key)?.whole;
+    if (whole === undefined) return this.inner.get(key, options);
+    const { bytes, of } = whole;
+    return {
+      sizeBytes: bytes.length,
+      get version() {
+        return of.version;
+      },
+      chunks: once(bytes.subarray(options.range?.from, options.range?.to)),
+    };
+  }
+
+  override async *list(prefix: string, options?: ListOptions): AsyncGenerator<ListedObject> {
+    for await (const object of this.inner.list(prefix, options)) {
+      if (asTail(object) !== undefined) this.#tailBytes.set(object.key, object.sizeBytes);
+      yield object;
+    }
+  }
+
+  /** Begins the download of an object that will be read more than once. */
+  keep(row: Row, signal: AbortSignal | undefined): void {
+    this.#fetch({ key: keyOf(row), sizeBytes: objectBytes(row) }, limits.keptBytesMax, signal);
+  }
+
+  /**
+   * Calls `read`, which reads the first of the rows for the last time. Meanwhile, the others are
+   * downloaded, as far as they fit into `readAheadBytesMax`.
+   */
+  async inOrder(
+    rows: readonly Row[],
+    signal: AbortSignal,
+    read: () => Promise<void>,
+  ): Promise<void> {
+    // Each request listens to the signal, and Node warns of more than ten listeners.
+    setMaxListeners(0, signal);
+    let aheadBytes = 0;
+    for (const row of rows) {
+      const sizeBytes = objectBytes(row);
+      aheadBytes += sizeBytes;
+      if (aheadBytes > limits.readAheadBytesMax) break;
+      const bytesMax = limits.keptBytesMax + limits.readAheadBytesMax;
+      this.#fetch({ key: keyOf(row), sizeBytes }, bytesMax, signal);
+    }
+    await read();
+    if (rows[0] !== undefined) this.#forget(keyOf(rows[0]));
+  }
+
+  /**
+   * Whether an error names a damaged object whose download may have been spoilt on its way. The next
+   * read of that object then asks the store again, once.
+   */
+  doubts(error: unknown): boolean {
+    if (!hasCode(error, "DATA_LOSS")) return false;
+    const { key = "" } = error.details;
+    if (!this.#kept.has(key) || this.#doubted.has(key)) return false;
+    this.#doubted.add(key);
+    this.#forget(key);
+    return true;
+  }
+
+  /** Resolves when no download runs. */
+  async settled(): Promise<void> {
+    await Promise.allSettled([...this.#kept.values()].map(({ whole }) => whole));
+  }
+
+  #fetch(object: ListedObject, bytesMax: number, signal: AbortSignal | undefined): void {
+    const { key, sizeBytes } = object;
+    if (this.#kept.has(key) || this.#keptBytes + sizeBytes > bytesMax) return;
+    const whole = this.#download(object, signal);
+    this.#kept.set(key, { sizeBytes, whole });
+    this.#keptBytes += sizeBytes;
+    // Only bytes are kept. After a failure, the next reader asks the store again.
+    const forget = (): void => this.#forget(key);
+    void whole.then((found) => found ?? forget(), forget);
+  }
+
+  async #download(
+    { key, sizeBytes }: ListedObject,
+    signal: AbortSignal | undefined,
+  ): Kept["whole"] {
+    const of = await this.inner.get(key, { signal });
+    if (of === undefined) return undefined;
+    const bytes = new Uint8Array(sizeBytes);
+    let at = 0;
+    for await (const chunk of of.chunks) {
+      if (of.sizeBytes !== sizeBytes || at + chunk.length > sizeBytes) return undefined;
+      bytes.set(chunk, at);
+      at += chunk.length;
+    }
+    return at === sizeBytes ? { bytes, of } : undefined;
+  }
+
+  #forget(key: string): void {
+    this.#keptBytes -= this.#kept.get(key)?.sizeBytes ?? 0;
+    this.#kept.delete(key);
+  }
+}

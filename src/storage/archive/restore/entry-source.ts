@@ -1,0 +1,55 @@
+import { systemClock } from "#base";
+import type { Entry } from "#base";
+import type { EntrySource } from "#storage/log";
+import { commandPorts } from "../catalog/catalog.ts";
+import { readIntactPart } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { readEntries } from "../packs/stored.ts";
+import { Chain } from "./chain.ts";
+import type { ReadOptions } from "./reading.ts";
+
+interface Known {
+  readonly chain: Chain;
+  readonly readAtMs: number;
+}
+
+/**
+ * The entries of an archive, for the repair of a log of the cluster `owner`. The archive of another
+ * cluster has none. As after any repair, the log itself erases records again.
+ *
+ * Repair asks twice a second, and a store charges for requests, so a request that got nothing
+ * is followed by a pause.
+ */
+export function archiveEntrySource(
+  options: ReadOptions & { readonly owner: () => string },
+): EntrySource {
+  const { owner, signal, clock = systemClock } = options;
+  const { store } = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
+  let known: Known | undefined;
+  let pausedUntilMs = Number.NEGATIVE_INFINITY;
+
+  const readKnown = async (): Promise<Known | undefined> => {
+    const view = await readIntactPart(store, { signal });
+    if (view?.head.owner !== owner()) return undefined;
+    const chain = new Chain(store, view, { signal });
+    return { chain, readAtMs: clock.monotonic() };
+  };
+
+  const read = async (fromIndex: number, toIndex: number): Promise<Entry[]> => {
+    if (known === undefined || clock.monotonic() - known.readAtMs >= limits.repairPauseMs)
+      known = await readKnown();
+    const row = known?.chain.with(fromIndex)?.row;
+    return row === undefined ? [] : readEntries(store, row, { fromIndex, toIndex }, { signal });
+  };
+
+  return async (fromIndex, toIndex) => {
+    if (clock.monotonic() < pausedUntilMs) return [];
+    let entries: Entry[] = [];
+    try {
+      entries = await read(fromIndex, toIndex);
+      return entries;
+    } finally {
+      if (entries.length === 0) pausedUntilMs = clock.monotonic() + limits.repairPauseMs;
+    }
+  };
+}

@@ -1,0 +1,144 @@
+/** The entries that a restore appends after those of the archive. */
+import { DEFAULT_TOPIC_ID, ENTRY_TYPE, hasCode, ProglogError, putU32, TOPICS_LEVEL } from "#base";
+import type { EntryType, Observer } from "#base";
+import {
+  encodeEnd,
+  encodeRemovals,
+  erasedRangesMax,
+  erasuresIn,
+  nextAppendedAt,
+  REMOVALS_MAX,
+  successorOf,
+} from "#storage/log";
+import type { KnownErasure, Log } from "#storage/log";
+import { erasureTable } from "../packs/cleanup.ts";
+import { readErasures, readSide } from "../packs/stored.ts";
+import type { Chain, Link } from "./chain.ts";
+import type { RestorePlan } from "./plan.ts";
+import { Reading } from "./reading.ts";
+import type { ReadOptions } from "./reading.ts";
+
+export interface LaterErasuresOptions extends ReadOptions {
+  readonly plan: RestorePlan;
+  /** The restored log, with a term of its own and no other voter. */
+  readonly log: Log;
+  readonly nowMs: number;
+  readonly observer?: Observer | undefined;
+}
+
+/**
+ * Appends the erasures that the archive has after the target. They are durable when this resolves.
+ *
+ * A restore to an earlier time has no content of records that were erased after it. Only an erasure
+ * in the log tells such a record from one that was appended empty, so that consumers skip it.
+ */
+export async function appendLaterErasures(options: LaterErasuresOptions): Promise<void> {
+  const { log, nowMs, observer } = options;
+  const warn = ({ code, message }: ProglogError): void => {
+    const reason = `${message}. The restore continues, but consumers may get erased records as empty ones`;
+    observer?.log("warn", "archive.failed", { task: "restore", code, reason });
+  };
+  // New records get the offsets after the target again, and must not be erased.
+  const erasures = erasureTable(await erasuresAfter(options, warn)).all.flatMap((erasure) => {
+    const records = erasure.topicId === DEFAULT_TOPIC_ID ? log : log.topics.partition(erasure);
+    const to = Math.min(erasure.to, records?.nextOffset ?? 0);
+    return erasure.from < to ? [{ ...erasure, to }] : [];
+  });
+  if (erasures.splice(erasedRangesMax - log.topics.erasures.count).length > 0) {
+    const message = `more than ${erasedRangesMax} ranges of the restored records are erased`;
+    warn(new ProglogError("RESOURCE_EXHAUSTED", message));
+  }
+  if (erasures.length === 0) return;
+  if (log.control.featureLevel < TOPICS_LEVEL) {
+    const level = new Uint8Array(4);
+    putU32(level, 0, TOPICS_LEVEL);
+    appendTo(log, nowMs, ENTRY_TYPE.featureLevel, level);
+  }
+  for (let at = 0; at < erasures.length; at += REMOVALS_MAX)
+    appendTo(
+      log,
+      nowMs,
+      ENTRY_TYPE.removal,
+      encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX)),
+    );
+  await log.sync();
+}
+
+/** `head` forgets an erasure when the packs are rewritten, so the packs after the target are asked too. */
+async function erasuresAfter(
+  options: LaterErasuresOptions,
+  warn: (error: ProglogError) => void,
+): Promise<KnownErasure[]> {
+  const { index, view } = options.plan;
+  const reading = new Reading(options, view);
+  const found = [view.erasures];
+  for (let next = index + 1; next < view.nextIndex;) {
+    const readNext = async (): Promise<void> => {
+      const link = reading.chain.from(next);
+      if (link !== undefined)
+        found.push(
+          await erasuresUpTo(link, next, reading.chain, { ...options, store: reading.store }),
+        );
+    };
+    // Damage after the target does not prevent a restore.
+    await reading.run(readNext).catch((error: unknown) => {
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      warn(error);
+    });
+    next = reading.chain.from(next)?.row.after.index ?? view.nextIndex;
+  }
+  return [...found, reading.view.erasures].flat().filter((erasure) => erasure.index > index);
+}
+
+/** The erasures in a pack, and those of a gap between `fromIndex` and the pack. */
+async function erasuresUpTo(
+  { row, firstIndex, logStartAfter }: Link,
+  fromIndex: number,
+  chain: Chain,
+  options: ReadOptions,
+): Promise<readonly KnownErasure[]> {
+  const { store } = options;
+  // The view has those of the tail.
+  if (row.kind !== "pack") return [];
+  const inGap =
+    firstIndex > fromIndex ? erasuresIn((await readSide(store, row, options)).state) : [];
+  if (row.erasureCount === 0) return inGap;
+  // The state before the next pack is much shorter than this one. It has the erasures from the log start on.
+  const next = chain.with(row.after.index)?.row;
+  const own =
+    next?.kind === "pack" && logStartAfter <= firstIndex
+      ? erasuresIn((await readSide(store, next, options)).state)
+      : await readErasures(store, row, options);
+  return [...inGap, ...own];
+}
+
+/**
+ * Aborts the transactions that are open at the end of a restored log, as their timeouts would. Their
+ * producers belong to the former cluster, and may have written more than the archive has.
+ *
+ * The log must have a term of its own, and no other voter. The entries are durable when this resolves.
+ */
+export async function abortOpenTransactions(log: Log, nowMs: number): Promise<void> {
+  const { topics } = log;
+  const { term } = log.hardState;
+  for (const row of [...topics.transactions.open]) {
+    const appendedAt = nextAppendedAt(nowMs, log.lastAppendedAt);
+    const { producer: previous } = row;
+    const next = successorOf(previous);
+    const payload = encodeEnd(topics, row, { result: "abort", next, previous, term, appendedAt });
+    appendTo(log, nowMs, ENTRY_TYPE.transaction, payload);
+  }
+  await log.sync();
+}
+
+function appendTo(log: Log, nowMs: number, type: EntryType, payload: Uint8Array): void {
+  log.append({
+    index: log.lastIndex + 1,
+    term: log.hardState.term,
+    type,
+    baseOffset: log.nextOffset,
+    appendedAt: nextAppendedAt(nowMs, log.lastAppendedAt),
+    recordCount: 0,
+    payload,
+  });
+}

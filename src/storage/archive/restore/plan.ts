@@ -1,0 +1,205 @@
+/** Chooses the index to restore, and tells which ones can be. */
+import { invalid } from "#base";
+import type { Configuration } from "#base";
+import { isIncomplete, isUnfinished } from "../catalog/head.ts";
+import type { ArchiveView } from "../catalog/view.ts";
+import type { Chain, Link } from "./chain.ts";
+import { erasuresUnknown, lastPointBefore, pointText, timeText, withAdvice } from "./damage.ts";
+import type { ArchivePoint } from "./damage.ts";
+import { Downloads } from "./downloads.ts";
+import { Reading, readView, sizeOf } from "./reading.ts";
+import type { ReadOptions } from "./reading.ts";
+
+/** A time means the last entry that was appended at or before it. */
+export type RestoreTarget =
+  | { readonly kind: "end" }
+  | { readonly kind: "time"; readonly timeMs: number }
+  | { readonly kind: "index"; readonly index: number };
+
+/** Every entry from `first` to `last` is an exact target. */
+export interface RestorableRange {
+  readonly first: ArchivePoint;
+  readonly last: ArchivePoint;
+}
+
+/** An exact target. */
+export interface RestorePlan extends ArchivePoint {
+  readonly view: ArchiveView;
+  /** Whether the archive lacks entries that were committed when its last run or writer began. */
+  readonly isUnfinished: boolean;
+  /** The index of the log start after the entry. */
+  readonly logStart: number;
+  /** The first index of the last pack that begins at or before the log start. */
+  readonly firstIndex: number;
+  /** The size of the objects to read. */
+  readonly totalBytes: number;
+}
+
+export interface PlanOptions extends ReadOptions {
+  readonly target: RestoreTarget;
+  /** Accepts a target before a lost part of the tail, whose erasures the restore cannot apply. */
+  readonly allowLostErasures?: boolean | undefined;
+}
+
+/**
+ * Throws `INVALID_ARGUMENT`, with the nearest exact targets, unless the target is exact. Throws
+ * `DATA_LOSS`, with the last target before the damage, if the target needs a lost part of the tail.
+ */
+export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
+  const { target, allowLostErasures = false } = options;
+  const reading = await Reading.open({ ...options, store: Downloads.of(options) });
+  const planFor = (target: RestoreTarget): Promise<RestorePlan> =>
+    reading.run(() => planIn(reading, { ...options, target }));
+  const plan = await withAdvice(reading, () =>
+    planFor(target).catch((error: unknown) => {
+      // The search for the time of an object's last entry reads the next object.
+      const last = lastPointBefore(reading, error);
+      if (target.kind !== "time" || target.timeMs !== last?.appendedAt) throw error;
+      return planFor({ kind: "index", index: last.index });
+    }),
+  );
+  const { damage } = plan.view;
+  if (damage === undefined || allowLostErasures) return plan;
+  throw erasuresUnknown(damage, lastPointBefore(reading, damage) ?? plan);
+}
+
+async function planIn(reading: Reading, { target }: PlanOptions): Promise<RestorePlan> {
+  const { view, chain } = reading;
+  const { location } = reading.store;
+  const end = chain.links.at(-1)?.lastIndex;
+  if (end === undefined) {
+    throw invalid(`the archive ${location} has no entries yet: ${untilFilled(view.head)}`);
+  }
+  const { index, isCertain } =
+    target.kind === "time"
+      ? await chain.indexAt(target.timeMs)
+      : { index: target.kind === "end" ? end : target.index, isCertain: true };
+  const isAfterEnd = target.kind === "end" || (isCertain ? index > end : index >= end);
+  if (view.damage !== undefined && isAfterEnd) throw view.damage;
+  const rejected = async (why: string, position = isCertain ? index : index + 0.5) => {
+    const nearest = await nearestExact(reading, position);
+    const message = `the archive ${location} cannot be restored to ${textOf(target)}: ${why}. ${nearest}`;
+    return invalid(message);
+  };
+  if (target.kind === "end" && isIncomplete(view.head, view.nextIndex)) {
+    const why = `${whyIncomplete(view.head)}, or name a target with --to`;
+    throw await rejected(why, end + 1);
+  }
+  const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
+  if (link === undefined) throw await rejected(whyOutside(chain, index, end));
+  const logStart = await chain.logStartAt(link, index);
+  if (logStart < link.runStart)
+    throw await rejected("the log had older records then, which the archive does not have");
+  if (!chain.isExact(link, index, logStart))
+    throw await rejected("the log had records then that were deleted later, and are not archived");
+  const first = chain.links.findLastIndex(
+    ({ row, firstIndex }) => row.kind === "pack" && firstIndex <= Math.min(logStart, index),
+  );
+  return {
+    view,
+    index,
+    appendedAt: await chain.timeOf(index),
+    isUnfinished: isUnfinished(view.head, view.nextIndex),
+    logStart,
+    firstIndex: (chain.links[first] as Link).firstIndex,
+    totalBytes: sizeOf(
+      chain.links.slice(first, chain.links.indexOf(link) + 1).map(({ row }) => row),
+    ),
+  };
+}
+
+/** The reason for `isIncomplete`, and what to do. */
+export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string {
+  return kind === "backup"
+    ? `its last run ended before index ${goalIndex}; run the backup again`
+    : `its first upload has not reached index ${goalIndex}; let its cluster finish it`;
+}
+
+function untilFilled({ kind }: ArchiveView["head"]): string {
+  return kind === "backup" ? "complete a backup first" : "let its cluster upload more";
+}
+
+function whyOutside({ links }: Chain, index: number, end: number): string {
+  if (index >= end) return "that is after its last entry";
+  if (index < (links[0] as Link).firstIndex) return "that is before its first entry";
+  return "it has a gap there";
+}
+
+function textOf(target: RestoreTarget): string {
+  if (target.kind === "end") return "its end";
+  return target.kind === "time" ? timeText(target.timeMs) : `index ${target.index}`;
+}
+
+/** A sentence with the exact targets around a position that is none. */
+async function nearestExact({ view, chain }: Reading, position: number): Promise<string> {
+  const ranges = await chain.exactRanges();
+  const earlier = ranges.findLast(({ firstIndex }) => firstIndex < position)?.lastIndex;
+  const later = ranges.find(({ firstIndex }) => firstIndex > position)?.firstIndex;
+  const texts: string[] = [];
+  for (const index of [earlier && Math.min(earlier, Math.floor(position)), later]) {
+    if (index !== undefined)
+      texts.push(pointText({ index, appendedAt: await chain.timeOf(index) }));
+  }
+  if (texts.length === 0) return `No target is exact yet: ${untilFilled(view.head)}`;
+  const subject = texts.length === 1 ? "target is" : "targets are";
+  return `The nearest exact ${subject} ${texts.join(" and ")}`;
+}
+
+export interface ArchiveDescription {
+  readonly head: ArchiveView["head"];
+  readonly packs: number;
+  readonly tailObjects: number;
+  readonly sizeBytes: number;
+  /** Ranges of erased records whose content may still be in objects. No restore has it. */
+  readonly pendingErasures: number;
+  /** The last entry; undefined if there is none. */
+  readonly end: ArchivePoint | undefined;
+  /** Whether it lacks entries that were committed when its last run or writer began. */
+  readonly isUnfinished: boolean;
+  /** Oldest first. */
+  readonly restorable: readonly RestorableRange[];
+}
+
+/** Throws `CONFIGURATION` if there is no archive, and `DATA_LOSS` if a part of its tail is lost. */
+export async function describeArchive(options: ReadOptions): Promise<ArchiveDescription> {
+  const reading = await Reading.open(options);
+  return withAdvice(reading, () => describe(reading));
+}
+
+export function describe(reading: Reading): Promise<ArchiveDescription> {
+  return reading.run(async () => {
+    const { view, chain } = reading;
+    if (view.damage !== undefined) throw view.damage;
+    const pointAt = async (index: number): Promise<ArchivePoint> => ({
+      index,
+      appendedAt: await chain.timeOf(index),
+    });
+    const restorable: RestorableRange[] = [];
+    for (const { firstIndex, lastIndex } of await chain.exactRanges())
+      restorable.push({ first: await pointAt(firstIndex), last: await pointAt(lastIndex) });
+    const last = chain.links.at(-1);
+    return {
+      head: view.head,
+      packs: view.packs.length,
+      tailObjects: view.tail.length,
+      sizeBytes: sizeOf([...view.packs, ...view.tail]),
+      pendingErasures: view.erasures.length,
+      end: last && (await pointAt(last.lastIndex)),
+      isUnfinished: isUnfinished(view.head, view.nextIndex),
+      restorable,
+    };
+  });
+}
+
+/** The members of the cluster after the last entry; undefined if there is no archive or no entry. */
+export async function configurationAtEnd(options: ReadOptions): Promise<Configuration | undefined> {
+  const view = options.view ?? (await readView(options));
+  if (view === undefined) return undefined;
+  const reading = new Reading(options, view);
+  return withAdvice(reading, () =>
+    reading.run(async () => {
+      const end = reading.chain.links.at(-1)?.lastIndex;
+      return end === undefined ? undefined : (await reading.stateAfter(end)).control.configuration;
+    }),
+  );
+}

@@ -1,0 +1,144 @@
+import { NOT_RETRYABLE, onAbort, ProglogError } from "#base";
+import type { ReplayedState } from "#storage/log";
+import { commandPorts } from "../catalog/catalog.ts";
+import type { CommandOptions } from "../catalog/catalog.ts";
+import { noArchive, readIntactPart } from "../catalog/view.ts";
+import type { ArchiveView } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { stateAfter } from "../packs/cleanup.ts";
+import { keyOf, objectBytes } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { isMissingObject } from "../packs/stored.ts";
+import type { ObjectStore } from "../stores/object-store.ts";
+import { Chain } from "./chain.ts";
+import type { IndexRange, Link } from "./chain.ts";
+import { Downloads } from "./downloads.ts";
+
+export interface ReadOptions extends CommandOptions {
+  /** The archive, if the caller has just read it. */
+  readonly view?: ArchiveView | undefined;
+}
+
+export interface Progress {
+  readonly doneBytes: number;
+  readonly totalBytes: number;
+  /** The last entry that was read. */
+  readonly index: number;
+}
+
+/** An archive that is read while its writer may replace objects, and its store may fail. */
+export class Reading {
+  readonly store: Downloads;
+  readonly #options: ReadOptions;
+  #view: ArchiveView;
+  #chain: Chain;
+
+  constructor(options: ReadOptions, view: ArchiveView) {
+    this.store = Downloads.of(options);
+    this.#options = { ...options, store: this.store };
+    this.#view = view;
+    this.#chain = new Chain(this.store, view, options);
+  }
+
+  /** Throws `CONFIGURATION` if there is no archive. */
+  static async open(options: ReadOptions): Promise<Reading> {
+    return new Reading(options, options.view ?? (await existingView(options)));
+  }
+
+  get view(): ArchiveView {
+    return this.#view;
+  }
+
+  get chain(): Chain {
+    return this.#chain;
+  }
+
+  /** The state of the log after an entry. Its objects stay in memory for the restore. */
+  stateAfter(index: number): Promise<ReplayedState> {
+    const { signal } = this.#options;
+    const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
+    if (this.#chain.with(index) === undefined) throw overtaken(this.store);
+    this.store.keep(rows.findLast(({ kind }) => kind === "pack") as Row, signal);
+    return stateAfter(this.store, rows, index, { signal });
+  }
+
+  /**
+   * Calls `read` for each object that `choose` returns for the index after the object before it, up to
+   * `lastIndex`. The next objects are downloaded meanwhile.
+   */
+  async each(
+    { firstIndex, lastIndex }: IndexRange,
+    choose: (index: number) => Link,
+    read: (row: Row) => Promise<void>,
+  ): Promise<void> {
+    const stop = new AbortController();
+    let next = firstIndex;
+    const readNext = async (): Promise<void> => {
+      const { row } = choose(next);
+      const rows = [row];
+      for (let last = row; last.after.index <= lastIndex; rows.push(last)) {
+        const link = this.#chain.from(last.after.index);
+        if (link === undefined || rows.length === limits.readAheadObjectsMax) break;
+        last = link.row;
+      }
+      await this.store.inOrder(rows, stop.signal, () => read(row));
+      next = row.after.index;
+    };
+    const release = onAbort(this.#options.signal, (error) => stop.abort(error));
+    try {
+      while (next <= lastIndex) await this.run(readNext);
+    } finally {
+      release();
+      stop.abort();
+      await this.store.settled();
+    }
+  }
+
+  /**
+   * Runs work on `chain`. If the writer has replaced an object meanwhile, reads the archive again and
+   * repeats the work. An object that is missing and still listed is lost.
+   */
+  async run<T>(work: () => Promise<T>): Promise<T> {
+    for (let rereads = 0; ;) {
+      try {
+        return await commandPorts(this.#options).retry(work);
+      } catch (error) {
+        if (this.store.doubts(error)) continue;
+        if (!isMissingObject(error)) throw error;
+        const view = await existingView(this.#options);
+        const rows = [...view.packs, ...view.tail];
+        if (rows.some((row) => keyOf(row) === error.details["key"])) throw error;
+        const isOther = view.head.archiveId !== this.#view.head.archiveId;
+        if (isOther || rereads++ === limits.rereadsMax) throw overtaken(this.#options.store);
+        // A tail that has lost its last object looks like a shorter one.
+        if (view.nextIndex < this.#view.nextIndex) throw error;
+        this.#view = view;
+        this.#chain = new Chain(this.#options.store, view, this.#options);
+      }
+    }
+  }
+}
+
+/** Undefined if there is no archive. The caller must look at `damage`. */
+export async function readView(options: ReadOptions): Promise<ArchiveView | undefined> {
+  const { store, signal, retry } = commandPorts(options);
+  for (;;) {
+    const view = await retry(() => readIntactPart(store, { signal }));
+    if (!(options.store instanceof Downloads && options.store.doubts(view?.damage))) return view;
+  }
+}
+
+async function existingView(options: ReadOptions): Promise<ArchiveView> {
+  const view = await readView(options);
+  if (view === undefined) throw noArchive(options.store);
+  return view;
+}
+
+export function overtaken({ location }: ObjectStore): ProglogError {
+  const message = `the archive ${location} has replaced or deleted entries while they were read: try again`;
+  return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+}
+
+export function sizeOf(rows: readonly Row[]): number {
+  return rows.reduce((sum, row) => sum + objectBytes(row), 0);
+}

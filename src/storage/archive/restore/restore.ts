@@ -1,0 +1,263 @@
+import { assert, ENTRY_TYPE, hasCode, isEmptiedBatch, ProglogError } from "#base";
+import type { Entry } from "#base";
+import {
+  diskFull,
+  entryWithoutErased,
+  Erasures,
+  isRemovedIn,
+  partsIn,
+  shareBelow,
+  withoutRemoved,
+} from "#storage/log";
+import type { Frames, Log, PrefixMarker, Removed } from "#storage/log";
+import type { ArchiveView } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { removedIn } from "../packs/cleanup.ts";
+import { objectBytes } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readObject } from "../packs/stored.ts";
+import type { Link } from "./chain.ts";
+import { withAdvice } from "./damage.ts";
+import type { ArchivePoint } from "./damage.ts";
+import type { RestorePlan } from "./plan.ts";
+import { overtaken, Reading, sizeOf } from "./reading.ts";
+import type { Progress, ReadOptions } from "./reading.ts";
+import { checkState } from "./verify.ts";
+
+export interface RestoreOptions extends ReadOptions {
+  readonly plan: RestorePlan;
+  /** A new log, opened with the state of a server. After an error, it has only a part: delete it. */
+  readonly log: Log;
+  /**
+   * Whether the log may continue the archive; default: true. It then keeps the removed records of the
+   * tail, as its server did, because the next pack must have them for earlier targets.
+   */
+  readonly continuesArchive?: boolean | undefined;
+  /** Called before the first entry is written. */
+  readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+export interface RestoreSizes {
+  /** The size of the objects to read. */
+  readonly totalBytes: number;
+  /** About the disk space that the restore needs, and the free space there. */
+  readonly neededBytes: number;
+  readonly freeBytes: number;
+  /** A server accepts appends only while this much is free. */
+  readonly reserveBytes: number;
+}
+
+/** The records that a restore leaves out: the removed ones in the entries before an index. */
+interface LeftOut {
+  readonly isRemoved: ReturnType<typeof isRemovedIn>;
+  readonly wholeFromIndex: number;
+}
+
+/**
+ * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. They
+ * are durable when this resolves, and the log has the configuration of the archived cluster. Records
+ * that were erased later are erased too, and records that are removed at the target are left out.
+ */
+export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
+  const { log, plan, continuesArchive = true } = options;
+  assert(log.lastIndex === 0, "only a new log is restored");
+  const reading = new Reading(options, plan.view);
+  const links = reading.chain.links.filter(
+    ({ firstIndex }) => firstIndex >= plan.firstIndex && firstIndex <= plan.index,
+  );
+  const state = await withAdvice(reading, () => reading.run(() => reading.stateAfter(plan.index)));
+  const removed = removedIn(state);
+  const wholeFromIndex = continuesArchive ? plan.view.head.packsEnd : Infinity;
+  const rows = links.map(({ row }) => row);
+  const wholeBytes = sizeOf(rows.filter(({ after }) => after.index > wholeFromIndex));
+  const neededBytes = Math.min(plan.totalBytes, bytesWithout(removed, rows) + wholeBytes);
+  const { freeBytes, reserveBytes } = log.space;
+  options.onStart?.({ totalBytes: plan.totalBytes, neededBytes, freeBytes, reserveBytes });
+  try {
+    await new Restore(options, reading, { isRemoved: isRemovedIn(removed), wholeFromIndex }).run();
+  } catch (error) {
+    if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
+    const message = `the disk is full: this restore needs about ${neededBytes} bytes; free some space, or use another directory`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause: error });
+  }
+  return { index: plan.index, appendedAt: plan.appendedAt };
+}
+
+class Restore {
+  readonly #options: RestoreOptions;
+  readonly #reading: Reading;
+  readonly #leftOut: LeftOut;
+  readonly #erasures = new Erasures();
+  /** Those after the target, which the restored log does not know. */
+  readonly #laterErasures = new Erasures();
+  #erasuresFrom: ArchiveView | undefined;
+  /** The index of the next entry to append; undefined until the log has its prefix. */
+  #next: number | undefined;
+  #doneBytes = 0;
+  #unsyncedBytes = 0;
+  /** About the size of the entries without records since the segments were last rewritten. */
+  #emptiedBytes = 0;
+  #syncing: Promise<void> = Promise.resolve();
+
+  constructor(options: RestoreOptions, reading: Reading, leftOut: LeftOut) {
+    this.#options = options;
+    this.#reading = reading;
+    this.#leftOut = leftOut;
+  }
+
+  async run(): Promise<void> {
+    const { log, plan, store, onProgress } = this.#options;
+    try {
+      await withAdvice(this.#reading, () =>
+        this.#reading.each(
+          { firstIndex: plan.firstIndex, lastIndex: plan.index },
+          (index) => this.#chooseObject(index),
+          (row) => this.#takeObject(row),
+        ),
+      );
+      await this.#startSync();
+    } finally {
+      await this.#syncing;
+    }
+    if (log.lastAppendedAt !== plan.appendedAt) throw overtaken(store);
+    const { configuration, configurationIndex } = log.control;
+    const hardState = { term: log.lastTerm, vote: 0, damaged: false };
+    await log.saveHardState({ ...hardState, configuration, configurationIndex });
+    onProgress?.({ doneBytes: plan.totalBytes, totalBytes: plan.totalBytes, index: plan.index });
+  }
+
+  async #takeObject(row: Row): Promise<void> {
+    const { plan, onProgress } = this.#options;
+    const { totalBytes } = plan;
+    let readBytes = this.#doneBytes;
+    const frames = async (step: Frames): Promise<void> => {
+      await this.#append(step);
+      readBytes += step.bytes.length;
+      const index = (this.#next ?? 0) - 1;
+      onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
+    };
+    const side = (marker: PrefixMarker): Promise<void> => this.#takeSide(row, marker);
+    await readObject(this.#reading.store, row, { side, frames }, this.#options);
+    this.#doneBytes += objectBytes(row);
+    await this.#reclaim();
+  }
+
+  /** Packs entries without records into runs, as the server did. They can be most of its entries. */
+  async #reclaim(): Promise<void> {
+    const { log } = this.#options;
+    const bytesMin = Math.max(
+      limits.restoreReclaimBytesMin,
+      log.sizeBytes * limits.restoreReclaimShareMin,
+    );
+    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.wholeFromIndex) return;
+    this.#emptiedBytes = 0;
+    await this.#startSync();
+    await this.#syncing;
+    await log.reclaim();
+  }
+
+  /** After objects were replaced, their successors must be exact for the target too. */
+  #chooseObject(index: number): Link {
+    const { plan, store } = this.#options;
+    const { view, chain } = this.#reading;
+    const link = chain.with(index);
+    if (link === undefined || (link.row.needs > plan.index && link.row.after.index > plan.logStart))
+      throw overtaken(store);
+    if (view === this.#erasuresFrom) return link;
+    this.#erasuresFrom = view;
+    for (const erasure of view.erasures) {
+      this.#erasures.add(erasure);
+      if (erasure.index > plan.index) this.#laterErasures.add(erasure);
+    }
+    return link;
+  }
+
+  async #takeSide(row: Row, side: PrefixMarker): Promise<void> {
+    const { log, store } = this.#options;
+    if (this.#next === undefined) {
+      await log.reset(side);
+      this.#next = side.firstIndex;
+    } else if (this.#next === side.firstIndex) {
+      if (this.#isTruncated) await this.#throwDiskFull();
+      checkState(store, row, side, log);
+    }
+  }
+
+  async #append({ entries }: Frames): Promise<void> {
+    const { log, plan } = this.#options;
+    const next = this.#next;
+    assert(next !== undefined, "a restore begins with a pack");
+    const { isRemoved, wholeFromIndex } = this.#leftOut;
+    const wanted = entries
+      .filter(({ index }) => index >= next && index <= plan.index)
+      .map((entry) => (entry.index < wholeFromIndex ? withoutRemoved(entry, isRemoved) : entry));
+    if (this.#erasures.count > 0) await this.#erase(wanted);
+    if (this.#isTruncated) await this.#throwDiskFull();
+    for (const entry of wanted) {
+      log.append(entry);
+      const batch = entry.type === ENTRY_TYPE.records ? entry.payload : partsIn(entry)[0]?.batch;
+      if (batch !== undefined && isEmptiedBatch(batch))
+        this.#emptiedBytes += limits.emptiedEntryBytes;
+      this.#unsyncedBytes += limits.restoredEntryBytes + entry.payload.length;
+    }
+    this.#next = next + wanted.length;
+    if (this.#unsyncedBytes >= limits.restoreSyncBytes) await this.#startSync();
+  }
+
+  async #erase(entries: Entry[]): Promise<void> {
+    for (const [at, entry] of entries.entries()) {
+      const erasing = entryWithoutErased(entry, this.#erasures);
+      if (erasing === undefined) continue;
+      entries[at] = await erasing.catch((error: unknown) => {
+        if (!(error instanceof ProglogError)) throw error;
+        // The batch cannot be rewritten. A log that knows the erasure hides its records all the same.
+        return entryWithoutErased(entry, this.#laterErasures) ?? entry;
+      });
+    }
+  }
+
+  /** Whether the log has dropped entries that did not fit on the disk. */
+  get #isTruncated(): boolean {
+    const { log } = this.#options;
+    return log.isTruncating || log.lastIndex + 1 !== this.#next;
+  }
+
+  async #throwDiskFull(): Promise<never> {
+    await this.#syncing;
+    throw this.#options.log.failure ?? diskFull("appended");
+  }
+
+  /** The next entries are read while these are written. */
+  async #startSync(): Promise<void> {
+    const { log } = this.#options;
+    await this.#syncing;
+    if (this.#isTruncated) await this.#throwDiskFull();
+    const { lastIndex } = log;
+    this.#unsyncedBytes = 0;
+    // The log keeps entries of topics in memory until they are committed.
+    this.#syncing = log.sync().then(() => log.setCommitIndex(lastIndex));
+    this.#syncing.catch(() => undefined);
+  }
+}
+
+/** About the most disk space that a restore of these objects uses, without the removed records. */
+function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): number {
+  const sum = (of: (row: Row) => number): number => rows.reduce((all, row) => all + of(row), 0);
+  let keptBytes = sum(
+    ({ defaultBytes, before, after }) =>
+      defaultBytes * (1 - shareBelow(lowestOffset, before.offset, after.offset)),
+  );
+  for (const { partitions } of topics.all)
+    for (const each of partitions) keptBytes += each.sizeBytes;
+  const batchBytes = sum((row) => row.batchBytes);
+  const totalBytes = sum(objectBytes);
+  const keptShare = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
+  // An entry without its records has about the size of a header until its segment is rewritten.
+  const emptied = sum(({ before, after }) => after.index - before.index) * (1 - keptShare);
+  const emptiedBytes = Math.min(
+    emptied * limits.emptiedEntryBytes,
+    emptied * limits.packedEntryBytes + limits.packBytesMax,
+  );
+  return Math.ceil(Math.min(totalBytes, totalBytes * keptShare + emptiedBytes));
+}

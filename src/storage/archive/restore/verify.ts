@@ -1,0 +1,109 @@
+import { assert, ProglogError } from "#base";
+import { encodeLogStart, flagsOfTable, ReplayedState, topicsIn } from "#storage/log";
+import type { Control, Frames, PrefixMarker, TopicTable } from "#storage/log";
+import { isIncomplete } from "../catalog/head.ts";
+import { keyOf, objectBytes, PACK_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { damagedObject, readObject, readRow } from "../packs/stored.ts";
+import type { ReadableStore } from "../packs/stored.ts";
+import type { Link } from "./chain.ts";
+import { withAdvice } from "./damage.ts";
+import { Downloads } from "./downloads.ts";
+import { describe, whyIncomplete } from "./plan.ts";
+import type { ArchiveDescription } from "./plan.ts";
+import { Reading, sizeOf } from "./reading.ts";
+import type { Progress, ReadOptions } from "./reading.ts";
+
+export interface VerifyOptions extends ReadOptions {
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+/**
+ * Reads every byte that a restore can use, up to the present end, and replays the entries. Throws
+ * `DATA_LOSS` at the first object that is damaged or missing, and at the end `UNAVAILABLE` if the last
+ * backup or the first upload has not ended.
+ */
+export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDescription> {
+  const { onProgress } = options;
+  const store = Downloads.of(options);
+  const reading = await Reading.open({ ...options, store });
+  const totalBytes = sizeOf(reading.chain.links.map(({ row }) => row));
+  const end = reading.chain.links.at(-1)?.lastIndex ?? 0;
+  let state: ReplayedState | undefined;
+  let doneBytes = 0;
+  const choose = (index: number): Link => {
+    const link = reading.chain.from(index);
+    assert(link !== undefined, "an archive that is read again is not shorter");
+    return link;
+  };
+  const check = async (row: Row): Promise<void> => {
+    let readBytes = doneBytes;
+    const side = (marker: PrefixMarker): void => {
+      const index = state?.cursor.index ?? 0;
+      if (index < marker.firstIndex) state = new ReplayedState(marker);
+      else if (state !== undefined && index === marker.firstIndex)
+        checkState(store, row, marker, state);
+    };
+    const frames = ({ entries, bytes }: Frames): void => {
+      assert(state !== undefined, "an archive begins with a pack");
+      for (const entry of entries) if (entry.index === state.cursor.index) state.apply(entry);
+      readBytes += bytes.length;
+      const index = state.cursor.index - 1;
+      onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
+    };
+    await readObject(store, row, { side, frames }, options);
+    doneBytes += objectBytes(row);
+  };
+  await withAdvice(reading, async () => {
+    await reading.each({ firstIndex: 1, lastIndex: end }, choose, check);
+    if (reading.view.damage !== undefined) throw reading.view.damage;
+  });
+  onProgress?.({ doneBytes: totalBytes, totalBytes, index: end });
+  const { head, nextIndex } = reading.view;
+  if (!isIncomplete(head, nextIndex)) return describe(reading);
+  const message = `the objects in ${store.location} are intact, but it is not complete: ${whyIncomplete(head)}`;
+  throw new ProglogError("UNAVAILABLE", message);
+}
+
+/**
+ * Throws `DATA_LOSS` if a pack with entries from this index on is missing or has another size. A plan and a
+ * description trust `head`, and this costs only a listing. It does not find changed bytes.
+ */
+export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Promise<void> {
+  const { signal } = options;
+  const reading = await Reading.open(options);
+  const { store } = reading;
+  const check = async (): Promise<void> => {
+    const sizes = new Map<string, number>();
+    for await (const { key, sizeBytes } of store.list(PACK_PREFIX, { signal }))
+      sizes.set(key, sizeBytes);
+    for (const row of reading.view.packs) {
+      const pack = { key: keyOf(row), sizeBytes: objectBytes(row) };
+      // A listing can lag, so the object itself decides.
+      if (row.after.index > fromIndex && sizes.get(pack.key) !== pack.sizeBytes)
+        await readRow(store, pack, { signal });
+    }
+  };
+  await withAdvice(reading, () => reading.run(check));
+}
+
+/**
+ * Throws `DATA_LOSS` unless the entries before a pack lead to the state that it has. Producers are
+ * not compared, because versions differ in which ones they forget.
+ */
+export function checkState(
+  store: ReadableStore,
+  row: Row,
+  side: PrefixMarker,
+  { control, topics }: { readonly control: Control; readonly topics: TopicTable },
+): void {
+  const stored = topicsIn(side.state);
+  // A server that computed its state without damaged entries has marked it, and it may differ.
+  if (topics.isIncomplete || flagsOfTable(stored).isIncomplete) return;
+  const isSame =
+    control.featureLevel === side.featureLevel &&
+    Buffer.compare(encodeLogStart(control.logStart), encodeLogStart(side.logStart)) === 0 &&
+    Buffer.compare(topics.encode(), stored) === 0;
+  if (isSame) return;
+  throw damagedObject(store, keyOf(row), "the entries before it lead to another state than it has");
+}

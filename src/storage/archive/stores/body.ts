@@ -1,0 +1,60 @@
+import { createHash } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { concatBytes, ProglogError, throwIfAborted } from "#base";
+import { hashStepBytes } from "./limits.ts";
+import type { ObjectBody, StoredObject } from "./object-store.ts";
+
+/** The body of an object that is in memory. */
+export function bodyOf(bytes: Uint8Array): ObjectBody {
+  return { sizeBytes: bytes.length, chunks: () => [bytes] };
+}
+
+export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): Promise<Buffer> {
+  if (body.md5 !== undefined) return Buffer.from(body.md5);
+  const md5 = createHash("md5");
+  let stepBytes = 0;
+  for await (const chunk of body.chunks()) {
+    // Chunks from memory would otherwise stop appends until the last one.
+    if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
+    throwIfAborted(signal);
+    md5.update(chunk);
+    stepBytes += chunk.length;
+  }
+  return md5.digest();
+}
+
+export function bodyChanged(key: string): ProglogError {
+  return new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
+}
+
+/** The chunks of a body. Throws after the last one if they do not have its size. */
+export async function* checkedChunks(
+  key: string,
+  body: ObjectBody,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
+  let sizeBytes = 0;
+  throwIfAborted(signal);
+  for await (const chunk of body.chunks()) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > body.sizeBytes) throw bodyChanged(key);
+    yield chunk;
+    throwIfAborted(signal);
+  }
+  if (sizeBytes !== body.sizeBytes) throw bodyChanged(key);
+}
+
+/** The bytes of an object; undefined if it has more than `bytesMax`. */
+export async function bytesOf(
+  { chunks }: Pick<StoredObject, "chunks">,
+  bytesMax: number,
+): Promise<Uint8Array | undefined> {
+  const all: Uint8Array[] = [];
+  let length = 0;
+  for await (const chunk of chunks) {
+    length += chunk.length;
+    if (length > bytesMax) return undefined;
+    all.push(chunk);
+  }
+  return concatBytes(all);
+}

@@ -1,0 +1,67 @@
+import {
+  hasCode,
+  misconfigured,
+  type ProglogError,
+  type Random,
+  randomId,
+  systemRandom,
+} from "#base";
+import type { CallOptions, ObjectStore, Retry } from "./object-store.ts";
+import { NO_RETRY } from "./object-store.ts";
+
+/** The beginning of the keys that `checkConditions` writes. A killed process can leave one. */
+export const PROBE_PREFIX = "probe-";
+
+export interface ConditionOptions extends CallOptions {
+  readonly random?: Random | undefined;
+  /** Repeats a request that fails with `UNAVAILABLE`. Default: no request is repeated. */
+  readonly retry?: Retry | undefined;
+}
+
+/**
+ * Throws `CONFIGURATION` if the store ignores a condition of `swap`, because two writers could then
+ * both succeed. Also shows that the credentials can write and delete.
+ *
+ * R2 and others accept one write a second to a key. A test that began again after such a refusal
+ * would never end, so `retry` repeats single requests.
+ */
+export async function checkConditions(
+  store: ObjectStore,
+  options: ConditionOptions = {},
+): Promise<void> {
+  const { signal, random = systemRandom, retry = NO_RETRY } = options;
+  const key = `${PROBE_PREFIX}${randomId(random).toString(16)}`;
+  const swap = (content: number, expected: string | undefined): Promise<string | undefined> => {
+    let attempts = 0;
+    return retry(async () => {
+      attempts += 1;
+      const version = await store.swap(key, Uint8Array.of(content), expected, { signal });
+      if (version !== undefined || attempts === 1) return version;
+      // The condition also fails if an earlier attempt has taken effect.
+      const object = await store.get(key, { signal });
+      let stored: number | undefined;
+      for await (const chunk of object?.chunks ?? []) stored ??= chunk[0];
+      return stored === content ? object?.version : undefined;
+    });
+  };
+  const unsafe = (what: string): ProglogError =>
+    misconfigured(
+      `${store.location} ${what}, so two writers could destroy the archive. ` +
+        "Use a store with conditional writes, or a newer version of this one",
+    );
+  // Some servers create a missing bucket at the first write, so a misspelt name would succeed.
+  await retry(() => store.list(key, { signal })[Symbol.asyncIterator]().next());
+  try {
+    const first = await swap(1, undefined);
+    if (first === undefined) throw unsafe("rejects If-None-Match for a new object");
+    if ((await swap(2, undefined)) !== undefined) throw unsafe("ignores If-None-Match");
+    if ((await swap(3, first)) === undefined) throw unsafe("rejects a correct If-Match");
+    if ((await swap(4, first)) !== undefined) throw unsafe("ignores If-Match");
+  } catch (error) {
+    // A store that does not answer would delay the error by another timeout.
+    const isReachable = !hasCode(error, "UNAVAILABLE");
+    if (isReachable) await store.delete([key], { signal }).catch(() => undefined);
+    throw error;
+  }
+  await retry(() => store.delete([key], { signal }));
+}

@@ -1,0 +1,105 @@
+/**
+ * A directory keeps `head` as `head.<n>`, and other stores under its key. A copy between them keeps
+ * the name, and a copy onto an older one leaves both names. So every store reads both.
+ */
+import { concatBytes } from "#base";
+import { epochOfHead, HEAD_KEY } from "../catalog/head.ts";
+import { headBytesMax } from "../limits.ts";
+import { once, rangeIn } from "./files.ts";
+import type { CallOptions, GetOptions, StoredObject } from "./object-store.ts";
+import { ForwardingStore } from "./object-store.ts";
+
+const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
+/** Before the version of the store's own `head`, if a copied one counts. */
+const COPIED = "copied:";
+
+/** A file of an object at the top of a directory. A name without a number has the number 0. */
+export interface Numbered {
+  readonly name: string;
+  readonly key: string;
+  readonly number: number;
+}
+
+export function numbered(name: string): Numbered {
+  const [, key = name, number = "0"] = NUMBERED.exec(name) ?? [];
+  return { name, key, number: Number(number) };
+}
+
+/**
+ * Whether a copied `head` counts instead of another one. Numbers begin again in each new directory, but
+ * each writer raises the epoch first. A damaged one counts, so that its reader reports it instead of
+ * using a backup that may be older.
+ */
+export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
+  return (epochOfHead(copied) ?? Infinity) > (epochOfHead(own) ?? Infinity);
+}
+
+/** A bucket or a tar file that may be the copy of a directory. A `swap` replaces the copied files. */
+export class CopiedHeadStore extends ForwardingStore {
+  /** From the last listing, the newest first. */
+  #copies: readonly Numbered[] = [];
+  /** Whether `head` was found without a copy. Servers read it often, and need no listing then. */
+  #isAlone = false;
+
+  override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
+    if (key !== HEAD_KEY) return this.inner.get(key, options);
+    const { signal } = options;
+    const copies = this.#isAlone ? [] : await this.#listCopies({ signal });
+    if (copies.length > 0) {
+      // In this order: a copy is deleted only after `head` is written.
+      const own = await this.#read(key, { signal });
+      let copy = own;
+      for (const { name } of copies) {
+        const next = await this.#read(name, { signal });
+        if (next !== undefined && (copy === undefined || isCopyNewer(next.bytes, copy.bytes)))
+          copy = next;
+      }
+      if (copy !== undefined && copy !== own) {
+        const { from, to } = rangeIn(copy.bytes.length, options);
+        const chunks = once(copy.bytes.subarray(from, to));
+        return { sizeBytes: copy.sizeBytes, version: COPIED + (own?.version ?? ""), chunks };
+      }
+    }
+    const object = await this.inner.get(key, options);
+    this.#isAlone = object !== undefined && copies.length === 0;
+    return object;
+  }
+
+  override async swap(
+    key: string,
+    bytes: Uint8Array,
+    expected: string | undefined,
+    options?: CallOptions,
+  ): Promise<string | undefined> {
+    const own = expected?.startsWith(COPIED)
+      ? expected.slice(COPIED.length) || undefined
+      : expected;
+    const version = await this.inner.swap(key, bytes, own, options);
+    if (key === HEAD_KEY && version !== undefined && this.#copies.length > 0) {
+      const names = this.#copies.map(({ name }) => name);
+      await this.inner.delete(names, options);
+      this.#copies = [];
+    }
+    return version;
+  }
+
+  async #listCopies(options: CallOptions): Promise<readonly Numbered[]> {
+    const copies: Numbered[] = [];
+    for await (const { key } of this.inner.list(`${HEAD_KEY}.`, options)) {
+      const file = numbered(key);
+      if (file.key === HEAD_KEY) copies.push(file);
+    }
+    return (this.#copies = copies.sort((a, b) => b.number - a.number));
+  }
+
+  async #read(
+    key: string,
+    { signal }: CallOptions,
+  ): Promise<(Omit<StoredObject, "chunks"> & { readonly bytes: Uint8Array }) | undefined> {
+    const object = await this.inner.get(key, { range: { from: 0, to: headBytesMax }, signal });
+    if (object === undefined) return undefined;
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of object.chunks) chunks.push(chunk);
+    return { sizeBytes: object.sizeBytes, version: object.version, bytes: concatBytes(chunks) };
+  }
+}

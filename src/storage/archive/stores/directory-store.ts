@@ -1,0 +1,294 @@
+import { createHash, randomUUID } from "node:crypto";
+import * as fs from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { assert, type Clock, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
+import { giveToOwner, ownersDisk, realDisk, syncDirectory } from "#storage/log";
+import { bodyOf, checkedChunks } from "./body.ts";
+import { isCopyNewer, type Numbered, numbered } from "./copied-head.ts";
+import {
+  errnoOf,
+  FILE_MODE,
+  fileChunks,
+  fileError,
+  once,
+  rangeIn,
+  unlessMissing,
+  writeChunks,
+} from "./files.ts";
+import { partialFileAgeMsMax, replacedReadsMax } from "./limits.ts";
+import type {
+  CallOptions,
+  GetOptions,
+  ListedObject,
+  ObjectBody,
+  ObjectStore,
+  StoredObject,
+} from "./object-store.ts";
+
+/** The names of files that are being written begin with this. */
+const PARTIAL = ".partial-";
+
+/**
+ * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
+ * must. What root writes into it gets its owner: a take-over runs as root, and the server that
+ * continues the archive has a user of its own.
+ *
+ * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes
+ * `head.<n+1>`, and the highest number counts. Only keys without a folder can be swapped.
+ */
+export class DirectoryStore implements ObjectStore {
+  readonly location: string;
+  readonly #root: string;
+  readonly #clock: Clock;
+  #tidiedAtMs = -Infinity;
+
+  constructor(directory: string, clock: Clock) {
+    this.#root = resolve(directory);
+    this.location = printable(this.#root);
+    this.#clock = clock;
+  }
+
+  get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
+    return this.#call(options, async () => {
+      if (!key.includes("/")) return this.#getNumbered(key, options);
+      const path = this.#pathOf(key);
+      const stats = await fs.stat(path).catch(unlessMissing);
+      if (stats === undefined) return this.#namesAtTop().then(() => undefined);
+      const range = rangeIn(stats.size, options);
+      const chunks = fileChunks(this.location, path, range, options.signal);
+      return { sizeBytes: stats.size, version: `${stats.ino}-${stats.mtimeMs}`, chunks };
+    });
+  }
+
+  put(key: string, body: ObjectBody, options: CallOptions = {}): Promise<void> {
+    return this.#call(options, () =>
+      this.#withPartialFile(key, body, options, async (partial) => {
+        const path = this.#pathOf(key);
+        await this.#makeFolder(dirname(path));
+        await fs.rename(partial, path).catch((error: unknown) => {
+          // `delete` removes empty folders.
+          if (errnoOf(error) !== "ENOENT") throw error;
+          throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted meanwhile`);
+        });
+        if (!key.includes("/")) {
+          await this.#unlinkAll((await this.#filesOf(key)).filter(({ number }) => number > 0));
+        }
+        await syncDirectory(dirname(path));
+      }),
+    );
+  }
+
+  swap(
+    key: string,
+    bytes: Uint8Array,
+    expected: string | undefined,
+    options: CallOptions = {},
+  ): Promise<string | undefined> {
+    assert(!key.includes("/"), "a key that is swapped has no folder");
+    return this.#call(options, () =>
+      this.#withPartialFile(key, bodyOf(bytes), options, async (partial) => {
+        const current = await this.#readNewest(key);
+        if (current?.version !== expected) return undefined;
+        const number = (current?.number ?? 0) + 1;
+        try {
+          await fs.link(partial, this.#pathOf(`${key}.${number}`));
+        } catch (error) {
+          if (errnoOf(error) !== "EEXIST") throw error;
+          // NFS repeats a link whose answer was lost, and then reports the link's own result.
+          if ((await fs.stat(partial)).nlink === 1) return undefined;
+        }
+        await syncDirectory(this.#root);
+        const files = await this.#filesOf(key);
+        // Either another writer has already built on this version, or the number was free only
+        // because its file had been replaced and deleted since the comparison.
+        if (files[0]?.number !== number) {
+          const message = `another process replaced ${key} in ${this.location} at the same time`;
+          throw new ProglogError("UNAVAILABLE", message);
+        }
+        await this.#unlinkAll(files.slice(1));
+        return versionOf(number, bytes);
+      }),
+    );
+  }
+
+  async *list(prefix: string, options: CallOptions = {}): AsyncGenerator<ListedObject> {
+    try {
+      throwIfAborted(options.signal);
+      await this.#namesAtTop();
+      yield* this.#listFolder("", prefix, options);
+    } catch (error) {
+      throw fileError(this.location, error);
+    }
+  }
+
+  delete(keys: readonly string[], options: CallOptions = {}): Promise<void> {
+    return this.#call(options, async () => {
+      const folders = new Set<string>();
+      for (const key of keys) {
+        throwIfAborted(options.signal);
+        if (key.includes("/")) await fs.unlink(this.#pathOf(key)).catch(unlessMissing);
+        // The oldest first, so that no former version counts again.
+        else await this.#unlinkAll((await this.#filesOf(key)).reverse());
+        folders.add(dirname(this.#pathOf(key)));
+      }
+      for (const folder of folders) {
+        await syncDirectory(folder).catch(unlessMissing);
+        // Each epoch has a folder of its own. One that still has files stays.
+        const isNested = folder !== this.#root && dirname(folder) !== this.#root;
+        if (isNested) await fs.rmdir(folder).catch(() => undefined);
+      }
+    });
+  }
+
+  async #call<T>({ signal }: CallOptions, call: () => Promise<T>): Promise<T> {
+    try {
+      throwIfAborted(signal);
+      return await call();
+    } catch (error) {
+      throw fileError(this.location, error);
+    }
+  }
+
+  /** Keys can come from a stored `head`, so they must not lead out of the directory. */
+  #pathOf(key: string): string {
+    if (key.split("/").some((part) => !/^\w[\w.-]*$/.test(part))) {
+      throw new ProglogError("DATA_LOSS", `"${printable(key)}" is not the key of an object`);
+    }
+    return join(this.#root, key);
+  }
+
+  async #namesAtTop(): Promise<string[]> {
+    const names = await fs.readdir(this.#root).catch(unlessMissing);
+    if (names !== undefined) return names;
+    const parent = dirname(this.#root);
+    if ((await fs.stat(parent).catch(unlessMissing)) !== undefined) return [];
+    throw misconfigured(
+      `${this.location} cannot be used: ${printable(parent)} does not exist. Create or mount it`,
+    );
+  }
+
+  /** The newest first. */
+  async #filesOf(key: string): Promise<Numbered[]> {
+    const files = (await this.#namesAtTop()).map(numbered).filter((file) => file.key === key);
+    return files.sort((a, b) => b.number - a.number);
+  }
+
+  async #readNewest(
+    key: string,
+  ): Promise<{ number: number; version: string; bytes: Uint8Array } | undefined> {
+    for (let reads = 0; reads < replacedReadsMax; reads++) {
+      const files = await this.#filesOf(key);
+      const [newest] = files;
+      if (newest === undefined) return undefined;
+      const bytes = await this.#newestContent(files).catch(unlessMissing);
+      if (bytes === undefined) continue;
+      return { number: newest.number, version: versionOf(newest.number, bytes), bytes };
+    }
+    throw new ProglogError(
+      "UNAVAILABLE",
+      `${key} in ${this.location} changes too often to be read`,
+    );
+  }
+
+  async #newestContent(files: readonly Numbered[]): Promise<Uint8Array | undefined> {
+    let newest: Uint8Array | undefined;
+    for (const { name } of files) {
+      const bytes = await fs.readFile(this.#pathOf(name));
+      if (newest === undefined || isCopyNewer(bytes, newest)) newest = bytes;
+    }
+    return newest;
+  }
+
+  async #getNumbered(key: string, options: GetOptions): Promise<StoredObject | undefined> {
+    const newest = await this.#readNewest(key);
+    if (newest === undefined) return undefined;
+    const { bytes, version } = newest;
+    const { from, to } = rangeIn(bytes.length, options);
+    return { sizeBytes: bytes.length, version, chunks: once(bytes.subarray(from, to)) };
+  }
+
+  async *#listFolder(
+    folder: string,
+    prefix: string,
+    options: CallOptions,
+  ): AsyncGenerator<ListedObject> {
+    const path = join(this.#root, folder);
+    const entries = await fs.readdir(path, { withFileTypes: true }).catch(unlessMissing);
+    const newest = new Map<string, Numbered>();
+    for (const entry of entries ?? []) {
+      const { name } = entry;
+      if (name.startsWith(".") || name === "lost+found") continue;
+      const plain = { name, key: entry.isDirectory() ? `${folder}${name}/` : folder + name };
+      const file = folder === "" && !entry.isDirectory() ? numbered(name) : { ...plain, number: 0 };
+      if (file.number >= (newest.get(file.key)?.number ?? 0)) newest.set(file.key, file);
+    }
+    for (const { key, name } of [...newest.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) {
+      throwIfAborted(options.signal);
+      if (key.endsWith("/")) {
+        const overlaps = key.startsWith(prefix) || prefix.startsWith(key);
+        if (overlaps) yield* this.#listFolder(key, prefix, options);
+      } else if (key.startsWith(prefix)) {
+        const stats = await fs.stat(join(path, name)).catch(unlessMissing);
+        // At the top, a newer file may have replaced it.
+        const sizeBytes =
+          stats?.size ?? (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);
+        if (sizeBytes !== undefined) yield { key, sizeBytes };
+      }
+    }
+  }
+
+  /** Writes and fsyncs the body under a temporary name, which is removed afterwards. */
+  async #withPartialFile<T>(
+    key: string,
+    body: ObjectBody,
+    { signal }: CallOptions,
+    publish: (partial: string) => Promise<T>,
+  ): Promise<T> {
+    await this.#makeFolder(this.#root);
+    await this.#deleteAbandoned();
+    const partial = join(this.#root, PARTIAL + randomUUID());
+    try {
+      const file = await fs.open(partial, "wx", FILE_MODE);
+      try {
+        await giveToOwner(file.fd, this.#root);
+        await writeChunks(file, checkedChunks(key, body, signal));
+        await file.datasync();
+      } finally {
+        await file.close();
+      }
+      return await publish(partial);
+    } finally {
+      await fs.unlink(partial).catch(() => undefined);
+    }
+  }
+
+  /** A killed process leaves its partial files, and they can hold records that were erased since. */
+  async #deleteAbandoned(): Promise<void> {
+    const nowMs = this.#clock.now();
+    if (Math.abs(nowMs - this.#tidiedAtMs) < partialFileAgeMsMax) return;
+    this.#tidiedAtMs = nowMs;
+    for (const name of await this.#namesAtTop()) {
+      if (!name.startsWith(PARTIAL)) continue;
+      const stats = await fs.stat(join(this.#root, name)).catch(unlessMissing);
+      if (stats === undefined || nowMs - stats.mtimeMs < partialFileAgeMsMax) continue;
+      await fs.unlink(join(this.#root, name)).catch(unlessMissing);
+    }
+  }
+
+  async #makeFolder(folder: string): Promise<void> {
+    if ((await fs.stat(folder).catch(unlessMissing)) !== undefined) return;
+    if (folder === this.#root) await this.#namesAtTop();
+    else await this.#makeFolder(dirname(folder));
+    await (folder === this.#root ? realDisk : ownersDisk).makeDirectory(folder);
+    await syncDirectory(dirname(folder));
+  }
+
+  async #unlinkAll(files: readonly Numbered[]): Promise<void> {
+    for (const { name } of files) await fs.unlink(this.#pathOf(name)).catch(unlessMissing);
+  }
+}
+
+/** Numbers begin again after a deletion, so the content is a part of the version. */
+function versionOf(number: number, bytes: Uint8Array): string {
+  return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
+}

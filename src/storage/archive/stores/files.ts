@@ -1,0 +1,110 @@
+/** What the stores on a file system share. */
+import { open } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
+import { isError, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
+import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
+import type { GetOptions } from "./object-store.ts";
+
+/** Like a data directory: for the owner and the group only. */
+export const FILE_MODE = 0o640;
+
+const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
+  EACCES: "permission is denied",
+  EPERM: "it is not permitted, or the file system has no hard links",
+  ENOTSUP: "the file system has no hard links",
+  EROFS: "the file system is read-only",
+  ENOENT: "it does not exist",
+  ENOTDIR: "it, or a part of its path, is not a directory",
+  EISDIR: "there is a directory where a file should be",
+  ELOOP: "its path is a loop of symbolic links",
+  ENAMETOOLONG: "its path is too long",
+  EPIPE: "the program that reads it has ended",
+};
+
+export function errnoOf(error: unknown): string | undefined {
+  return error instanceof ProglogError ? undefined : (error as NodeJS.ErrnoException).code;
+}
+
+/** Converts an error of the operating system. Other errors are returned unchanged. */
+export function fileError(location: string, cause: unknown): unknown {
+  const errno = errnoOf(cause);
+  if (!isError(cause) || errno === undefined || !("syscall" in cause)) return cause;
+  const reason = printable(cause.message);
+  if (errno === "ENOSPC" || errno === "EDQUOT" || errno === "EFBIG") {
+    const message = `the disk of ${location} is full (${reason}). Free space there, or use another place`;
+    return new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
+  }
+  const words = NEEDS_OPERATOR[errno];
+  return words === undefined
+    ? new ProglogError("UNAVAILABLE", `${location} failed: ${reason}`, { cause })
+    : misconfigured(`${location} cannot be used: ${words} (${reason})`, cause);
+}
+
+/** For `catch`: a missing file gives undefined. */
+export function unlessMissing(error: unknown): undefined {
+  if (errnoOf(error) !== "ENOENT") throw error;
+  return undefined;
+}
+
+/** The requested range of an object, cut to its size. */
+export function rangeIn(sizeBytes: number, { range }: GetOptions): { from: number; to: number } {
+  const to = Math.min(range?.to ?? sizeBytes, sizeBytes);
+  return { from: Math.min(range?.from ?? 0, to), to };
+}
+
+/** Opens the file at the first read, so that chunks that are never read hold no descriptor. */
+export async function* fileChunks(
+  location: string,
+  path: string,
+  { from, to }: { from: number; to: number },
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
+  const changed = (): ProglogError =>
+    new ProglogError("UNAVAILABLE", `${printable(path)} was deleted or cut while it was read`);
+  try {
+    const file = await open(path, "r").catch(unlessMissing);
+    if (file === undefined) throw changed();
+    try {
+      for (let position = from; position < to;) {
+        throwIfAborted(signal);
+        const chunk = Buffer.allocUnsafeSlow(Math.min(fileChunkBytes, to - position));
+        const { bytesRead } = await file.read(chunk, 0, chunk.length, position);
+        if (bytesRead === 0) throw changed();
+        position += bytesRead;
+        yield chunk.subarray(0, bytesRead);
+      }
+    } finally {
+      await file.close();
+    }
+  } catch (error) {
+    throw fileError(location, error);
+  }
+}
+
+/** Gathers chunks, because each write must wait for a turn of the event loop, which a backup keeps busy. */
+export async function writeChunks(
+  file: FileHandle,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  let gathered: Uint8Array[] = [];
+  let gatheredBytes = 0;
+  const write = async (): Promise<void> => {
+    const { bytesWritten } = await file.writev(gathered);
+    // A full disk cuts a write short, and only the next write reports it.
+    if (bytesWritten < gatheredBytes)
+      await file.writeFile(Buffer.concat(gathered).subarray(bytesWritten));
+    gathered = [];
+    gatheredBytes = 0;
+  };
+  for await (const chunk of chunks) {
+    gathered.push(chunk);
+    gatheredBytes += chunk.length;
+    if (gatheredBytes >= fileWriteBytes) await write();
+  }
+  if (gatheredBytes > 0) await write();
+}
+
+// oxlint-disable-next-line typescript/require-await -- the port needs an asynchronous iterable
+export async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}

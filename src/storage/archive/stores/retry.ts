@@ -1,0 +1,163 @@
+import {
+  backoffMs,
+  type Clock,
+  hasCode,
+  NOT_RETRYABLE,
+  ProglogError,
+  type Random,
+  sleep,
+  throwIfAborted,
+} from "#base";
+import { backoffMsMax, backoffMsMin } from "./limits.ts";
+import type { GetOptions, ObjectStore, Retry, StoredObject } from "./object-store.ts";
+
+export interface RetryOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly signal?: AbortSignal | undefined;
+  /** No attempt begins later than this after the first failure. `Infinity` needs a signal. */
+  readonly giveUpAfterMs: number;
+  /** The monotonic time at which the job last got further. `giveUpAfterMs` begins again there. */
+  readonly progressAtMs?: (() => number) | undefined;
+  /** Called before each wait. */
+  readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
+}
+
+/**
+ * The wait after a number of failures in a row, from 1. Its upper bound doubles; the jitter keeps
+ * servers from returning to an overloaded store together.
+ */
+export function retryDelayMs(failures: number, random: Random): number {
+  const upperMs = backoffMs(failures + 1, backoffMsMin, backoffMsMax);
+  return Math.round(upperMs * (0.5 + random.u32() / 2 ** 33));
+}
+
+/**
+ * Repeats a call while it fails with `UNAVAILABLE`, and throws its last error when the time is up.
+ * Throws `CANCELLED` if the signal ends a wait.
+ */
+export async function retrying<T>(call: () => Promise<T>, options: RetryOptions): Promise<T> {
+  const { clock, random, signal } = options;
+  let failedAtMs: number | undefined;
+  for (let failures = 1; ; failures++) {
+    throwIfAborted(signal);
+    try {
+      return await call();
+    } catch (error) {
+      if (!hasCode(error, "UNAVAILABLE")) throw error;
+      failedAtMs ??= clock.monotonic();
+      const sinceMs = Math.max(failedAtMs, options.progressAtMs?.() ?? failedAtMs);
+      const leftMs = sinceMs + options.giveUpAfterMs - clock.monotonic();
+      if (leftMs <= 0 || !error.retryable) throw error;
+      const waitMs = Math.min(leftMs, retryDelayMs(failures, random));
+      options.onRetry?.(error, waitMs);
+      await sleep(clock, waitMs, signal);
+    }
+  }
+}
+
+export interface RetryingStoreOptions extends RetryOptions {
+  /**
+   * Whether the progress of one read lets the others wait longer. Default: true. The tasks of a server never
+   * end, so their progress would hide a read that always fails.
+   */
+  readonly sharesProgress?: boolean | undefined;
+}
+
+/**
+ * A store whose reads repeat the request that failed, so that a job keeps what it has: a cut download
+ * continues at its next byte, and a listing at its page. A read gives up when no read of this store has
+ * got anything for `giveUpAfterMs`. Its error is then not retryable, so that the job does not wait again.
+ *
+ * Writes are passed on, because only their caller knows whether they may be repeated.
+ */
+export function retryingStore(store: ObjectStore, options: RetryingStoreOptions): ObjectStore {
+  let lastProgressMs = Number.NEGATIVE_INFINITY;
+  const repeatWith =
+    (signal: AbortSignal | undefined = options.signal): Retry =>
+    async (request) => {
+      try {
+        return await retrying(request, { ...options, signal, progressAtMs: () => lastProgressMs });
+      } catch (error) {
+        if (!hasCode(error, "UNAVAILABLE")) throw error;
+        const details = { ...error.details, ...NOT_RETRYABLE };
+        throw new ProglogError(error.code, error.message, { details, cause: error });
+      }
+    };
+  const onProgress = (): void => {
+    if (options.sharesProgress !== false) lastProgressMs = options.clock.monotonic();
+  };
+  return {
+    location: store.location,
+    commandWords: store.commandWords,
+    needsMd5: store.needsMd5 ?? false,
+    put: (...call) => store.put(...call),
+    swap: (...call) => store.swap(...call),
+    delete: (...call) => store.delete(...call),
+    list: (prefix, call) => store.list(prefix, { ...call, repeat: repeatWith(call?.signal) }),
+    async get(key, call = {}) {
+      const repeat = repeatWith(call.signal);
+      const first = await repeat(() => store.get(key, call));
+      if (first === undefined) return undefined;
+      return {
+        sizeBytes: first.sizeBytes,
+        get version() {
+          return first.version;
+        },
+        chunks: continued({ store, key, call, first, repeat, onProgress }),
+      };
+    },
+  };
+}
+
+interface Download {
+  readonly store: ObjectStore;
+  readonly key: string;
+  readonly call: GetOptions;
+  readonly first: StoredObject;
+  readonly repeat: Retry;
+  readonly onProgress: () => void;
+}
+
+/** Throws a retryable `UNAVAILABLE` if the object is replaced or deleted between two requests. */
+async function* continued(download: Download): AsyncGenerator<Uint8Array> {
+  const { store, key, call, first, repeat, onProgress } = download;
+  const to = Math.min(call.range?.to ?? Infinity, first.sizeBytes);
+  let from = call.range?.from ?? 0;
+  let chunks: AsyncIterator<Uint8Array> | undefined = first.chunks[Symbol.asyncIterator]();
+  const next = async (): Promise<Uint8Array | "ended" | "changed"> => {
+    let isSame = true;
+    if (chunks === undefined) {
+      if (from >= to) return "ended";
+      const rest = await store.get(key, { ...call, range: { from, to } });
+      if (rest === undefined) return "changed";
+      isSame = rest.version === first.version;
+      chunks = rest.chunks[Symbol.asyncIterator]();
+    }
+    try {
+      // Also of another version: a store releases an object only after its reading has begun.
+      let step = await chunks.next();
+      // An empty chunk is no progress.
+      while (step.done !== true && step.value.length === 0) step = await chunks.next();
+      if (!isSame) return "changed";
+      return step.done === true ? "ended" : step.value;
+    } catch (error) {
+      chunks = undefined;
+      throw error;
+    }
+  };
+  try {
+    for (let step = await repeat(next); step !== "ended"; step = await repeat(next)) {
+      if (step === "changed") {
+        const message = `${key} in ${store.location} was replaced or deleted during its download`;
+        throw new ProglogError("UNAVAILABLE", message);
+      }
+      from += step.length;
+      onProgress();
+      yield step;
+    }
+  } finally {
+    // oxlint-disable-next-line typescript/no-unnecessary-condition -- `next` clears it after a failure
+    await chunks?.return?.();
+  }
+}

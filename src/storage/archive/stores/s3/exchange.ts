@@ -1,0 +1,220 @@
+/** One HTTP request with streamed bodies. `fetch` would keep all of an upload in memory. */
+import * as http from "node:http";
+import * as https from "node:https";
+import { type Clock, misconfigured, onAbort, printable, ProglogError, throwIfAborted } from "#base";
+import { bodyChanged } from "../body.ts";
+import * as limits from "../limits.ts";
+import type { ObjectBody } from "../object-store.ts";
+
+export interface Outgoing {
+  readonly method: string;
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: ObjectBody | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+export interface Answer {
+  readonly status: number;
+  readonly headers: http.IncomingHttpHeaders;
+  /** Throws if the body is cut. Leaving the loop closes the connection. */
+  readonly chunks: AsyncIterable<Uint8Array>;
+  /** For a body that is not read. */
+  discard(): void;
+}
+
+/** Node's codes for a certificate that is not trusted, and for a failed handshake. */
+const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$/;
+/** OpenSSL's reasons if the answer is plain HTTP. They differ between its versions. */
+const NO_TLS = /wrong version number|packet length too long/;
+
+export class HttpClient {
+  readonly #clock: Clock;
+  #agent: http.Agent | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Resolves with the head of the answer. Errors of the body's source are passed on unchanged. */
+  send(outgoing: Outgoing): Promise<Answer> {
+    throwIfAborted(outgoing.signal);
+    const { method, url, headers, body } = outgoing;
+    const protocol = url.protocol === "https:" ? https : http;
+    // Idle connections do not keep the process alive.
+    this.#agent ??= new protocol.Agent({
+      keepAlive: true,
+      maxSockets: limits.connectionsMax,
+      timeout: limits.connectionIdleMsMax,
+    });
+    // A server that rejects a long upload closes the connection, and its reason would be lost.
+    const asksFirst = (body?.sizeBytes ?? 0) > limits.unaskedUploadBytesMax;
+    const request = protocol.request(url, {
+      method,
+      agent: this.#agent,
+      headers: {
+        ...headers,
+        ...(body === undefined ? {} : { "content-length": body.sizeBytes }),
+        ...(asksFirst ? { expect: "100-continue" } : {}),
+      },
+    });
+    return new Exchange(request, outgoing, this.#clock).start(asksFirst);
+  }
+}
+
+class Exchange {
+  readonly #request: http.ClientRequest;
+  readonly #outgoing: Outgoing;
+  readonly #clock: Clock;
+  #response: http.IncomingMessage | undefined;
+  #failure: unknown;
+  #reject: (error: unknown) => void = () => undefined;
+  #stopTimer: () => void = () => undefined;
+  #unsubscribe: () => void = () => undefined;
+  /** Ends the upload's wait for the connection. */
+  #wake: () => void = () => undefined;
+
+  constructor(request: http.ClientRequest, outgoing: Outgoing, clock: Clock) {
+    this.#request = request;
+    this.#outgoing = outgoing;
+    this.#clock = clock;
+  }
+
+  start(asksFirst: boolean): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      this.#reject = reject;
+      this.#unsubscribe = onAbort(this.#outgoing.signal, (error) => this.#fail(error));
+      this.#request.on("error", (error) => {
+        // After an early answer, the rest of the upload may fail, and the answer can still be read.
+        if (this.#response === undefined) this.#fail(this.#networkError(error));
+      });
+      this.#request.on("response", (response) => {
+        this.#response = response;
+        // MinIO closes the connection after it has refused a body, without saying so in its answer.
+        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300)
+          this.#request.shouldKeepAlive = false;
+        response.on("error", () => undefined);
+        this.#wake();
+        this.#expectProgress();
+        resolve({
+          status: response.statusCode ?? 0,
+          headers: response.headers,
+          chunks: this.#download(response),
+          discard: () => {
+            this.#end();
+          },
+        });
+      });
+      this.#expectProgress();
+      this.#upload(asksFirst).catch((error: unknown) => {
+        this.#fail(error);
+      });
+    });
+  }
+
+  #isUploadOver(): boolean {
+    return this.#response !== undefined || this.#failure !== undefined;
+  }
+
+  async #upload(asksFirst: boolean): Promise<void> {
+    const { body, url } = this.#outgoing;
+    if (asksFirst) {
+      let cancel = (): void => undefined;
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+        this.#request.once("continue", resolve);
+        // Some proxies never answer the question (RFC 9110, section 10.1.1).
+        cancel = this.#clock.after(limits.continueWaitMs, resolve);
+      });
+      cancel();
+      if (this.#isUploadOver()) return;
+    }
+    let leftBytes = body?.sizeBytes ?? 0;
+    // The last piece waits until the source has ended, so that an error at its end leaves no object.
+    let last: Uint8Array | undefined;
+    this.#stopTimer();
+    for await (const chunk of body?.chunks() ?? []) {
+      for (let at = 0; at < chunk.length; at += limits.uploadChunkBytes) {
+        if (this.#isUploadOver()) return;
+        const piece = chunk.subarray(at, at + limits.uploadChunkBytes);
+        leftBytes -= piece.length;
+        if (leftBytes < 0) throw bodyChanged(url.pathname);
+        if (leftBytes === 0) last = piece;
+        else await this.#write(piece);
+      }
+    }
+    if (this.#isUploadOver()) return;
+    if (leftBytes > 0) throw bodyChanged(url.pathname);
+    this.#expectProgress();
+    this.#request.end(last);
+  }
+
+  async #write(piece: Uint8Array): Promise<void> {
+    this.#expectProgress();
+    await new Promise<void>((resolve) => {
+      this.#wake = resolve;
+      this.#request.write(piece, () => {
+        resolve();
+      });
+    });
+    // The time that the source takes is not the store's.
+    if (this.#response === undefined) this.#stopTimer();
+  }
+
+  async *#download(response: http.IncomingMessage): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const chunk of response as AsyncIterable<Uint8Array>) {
+        this.#stopTimer();
+        yield chunk;
+        this.#expectProgress();
+      }
+    } catch (error) {
+      this.#failure ??= this.#networkError(error);
+    } finally {
+      this.#end();
+    }
+    if (this.#failure !== undefined) throw this.#failure as Error;
+  }
+
+  #expectProgress(): void {
+    this.#stopTimer();
+    this.#stopTimer = this.#clock.after(limits.requestIdleMsMax, () => {
+      const seconds = limits.requestIdleMsMax / 1000;
+      const message = `the S3 server ${this.#outgoing.url.origin} made no progress for ${seconds} s`;
+      this.#fail(new ProglogError("UNAVAILABLE", message));
+    });
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= error;
+    this.#reject(error);
+    this.#wake();
+    this.#end();
+  }
+
+  /** Only a connection whose request and answer are complete is used again. */
+  #end(): void {
+    this.#stopTimer();
+    this.#unsubscribe();
+    if (this.#response?.readableEnded === true && this.#request.writableEnded) return;
+    this.#request.destroy();
+    this.#response?.destroy();
+  }
+
+  #networkError(cause: unknown): ProglogError {
+    const { code = "", message } = cause as NodeJS.ErrnoException;
+    const reason = printable(message.trim() || code);
+    const server = `the S3 server ${this.#outgoing.url.origin}`;
+    if (NO_TLS.test(message)) {
+      const text = `${server} does not answer with TLS. Check its port, or use http:// in the endpoint`;
+      return misconfigured(text);
+    }
+    if (!TLS_PROBLEM.test(code)) {
+      return new ProglogError("UNAVAILABLE", `the connection to ${server} failed: ${reason}`);
+    }
+    return misconfigured(
+      `TLS with ${server} failed: ${reason}. Check the endpoint; ` +
+        "for a private CA, set NODE_EXTRA_CA_CERTS",
+    );
+  }
+}

@@ -1,0 +1,82 @@
+import { type ErrorCode, ProglogError } from "#base";
+
+/** An error that S3 answered with. Its texts are safe to show. */
+export interface Refusal {
+  readonly status: number;
+  /** Such as `NoSuchKey`. Empty if the answer was not an error of S3. */
+  readonly code: string;
+  readonly message: string;
+}
+
+const CHECK_KEYS =
+  "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or the profile or role of " +
+  "--archive-credentials aws";
+const RENEW_KEYS =
+  "Renew the credentials. With --archive-credentials aws, a server reads their file again; " +
+  "variables need a restart";
+const CHECK_ENCRYPTION = "Check --archive-encryption and --archive-kms-key";
+const CHECK_ADDRESS = "Check the endpoint and the region";
+
+/** The codes that reject the credentials themselves. */
+const KEY_ADVICE: Readonly<Record<string, string>> = {
+  InvalidAccessKeyId: CHECK_KEYS,
+  SignatureDoesNotMatch: CHECK_KEYS,
+  InvalidToken: CHECK_KEYS,
+  InvalidTokenId: CHECK_KEYS,
+  Unauthorized: CHECK_KEYS,
+  ExpiredToken: RENEW_KEYS,
+  TokenRefreshRequired: RENEW_KEYS,
+};
+
+const ADVICE: Readonly<Record<string, string>> = {
+  ...KEY_ADVICE,
+  NoSuchBucket: "Create the bucket, or check its name and the endpoint",
+  AccessDenied:
+    "Check the credentials. They need s3:ListBucket and s3:GetObject, and to write, " +
+    "s3:PutObject and s3:DeleteObject. If the bucket's policy demands encryption, set --archive-encryption",
+  RequestTimeTooSkewed: "Set the clock of this machine",
+  NotImplemented: "The store must support If-Match and If-None-Match on PUT",
+  InvalidObjectState: "Move the objects back to a storage class that can be read at once",
+};
+
+/** Codes below status 500 after which the same request can succeed. */
+const PASSING: ReadonlySet<string> = new Set([
+  ...["RequestTimeout", "IncompleteBody", "BadDigest", "InternalError", "SlowDown"],
+  ...["ConditionalRequestConflict", "OperationAborted", "ServiceUnavailable"],
+]);
+const PASSING_STATUSES: ReadonlySet<number> = new Set([307, 408, 409, 429]);
+
+function codeOf({ status, code }: Refusal): ErrorCode {
+  if (status === 507 || /Quota|StorageFull/.test(code)) return "RESOURCE_EXHAUSTED";
+  if (status === 501) return "CONFIGURATION";
+  const passes = status >= 500 || PASSING_STATUSES.has(status) || PASSING.has(code);
+  return passes ? "UNAVAILABLE" : "CONFIGURATION";
+}
+
+/** Whether other credentials may be accepted. A revoked session gets `AccessDenied`. */
+export function rejectsCredentials({ code }: Refusal): boolean {
+  return code === "AccessDenied" || Object.hasOwn(KEY_ADVICE, code);
+}
+
+function adviceFor({ code, message }: Refusal): string {
+  // Stores differ in the code for an encryption that they lack, and for an unknown key.
+  const isEncryption = code !== "AccessDenied" && /kms|encryption/i.test(`${code} ${message}`);
+  if (isEncryption) return CHECK_ENCRYPTION;
+  return (Object.hasOwn(ADVICE, code) ? ADVICE[code] : undefined) ?? CHECK_ADDRESS;
+}
+
+/** `action` is such as "reading s3://bucket/head". */
+export function refusalError(action: string, refusal: Refusal): ProglogError {
+  const { status, code, message } = refusal;
+  const errorCode = codeOf(refusal);
+  const advice =
+    errorCode === "RESOURCE_EXHAUSTED"
+      ? "Free space in the store"
+      : errorCode === "CONFIGURATION" && adviceFor(refusal);
+  const answer = code === "" ? `status ${status}` : `${code}, status ${status}`;
+  const quoted = message === "" ? "" : ` (${message})`;
+  return new ProglogError(
+    errorCode,
+    `${action} failed with ${answer}${quoted}${typeof advice === "string" ? `. ${advice}` : ""}`,
+  );
+}

@@ -1,0 +1,197 @@
+import { createRequire } from "node:module";
+import type * as Aws4fetch from "aws4fetch";
+import { type Clock, misconfigured, printable, ProglogError, textPrefix } from "#base";
+import { bytesOf, md5Of } from "../body.ts";
+import { quotedCharsMax, signingKeysMax, xmlBytesMax } from "../limits.ts";
+import type { ObjectBody } from "../object-store.ts";
+import { bucketUrl, encodePart, REGION, type S3Address } from "./address.ts";
+import { type CredentialProvider, type Credentials, isSameCredentials } from "./credentials.ts";
+import { type Answer, HttpClient } from "./exchange.ts";
+import { type Refusal, rejectsCredentials } from "./refusal.ts";
+import { parseXml, textOf, type XmlElement } from "./xml.ts";
+
+const require = createRequire(import.meta.url);
+
+const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
+
+/** Server-side encryption. Only uploads name it; S3 decrypts for every client that may use the key. */
+export interface EncryptionOptions {
+  /** `default` sends no header, so the setting of the bucket applies. */
+  readonly encryption?: "default" | "AES256" | "aws:kms" | "aws:kms:dsse" | undefined;
+  /** The id, alias or ARN of a key. Default: the key that the store manages. */
+  readonly kmsKey?: string | undefined;
+}
+
+/** The headers of each upload. Throws `CONFIGURATION`. */
+export function encryptionHeaders(options: EncryptionOptions): Readonly<Record<string, string>> {
+  const { encryption = "default", kmsKey = "" } = options;
+  if (kmsKey === "") return encryption === "default" ? {} : { [ENCRYPTION_HEADER]: encryption };
+  if (!encryption.startsWith("aws:kms")) {
+    throw misconfigured("--archive-kms-key needs --archive-encryption aws:kms or aws:kms:dsse");
+  }
+  if (!/^[!-~]+$/.test(kmsKey)) {
+    const message = "--archive-kms-key has a space, or a character that is not printable ASCII";
+    throw misconfigured(message);
+  }
+  return { [ENCRYPTION_HEADER]: encryption, [`${ENCRYPTION_HEADER}-aws-kms-key-id`]: kmsKey };
+}
+
+function notEncrypted(encryption: string): ProglogError {
+  return misconfigured(
+    `the S3 server accepted an object without confirming the encryption ${encryption}, so it may store records ` +
+      "unencrypted. Enable this encryption in the store, or remove --archive-encryption",
+  );
+}
+
+export interface S3Request {
+  readonly method: "GET" | "PUT" | "POST";
+  /** With the prefix. Undefined for a request to the bucket. */
+  readonly key?: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: ObjectBody;
+  readonly signal: AbortSignal | undefined;
+}
+
+export interface S3ClientOptions {
+  readonly credentials: CredentialProvider;
+  /** The headers of each upload. */
+  readonly encryption: Readonly<Record<string, string>>;
+  readonly clock: Clock;
+  readonly warn: (message: string) => void;
+}
+
+/** One correction each of the region, the time and the credentials. */
+const CORRECTIONS_MAX = 3;
+
+/**
+ * Signs and sends requests to one bucket. If S3 rejects the region, the time or the credentials of a
+ * signature, the request has had no effect, and is sent again with better ones. A `Location` is never
+ * followed.
+ */
+export class S3Client {
+  readonly #options: S3ClientOptions;
+  readonly #http: HttpClient;
+  readonly #signingKeys = new Map<string, ArrayBuffer>();
+  #address: S3Address;
+  #skewMs = 0;
+  /** Those of the latest request, to keep them out of messages. */
+  #credentials: Credentials | undefined;
+
+  constructor(address: S3Address, options: S3ClientOptions) {
+    this.#address = address;
+    this.#options = options;
+    this.#http = new HttpClient(options.clock);
+  }
+
+  async send(request: S3Request): Promise<Answer | Refusal> {
+    const md5 = request.body && (await md5Of(request.body, request.signal)).toString("base64");
+    const encryption = request.method === "PUT" ? this.#options.encryption : {};
+    const digest = md5 === undefined ? {} : { "content-md5": md5 };
+    const headers = { ...request.headers, ...encryption, ...digest };
+    let credentials = await this.#options.credentials();
+    for (let corrections = 0; ; corrections++) {
+      const { region } = this.#address;
+      const answer = await this.#sendOnce({ ...request, headers }, credentials);
+      if (answer.status >= 200 && answer.status < 300) {
+        return this.#confirmed(answer, encryption[ENCRYPTION_HEADER]);
+      }
+      const error = await readXml(answer);
+      const refusal = this.refusalOf(
+        answer.status,
+        error?.name === "Error" ? error : undefined,
+        credentials,
+      );
+      if (corrections === CORRECTIONS_MAX) return refusal;
+      if (refusal.code === "RequestTimeTooSkewed") {
+        if (!this.#correctTime(answer)) return refusal;
+      } else if (!this.#correctRegion(answer, error, region)) {
+        const rejected = credentials;
+        if (rejectsCredentials(refusal)) credentials = await this.#options.credentials(rejected);
+        if (isSameCredentials(credentials, rejected)) return refusal;
+      }
+    }
+  }
+
+  /** A store may ignore a header that it does not know. The first upload is a probe without records. */
+  async #confirmed(answer: Answer, encryption: string | undefined): Promise<Answer | Refusal> {
+    if (encryption === undefined || answer.headers[ENCRYPTION_HEADER] === encryption) return answer;
+    const error = await readXml(answer);
+    if (error?.name === "Error") return this.refusalOf(answer.status, error);
+    throw notEncrypted(encryption);
+  }
+
+  /** Takes only code and message: other elements of an error repeat the request and its token. */
+  refusalOf(
+    status: number,
+    error: XmlElement | undefined,
+    credentials: Credentials | undefined = this.#credentials,
+  ): Refusal {
+    const quoted = (name: string): string => {
+      const { secretAccessKey, sessionToken } = credentials ?? {};
+      let text = textOf(error, name) ?? "";
+      for (const secret of [sessionToken, secretAccessKey]) {
+        if (secret !== undefined && secret !== "") text = text.replaceAll(secret, "[secret]");
+      }
+      return printable(textPrefix(text, quotedCharsMax));
+    };
+    return { status, code: quoted("Code"), message: quoted("Message").replace(/\.$/, "") };
+  }
+
+  async #sendOnce(request: S3Request, credentials: Credentials): Promise<Answer> {
+    const { method, key, body, signal } = request;
+    const { AwsV4Signer } = require("aws4fetch") as typeof Aws4fetch;
+    const path = (key ?? "").split("/").map(encodePart).join("/");
+    const query = Object.entries(request.query ?? {}).map(
+      ([name, value]) => `${name}=${encodePart(value)}`,
+    );
+    const url = `${bucketUrl(this.#address)}/${path}${query.length > 0 ? "?" : ""}${query.join("&")}`;
+    this.#credentials = credentials;
+    if (this.#signingKeys.size >= signingKeysMax) this.#signingKeys.clear();
+    const time = new Date(this.#options.clock.now() + this.#skewMs);
+    // The payload is not signed; the signed `Content-MD5` protects it.
+    const signed = await new AwsV4Signer({
+      method,
+      url,
+      headers: { ...request.headers },
+      accessKeyId: credentials.accessKeyId,
+      secretAccessKey: credentials.secretAccessKey,
+      sessionToken: credentials.sessionToken ?? "",
+      service: "s3",
+      region: this.#address.region,
+      datetime: time.toISOString().replace(/[:-]|\.\d{3}/g, ""),
+      cache: this.#signingKeys,
+    }).sign();
+    const headers = Object.fromEntries(signed.headers);
+    return this.#http.send({ method, url: signed.url, headers, body, signal });
+  }
+
+  #correctTime(answer: Answer): boolean {
+    const serverMs = Date.parse(answer.headers.date ?? "");
+    if (Number.isNaN(serverMs)) return false;
+    this.#skewMs = serverMs - this.#options.clock.now();
+    this.#options.warn(
+      "the clock of this machine differs from that of the S3 server by many minutes. Set the clock",
+    );
+    return true;
+  }
+
+  #correctRegion(answer: Answer, error: XmlElement | undefined, used: string): boolean {
+    if (![301, 307, 400].includes(answer.status)) return false;
+    const region = answer.headers["x-amz-bucket-region"] ?? textOf(error, "Region");
+    if (typeof region !== "string" || !REGION.test(region) || region === used) return false;
+    this.#address = { ...this.#address, region };
+    return true;
+  }
+}
+
+export function isRefusal(result: Answer | Refusal): result is Refusal {
+  return "code" in result;
+}
+
+/** The body as XML; undefined if it is something else. */
+export async function readXml(answer: Answer): Promise<XmlElement | undefined> {
+  const bytes = await bytesOf(answer, xmlBytesMax);
+  if (bytes !== undefined) return parseXml(Buffer.from(bytes).toString());
+  throw new ProglogError("UNAVAILABLE", `an answer of S3 is longer than ${xmlBytesMax} bytes`);
+}

@@ -1,0 +1,228 @@
+import { buffer } from "node:stream/consumers";
+import { printable, ProglogError } from "#base";
+import { bodyOf } from "../body.ts";
+import { rangeIn } from "../files.ts";
+import { deleteKeysMax, emptyPagesMax } from "../limits.ts";
+import type {
+  CallOptions,
+  GetOptions,
+  ListedObject,
+  ListOptions,
+  ObjectBody,
+  ObjectStore,
+  StoredObject,
+} from "../object-store.ts";
+import { NO_RETRY } from "../object-store.ts";
+import type { S3Address } from "./address.ts";
+import type { Answer } from "./exchange.ts";
+import { refusalError } from "./refusal.ts";
+import { isRefusal, readXml, S3Client, type S3ClientOptions, type S3Request } from "./s3-client.ts";
+import { escapeXml, textOf, type XmlElement } from "./xml.ts";
+
+/** Objects below a prefix of a bucket. The version of an object is its ETag. */
+export class S3Store implements ObjectStore {
+  readonly location: string;
+  readonly needsMd5: boolean = true;
+  readonly #address: S3Address;
+  readonly #client: S3Client;
+  readonly #warn: (message: string) => void;
+
+  constructor(address: S3Address, options: S3ClientOptions) {
+    this.location = printable(`s3://${address.bucket}/${address.prefix}`.slice(0, -1));
+    this.#address = address;
+    this.#client = new S3Client(address, options);
+    this.#warn = options.warn;
+  }
+
+  async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
+    const { range, signal } = options;
+    const action = `reading ${this.#nameOf(key)}`;
+    const request = { method: "GET", key: this.#address.prefix + key, signal } as const;
+    const headers =
+      range === undefined || range.from >= range.to
+        ? {}
+        : { range: `bytes=${range.from}-${range.to - 1}` };
+    let answer = await this.#client.send({ ...request, headers });
+    // The range begins after the object. Only the head of the second answer is read.
+    if (answer.status === 416) answer = await this.#client.send(request);
+    if (isRefusal(answer)) {
+      // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
+      if (answer.code === "NoSuchKey") return undefined;
+      throw refusalError(action, answer);
+    }
+    const [, first = "0", total = answer.status === 200 ? answer.headers["content-length"] : ""] =
+      /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers["content-range"] ?? "") ?? [];
+    const sizeBytes = sizeOf(total);
+    const version = answer.headers.etag;
+    const wanted = rangeIn(sizeBytes ?? 0, options);
+    if (sizeBytes === undefined || version === undefined || Number(first) > wanted.from) {
+      answer.discard();
+      throw unexpected(action, "the answer has no ETag, no length or another range");
+    }
+    const chunks = part(answer, wanted.from - Number(first), wanted.to - wanted.from, action);
+    return { sizeBytes, version, chunks };
+  }
+
+  async put(key: string, body: ObjectBody, options: CallOptions = {}): Promise<void> {
+    await this.#write(key, body, undefined, options);
+  }
+
+  async swap(
+    key: string,
+    bytes: Uint8Array,
+    expected: string | undefined,
+    options: CallOptions = {},
+  ): Promise<string | undefined> {
+    // MinIO 2025-01 ignores `If-Match` for a missing object, so a deleted `head` would come back.
+    if (expected !== undefined && !(await this.#exists(key, options))) return undefined;
+    const condition = expected === undefined ? { "if-none-match": "*" } : { "if-match": expected };
+    return this.#write(key, bodyOf(bytes), condition, options);
+  }
+
+  async *list(prefix: string, options: ListOptions = {}): AsyncGenerator<ListedObject> {
+    const { signal, repeat = NO_RETRY } = options;
+    const action = `listing ${this.location}`;
+    const wholePrefix = this.#address.prefix + prefix;
+    // XML cannot hold every character of a key.
+    const base = { "list-type": "2", "encoding-type": "url", prefix: wholePrefix };
+    let token: string | undefined;
+    for (let emptyPages = 0; emptyPages < emptyPagesMax; emptyPages++) {
+      const query = token === undefined ? base : { ...base, "continuation-token": token };
+      const page = await repeat(() =>
+        this.#callXml(action, { method: "GET", query, signal }, "ListBucketResult"),
+      );
+      const isEncoded = textOf(page, "EncodingType") === "url";
+      for (const entry of page.children.filter(({ name }) => name === "Contents")) {
+        const text = textOf(entry, "Key");
+        const key = isEncoded ? decodeKey(text) : text;
+        const sizeBytes = sizeOf(textOf(entry, "Size"));
+        if (key?.startsWith(wholePrefix) !== true || sizeBytes === undefined) {
+          throw unexpected(action, "an entry has no size, or a key outside of the prefix");
+        }
+        emptyPages = 0;
+        // Consoles create such keys to show folders.
+        if (!key.endsWith("/")) yield { key: key.slice(this.#address.prefix.length), sizeBytes };
+      }
+      if (textOf(page, "IsTruncated") === "false") return;
+      const next = textOf(page, "NextContinuationToken");
+      if (next === undefined || next === "" || next === token) break;
+      token = next;
+    }
+    throw unexpected(action, "the listing neither ends nor continues");
+  }
+
+  async delete(keys: readonly string[], { signal }: CallOptions = {}): Promise<void> {
+    const action = `deleting objects in ${this.location}`;
+    for (let at = 0; at < keys.length; at += deleteKeysMax) {
+      const objects = keys
+        .slice(at, at + deleteKeysMax)
+        .map((key) => `<Object><Key>${escapeXml(this.#address.prefix + key)}</Key></Object>`);
+      const xml = `<Delete xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Quiet>true</Quiet>${objects.join("")}</Delete>`;
+      const request: S3Request = {
+        method: "POST",
+        query: { delete: "" },
+        headers: { "content-type": "application/xml" },
+        body: bodyOf(Buffer.from(xml)),
+        signal,
+      };
+      // The status is 200 also if no key was deleted.
+      const { children } = await this.#callXml(action, request, "DeleteResult");
+      const failure = children.find(
+        (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
+      );
+      if (failure !== undefined) throw refusalError(action, this.#client.refusalOf(200, failure));
+    }
+  }
+
+  async #exists(key: string, { signal }: CallOptions): Promise<boolean> {
+    const object = await this.get(key, { range: { from: 0, to: 1 }, signal });
+    // A connection is used again only after its answer is read.
+    if (object !== undefined) await buffer(object.chunks);
+    return object !== undefined;
+  }
+
+  async #write(
+    key: string,
+    body: ObjectBody,
+    condition: Readonly<Record<string, string>> | undefined,
+    { signal }: CallOptions,
+  ): Promise<string | undefined> {
+    const action = `writing ${this.#nameOf(key)}`;
+    const headers = { "content-type": "application/octet-stream", ...condition };
+    const request = { key: this.#address.prefix + key, headers, body, signal };
+    const answer = await this.#client.send({ method: "PUT", ...request });
+    if (isRefusal(answer)) {
+      // `If-Match` on a missing object gives 404. A race gives 409, which decides nothing.
+      const hasFailed = answer.status === 412 || answer.code === "NoSuchKey";
+      if (condition !== undefined && hasFailed) return undefined;
+      throw refusalError(action, answer);
+    }
+    this.#throwIfError(action, await readXml(answer));
+    const { etag, "x-amz-version-id": versionId = "null" } = answer.headers;
+    if (etag === undefined) throw unexpected(action, "the answer has no ETag");
+    if (versionId !== "null") {
+      this.#warn(
+        `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
+          "records. Add a lifecycle rule that expires noncurrent versions. Suspending versioning does not delete them",
+      );
+    }
+    return etag;
+  }
+
+  async #callXml(action: string, request: S3Request, rootName: string): Promise<XmlElement> {
+    const answer = await this.#client.send(request);
+    if (isRefusal(answer)) throw refusalError(action, answer);
+    const root = await readXml(answer);
+    this.#throwIfError(action, root);
+    if (root?.name !== rootName) throw unexpected(action, `the answer is not a whole ${rootName}`);
+    return root;
+  }
+
+  /** S3 can fail after it has sent the status 200. */
+  #throwIfError(action: string, root: XmlElement | undefined): void {
+    if (root?.name === "Error") throw refusalError(action, this.#client.refusalOf(200, root));
+  }
+
+  #nameOf(key: string): string {
+    return `${this.location}/${printable(key)}`;
+  }
+}
+
+function unexpected(action: string, what: string): ProglogError {
+  const message = `${action} failed: ${what}. If this continues, check that the endpoint is an S3 server`;
+  return new ProglogError("UNAVAILABLE", message);
+}
+
+function sizeOf(text: string | undefined): number | undefined {
+  return /^\d{1,15}$/.test(text ?? "") ? Number(text) : undefined;
+}
+
+function decodeKey(text: string | undefined): string | undefined {
+  try {
+    return text === undefined ? undefined : decodeURIComponent(text.replaceAll("+", " "));
+  } catch {
+    return undefined;
+  }
+}
+
+/** `lengthBytes` of a body, after `skipBytes`. A server may answer a range with the whole object. */
+async function* part(
+  answer: Answer,
+  skipBytes: number,
+  lengthBytes: number,
+  action: string,
+): AsyncGenerator<Uint8Array> {
+  const end = skipBytes + lengthBytes;
+  let at = 0;
+  if (lengthBytes === 0) {
+    answer.discard();
+    return;
+  }
+  for await (const chunk of answer.chunks) {
+    const piece = chunk.subarray(Math.max(0, skipBytes - at), end - at);
+    at += chunk.length;
+    if (piece.length > 0) yield piece;
+    if (at > end) return;
+  }
+  if (at < end) throw unexpected(action, "the answer is cut");
+}

@@ -1,0 +1,153 @@
+import { createHash } from "node:crypto";
+import { concatBytes, ProglogError, throwIfAborted, unlessAborted } from "#base";
+import { once } from "../stores/files.ts";
+import type {
+  CallOptions,
+  GetOptions,
+  ListedObject,
+  ListOptions,
+  ObjectBody,
+  ObjectStore,
+  StoredObject,
+} from "../stores/object-store.ts";
+
+export interface StoreRequest {
+  readonly method: "get" | "put" | "swap" | "list" | "delete";
+  /** The key; of `list`, the prefix; of `delete`, all keys with spaces between them. */
+  readonly key: string;
+  readonly signal: AbortSignal | undefined;
+}
+
+/**
+ * Stands between a caller and the store. `carryOut` gives the request its effect. To refuse a
+ * request, throw before it; to lose the answer, throw after it; to delay either, wait.
+ */
+export type Interceptor = <T>(request: StoreRequest, carryOut: () => T) => Promise<T>;
+
+/** The error of a store that does not answer. */
+export function storeDown(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the store in memory does not answer");
+}
+
+/** A store in memory, with the conditions, digests and paged listings of S3. */
+export class MemoryStore implements ObjectStore {
+  readonly location: string = "memory://archive";
+  readonly needsMd5: boolean = true;
+  /** Tests may read, change and delete objects here. */
+  readonly objects: Map<string, Uint8Array>;
+  intercept: Interceptor | undefined;
+  /** The number of requests so far. */
+  requests = 0;
+  /** The keys in one answer to a listing. */
+  pageKeysMax = 1_000;
+  /** A listing has the order of this text, which must differ for all keys. */
+  sortKeyOf: (key: string) => string = (key) => key;
+
+  /** Stores with the same `objects` are clients of one bucket, each with faults of its own. */
+  constructor(objects: Map<string, Uint8Array> = new Map()) {
+    this.objects = objects;
+  }
+
+  /** A store with the present objects, which later changes do not reach. */
+  copy(): MemoryStore {
+    return new MemoryStore(new Map(this.objects));
+  }
+
+  keys(prefix = ""): string[] {
+    return [...this.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
+  }
+
+  get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
+    return this.#request("get", key, options, () => {
+      const bytes = this.objects.get(key);
+      if (bytes === undefined) return undefined;
+      const part = bytes.slice(options.range?.from, options.range?.to);
+      return {
+        sizeBytes: bytes.length,
+        get version() {
+          return versionOf(bytes);
+        },
+        chunks: once(part),
+      };
+    });
+  }
+
+  async put(key: string, body: ObjectBody, options: CallOptions = {}): Promise<void> {
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of body.chunks()) chunks.push(new Uint8Array(chunk));
+    const bytes = concatBytes(chunks);
+    await this.#request("put", key, options, () => {
+      const { sizeBytes, md5 } = body;
+      if (bytes.length !== sizeBytes || (md5 !== undefined && !md5Of(bytes).equals(md5))) {
+        throw new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
+      }
+      this.objects.set(key, bytes);
+    });
+  }
+
+  swap(
+    key: string,
+    bytes: Uint8Array,
+    expected: string | undefined,
+    options: CallOptions = {},
+  ): Promise<string | undefined> {
+    const copy = new Uint8Array(bytes);
+    return this.#request("swap", key, options, () => {
+      const present = this.objects.get(key);
+      if ((present && versionOf(present)) !== expected) return undefined;
+      this.objects.set(key, copy);
+      return versionOf(copy);
+    });
+  }
+
+  async *list(prefix: string, options: ListOptions = {}): AsyncGenerator<ListedObject> {
+    const repeat: NonNullable<ListOptions["repeat"]> = options.repeat ?? ((request) => request());
+    for (let after = ""; ;) {
+      const { page, hasMore } = await repeat(() =>
+        this.#request("list", prefix, options, () => {
+          const keys = this.keys(prefix)
+            .map((key) => ({ key, at: this.sortKeyOf(key) }))
+            .filter(({ at }) => at > after)
+            .sort((a, b) => (a.at < b.at ? -1 : 1));
+          const page = keys
+            .slice(0, this.pageKeysMax)
+            .map(({ key }) => ({ key, sizeBytes: this.objects.get(key)?.length ?? 0 }));
+          return { page, hasMore: keys.length > page.length };
+        }),
+      );
+      yield* page;
+      if (!hasMore) return;
+      after = this.sortKeyOf(page.at(-1)?.key ?? "");
+    }
+  }
+
+  delete(keys: readonly string[], options: CallOptions = {}): Promise<void> {
+    const copy = [...keys];
+    return this.#request("delete", copy.join(" "), options, () => {
+      for (const key of copy) this.objects.delete(key);
+    });
+  }
+
+  async #request<T>(
+    method: StoreRequest["method"],
+    key: string,
+    { signal }: CallOptions,
+    carryOut: () => T,
+  ): Promise<T> {
+    throwIfAborted(signal);
+    this.requests += 1;
+    if (this.intercept === undefined) return carryOut();
+    const answer = this.intercept({ method, key, signal }, carryOut);
+    // As over a network, a cancelled request may still take effect.
+    return unlessAborted(answer, signal);
+  }
+}
+
+function md5Of(bytes: Uint8Array): Buffer {
+  return createHash("md5").update(bytes).digest();
+}
+
+/** Like an ETag, it depends only on the content. */
+function versionOf(bytes: Uint8Array): string {
+  return md5Of(bytes).toString("hex");
+}

@@ -1,0 +1,193 @@
+import { AssertionError, ProglogError, systemClock } from "#base";
+import { Catalog, commandPorts, emptyState } from "../catalog/catalog.ts";
+import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
+import { claim } from "../catalog/claim.ts";
+import { objectBytes } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import type { BackupSource } from "../packs/source.ts";
+import { bodyOf } from "../stores/body.ts";
+import { checkConditions } from "../stores/conditions.ts";
+import type { ObjectStore } from "../stores/object-store.ts";
+import { Cleaner } from "./cleaner.ts";
+import * as limits from "./limits.ts";
+import { gapsAfter, PackRun } from "./pack-run.ts";
+import type { Gap } from "./pack-run.ts";
+
+export interface BackupOptions extends CommandOptions {
+  readonly source: BackupSource;
+  /** How far back a restore can go afterwards. Default, and 0: without a limit. */
+  readonly retentionMs?: number | undefined;
+  readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
+  readonly limits?: Partial<limits.WriterLimits> | undefined;
+}
+
+export interface BackupProgress {
+  readonly phase: "copying" | "cleaning";
+  /** The entries of this run. The total can grow. */
+  readonly doneEntries: number;
+  readonly totalEntries: number;
+  readonly uploadedBytes: number;
+}
+
+export interface BackupSummary {
+  readonly clusterId: string;
+  /** The backup has everything up to this index, whose entry was appended at this time. */
+  readonly lastIndex: number;
+  readonly lastAppendedAt: number;
+  /** What this run has copied. */
+  readonly entries: number;
+  readonly packs: number;
+  readonly uploadedBytes: number;
+  /** The size of all packs, with those of earlier runs. */
+  readonly totalBytes: number;
+  /** A restore cannot go to these entries, nor to later ones whose log had them. */
+  readonly gaps: readonly Gap[];
+  /** Packs that lost erased or expired records, and packs that expired whole. */
+  readonly rewrittenPacks: number;
+  readonly expiredPacks: number;
+}
+
+/**
+ * Brings a backup up to a read barrier, or creates it in an empty place. Then it applies erasures and
+ * the retention. After a failure, the points of earlier runs can still be restored, and the next run
+ * continues after the packs that this one has listed.
+ */
+export async function runBackup(options: BackupOptions): Promise<BackupSummary> {
+  const ports = portsOf(options);
+  const { store, signal, retry } = ports;
+  const { source } = options;
+  const { clusterId: owner } = await retry(() => source.barrier(signal));
+  await checkConditions(store, ports);
+  const { catalog } = await claim(ports, { kind: "backup", owner, log: source, allowsGap: true });
+  return new BackupRun(options, catalog, false).run();
+}
+
+export interface OneTimeBackupOptions extends Omit<BackupOptions, "store" | "retentionMs"> {
+  readonly output: Pick<ObjectStore, "location" | "put">;
+}
+
+/** A whole backup for a tar file: it writes one object at a time and `head` last, and reads none. */
+export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<BackupSummary> {
+  const { output, source } = options;
+  const never = (): never => {
+    throw new AssertionError("a one-time backup only adds objects");
+  };
+  const store: ObjectStore = {
+    location: output.location,
+    get: never,
+    list: never,
+    delete: never,
+    put: (key, body, call) => output.put(key, body, call),
+    swap: (key, bytes, _, call) => output.put(key, bodyOf(bytes), call).then(() => key),
+  };
+  const ports = portsOf({ ...options, store });
+  const { clusterId, commitIndex } = await ports.retry(() => source.barrier(ports.signal));
+  const state = emptyState("backup", clusterId, ports.random);
+  const head = { ...state.head, epoch: 1, goalIndex: commitIndex };
+  const catalog = new Catalog(ports, { ...state, head }, undefined);
+  return new BackupRun({ ...options, store }, catalog, true).run();
+}
+
+function portsOf(options: BackupOptions): CatalogPorts {
+  return { ...commandPorts(options), pageRowsMax: options.limits?.pageRowsMax };
+}
+
+class BackupRun {
+  readonly #options: BackupOptions;
+  readonly #limits: limits.WriterLimits;
+  readonly #catalog: Catalog;
+  readonly #isOneTime: boolean;
+  readonly #counts = { entries: 0, packs: 0, uploadedBytes: 0, rewrittenPacks: 0, expiredPacks: 0 };
+  #totalEntries = 0;
+
+  constructor(options: BackupOptions, catalog: Catalog, isOneTime: boolean) {
+    this.#isOneTime = isOneTime;
+    this.#options = options;
+    this.#limits = { ...limits.writerLimits, ...options.limits };
+    this.#catalog = catalog;
+  }
+
+  async run(): Promise<BackupSummary> {
+    const catalog = this.#catalog;
+    const { source, clock = systemClock } = this.#options;
+    const isOneTime = this.#isOneTime;
+    const run = {
+      catalog,
+      source,
+      clock,
+      uploadsMax: isOneTime ? 1 : this.#limits.packUploadsMax,
+      listAfterMs: isOneTime ? Infinity : this.#limits.packIntervalMs,
+      onUploaded: (row: Row) => this.#uploaded(row),
+      onListed: async () => {
+        const isCrowded = catalog.head.erasures.length >= this.#limits.pendingErasuresMax;
+        if (isCrowded && !isOneTime) await this.#newCleaner().erase();
+      },
+    };
+    const formerEnd = catalog.head.packsEnd;
+    await PackRun.with(run, (packs) => this.#copy(packs));
+    const gaps = gapsAfter(catalog.packs, formerEnd);
+    const end = catalog.packs.at(-1)?.after;
+    if (end === undefined) {
+      const message =
+        "the server has no committed entry yet: try again when the cluster has a leader";
+      throw new ProglogError("UNAVAILABLE", message);
+    }
+    if (!isOneTime) {
+      this.#report("cleaning");
+      await this.#newCleaner().clean();
+    }
+    return {
+      ...this.#counts,
+      clusterId: catalog.head.owner,
+      lastIndex: end.index - 1,
+      lastAppendedAt: end.appendedAt,
+      totalBytes: catalog.packs.reduce((sum, row) => sum + objectBytes(row), 0),
+      gaps,
+    };
+  }
+
+  /** A pack without some removed records is right only together with the entries that remove them. */
+  async #copy(run: PackRun): Promise<void> {
+    const { retry, signal } = this.#catalog.ports;
+    for (let round = 0; round < limits.backupRoundsMax; round++) {
+      const state = await retry(() => this.#options.source.barrier(signal));
+      const { firstIndex, commitIndex } = state;
+      this.#totalEntries += Math.max(0, commitIndex + 1 - Math.max(firstIndex, run.nextIndex));
+      this.#report("copying");
+      await run.copy(firstIndex, commitIndex);
+      if (run.needs <= commitIndex) return;
+    }
+    throw new ProglogError(
+      "UNAVAILABLE",
+      "the server deletes records faster than the backup copies them: use a faster store, or a longer retention",
+    );
+  }
+
+  #newCleaner(): Cleaner {
+    const { clock = systemClock, retentionMs = 0 } = this.#options;
+    return new Cleaner({
+      catalog: this.#catalog,
+      clock,
+      retentionMs,
+      lastAppendedAt: this.#catalog.packs.at(-1)?.after.appendedAt ?? 0,
+      // The limits protect a server's appends, and a command has none.
+      bytesPerSecond: Infinity,
+      examinedPacksMax: Infinity,
+      onRewritten: () => (this.#counts.rewrittenPacks += 1),
+      onExpired: (count) => (this.#counts.expiredPacks += count),
+    });
+  }
+
+  #uploaded(row: Row): void {
+    this.#counts.entries += row.after.index - row.before.index;
+    this.#counts.packs += 1;
+    this.#counts.uploadedBytes += objectBytes(row);
+    this.#report("copying");
+  }
+
+  #report(phase: BackupProgress["phase"]): void {
+    const { entries: doneEntries, uploadedBytes } = this.#counts;
+    const totalEntries = phase === "copying" ? this.#totalEntries : doneEntries;
+    this.#options.onProgress?.({ phase, doneEntries, totalEntries, uploadedBytes });
+  }
+}

@@ -1,0 +1,201 @@
+import { ProglogError, silentObserver, sleep } from "#base";
+import type { Clock } from "#base";
+import { SegmentAges } from "#storage/log";
+import type { Cursor, ReplayedState } from "#storage/log";
+import { isDeposed } from "../catalog/catalog.ts";
+import type { Catalog } from "../catalog/catalog.ts";
+import { sweepAll } from "../catalog/sweep.ts";
+import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
+import type { Row } from "../packs/row.ts";
+import { Chain } from "../restore/chain.ts";
+
+export interface CleanerOptions {
+  readonly catalog: Catalog;
+  readonly clock: Clock;
+  /** How far back a restore can go; 0: without a limit. */
+  readonly retentionMs: number;
+  /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
+  readonly lastAppendedAt: number;
+  readonly bytesPerSecond: number;
+  /** The packs that one call of `clean` examines for removed records. */
+  readonly examinedPacksMax: number;
+  readonly onRewritten: (row: Row) => void;
+  /** No object has the content of this number of erasures any more. */
+  readonly onErased?: (count: number) => void;
+  /** This number of packs has left the catalog. */
+  readonly onExpired: (count: number) => void;
+}
+
+/**
+ * Takes erased and expired records out of an archive. If a pack cannot be rewritten, the others still
+ * are, and its error is thrown last. Calls must not overlap, but packs may be added meanwhile.
+ */
+export class Cleaner {
+  readonly #options: CleanerOptions;
+  readonly #ages: SegmentAges;
+  /** `SegmentAges` knows a pack by the identity of this object. */
+  readonly #ends = new WeakMap<Row, { readonly end: Cursor }>();
+  /** The pass through all packs: the position of its state, and of the next pack to examine. */
+  #pass = { stateIndex: 0, nextIndex: Infinity };
+
+  constructor(options: CleanerOptions) {
+    this.#options = options;
+    // The log reports the jumps of the clock.
+    const ports = { clock: options.clock, observer: silentObserver };
+    this.#ages = new SegmentAges(ports, options.lastAppendedAt);
+  }
+
+  /** Erasure, retention and the sweep. */
+  async clean(): Promise<void> {
+    const { catalog } = this.#options;
+    const failures: ProglogError[] = [];
+    const note = (error: unknown): void => {
+      if (!(error instanceof ProglogError) || !isLasting(error)) throw error;
+      failures.push(error);
+    };
+    await this.erase().catch(note);
+    await this.#expire().catch(note);
+    if (catalog.hasGarbage) await sweepAll(catalog);
+    if (failures[0] !== undefined) throw failures[0];
+  }
+
+  /** Replaces the packs with records of the erasures in `head`. */
+  async erase(): Promise<void> {
+    const { catalog, onErased } = this.#options;
+    const { store, signal, retry } = catalog.ports;
+    if (catalog.head.erasures.length === 0) return;
+    await catalog.settle();
+    const { packs } = catalog;
+    const pending = catalog.head.erasures;
+    const found = await retry(() => packsWithErased(store, packs, pending, { signal }));
+    const failures = await this.#rewriteAll(found.keys(), undefined);
+    // Otherwise one bad pack would keep all erasures pending, until `head` has no room for more.
+    const done = new Set(pending);
+    for (const row of failures.keys()) {
+      for (const erasure of found.get(row) ?? []) done.delete(erasure);
+    }
+    if (done.size > 0) {
+      // The late upload of a former writer can have the content too.
+      catalog.hasGarbage = true;
+      await catalog.update(({ head }) => ({
+        erasures: head.erasures.filter((erasure) => !done.has(erasure)),
+      }));
+      // Now, because the retention can take much longer.
+      await sweepAll(catalog);
+      onErased?.(done.size);
+    }
+    throwFirst(failures);
+  }
+
+  /**
+   * Removes what no restore within the retention needs: packs below the log start, and removed records
+   * where they are half of a pack.
+   */
+  async #expire(): Promise<void> {
+    const { catalog, retentionMs, onExpired } = this.#options;
+    if (retentionMs === 0) return;
+    await catalog.settle();
+    const oldest = this.#oldestNeeded(catalog.packs);
+    if (oldest === undefined) return;
+    const isKept = ({ after }: Row): boolean => after.index > oldest.logStartAfter;
+    const expiredCount = catalog.packs.findIndex(isKept);
+    if (expiredCount > 0) {
+      catalog.hasGarbage = true;
+      await catalog.update(({ packs }) => ({ packs: packs.filter(isKept) }));
+      onExpired(expiredCount);
+    }
+    await this.#reclaim(oldest.after.index - 1);
+  }
+
+  /** The newest pack that is older than the retention, and to whose end a restore is exact. */
+  #oldestNeeded(packs: readonly Row[]): Row | undefined {
+    const { catalog, clock, retentionMs } = this.#options;
+    const last = packs.at(-1);
+    if (last === undefined) return undefined;
+    const ends = packs.map((row) => {
+      const known = this.#ends.get(row) ?? { end: row.after };
+      this.#ends.set(row, known);
+      return known;
+    });
+    // The last element stands for the active segment, which has no age.
+    const agesMs = this.#ages.of([...ends, { end: last.after }], clock.now(), retentionMs);
+    const old = packs.filter((_, at) => (agesMs[at] ?? 0) > retentionMs);
+    const chain = new Chain(catalog.ports.store, { packs: old, tail: [] });
+    return chain.links.findLast((link) => chain.isExact(link, link.lastIndex, link.logStartAfter))
+      ?.row;
+  }
+
+  /** Continues the pass through the packs with the state after the entry `index`. */
+  async #reclaim(index: number): Promise<void> {
+    const { catalog, examinedPacksMax } = this.#options;
+    const { store, signal, retry } = catalog.ports;
+    if (this.#pass.nextIndex === Infinity) {
+      if (this.#pass.stateIndex === index) return;
+      this.#pass = { stateIndex: index, nextIndex: 0 };
+    }
+    const { packs } = catalog;
+    const left = packs.filter(({ before }) => before.index >= this.#pass.nextIndex);
+    // A pack is compared with the next one.
+    const part = left.slice(0, examinedPacksMax + 1);
+    const state = await retry(() => stateAfter(store, packs, index, { signal }));
+    const rows = await retry(async () => {
+      const found: Row[] = [];
+      for await (const row of packsWithRemoved(store, part, state, { signal })) found.push(row);
+      return found;
+    });
+    const nextIndex = left[examinedPacksMax]?.before.index ?? Infinity;
+    const failures = await this.#rewriteAll(rows, state);
+    this.#pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
+    throwFirst(failures);
+  }
+
+  /** Returns the packs that cannot be rewritten, with their errors. */
+  async #rewriteAll(
+    rows: Iterable<Row>,
+    removed: ReplayedState | undefined,
+  ): Promise<Map<Row, ProglogError>> {
+    const failures = new Map<Row, ProglogError>();
+    for (const row of rows) {
+      await this.#rewrite(row, removed).catch((error: unknown) => {
+        if (!(error instanceof ProglogError)) throw error;
+        if (error.code !== "DATA_LOSS" && error.code !== "UNSUPPORTED_COMPRESSION") throw error;
+        failures.set(row, error);
+      });
+    }
+    return failures;
+  }
+
+  async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<void> {
+    const { catalog, clock, bytesPerSecond, onRewritten } = this.#options;
+    const { store, signal, retry } = catalog.ports;
+    const pause =
+      bytesPerSecond === Infinity
+        ? undefined
+        : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, signal);
+    const options = { erasures: catalog.head.erasures, removed, pause, signal };
+    const pack = await retry(() => rewritePack(store, former, options));
+    if (pack === undefined) return;
+    const row = await catalog.upload(pack);
+    const end = this.#ends.get(former);
+    if (end !== undefined) this.#ends.set(row, end);
+    try {
+      await catalog.update(({ packs }) => ({
+        packs: packs.map((each) => (each === former ? row : each)),
+      }));
+    } finally {
+      catalog.release(row);
+      catalog.release(former);
+    }
+    onRewritten(row);
+  }
+}
+
+/** Whether a step would fail again soon, although other steps can succeed. */
+export function isLasting(error: ProglogError): boolean {
+  return error.code !== "UNAVAILABLE" && error.code !== "CANCELLED" && !isDeposed(error);
+}
+
+function throwFirst(failures: ReadonlyMap<Row, ProglogError>): void {
+  const [first] = failures.values();
+  if (first !== undefined) throw first;
+}

@@ -1,0 +1,228 @@
+import { hasCode, ProglogError } from "#base";
+import type { Clock } from "#base";
+import type { Frames, KnownErasure } from "#storage/log";
+import { encodeFrames } from "#storage/log";
+import type { Catalog } from "../catalog/catalog.ts";
+import { readIntactPart } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { stateAfter } from "../packs/cleanup.ts";
+import type { StateOptions } from "../packs/cleanup.ts";
+import type { Pack } from "../packs/pack.ts";
+import { PackBuilder } from "../packs/pack.ts";
+import type { Row } from "../packs/row.ts";
+import type { BackupSource } from "../packs/source.ts";
+import { readObject } from "../packs/stored.ts";
+import type { ReadableStore } from "../packs/stored.ts";
+
+/** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
+export interface Gap {
+  readonly fromIndex: number;
+  readonly toIndex: number;
+}
+
+/** The gaps before the packs that were added since the packs ended at `formerEnd`. */
+export function gapsAfter(packs: readonly Row[], formerEnd: number): Gap[] {
+  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= formerEnd) + 1);
+  return added.flatMap(({ before }, at) => {
+    const fromIndex = added[at - 1]?.after.index ?? formerEnd;
+    return fromIndex > 0 && fromIndex < before.index
+      ? { fromIndex, toIndex: before.index - 1 }
+      : [];
+  });
+}
+
+export interface PackRunOptions {
+  readonly catalog: Catalog;
+  readonly source: BackupSource;
+  readonly clock: Clock;
+  readonly uploadsMax: number;
+  /** Uploaded packs are listed together after this time; with `Infinity`, only at the end. */
+  readonly listAfterMs: number;
+  /** Makes the next pack from the stored tail; undefined if that has no usable entries. */
+  readonly packOfTail?: () => Promise<Pack | undefined>;
+  readonly onUploaded: (row: Row) => void;
+  /** Called after each write of `head`. */
+  readonly onListed: () => Promise<void> | void;
+}
+
+interface Uploaded {
+  readonly row: Row;
+  readonly erasures: readonly KnownErasure[];
+}
+
+/**
+ * Copies a log into packs, from the end of those in `head`. Backups and the continuous writer share
+ * it. An archive has one run at a time, and after an error the next one begins at `head` again.
+ */
+export class PackRun {
+  /** The index after the last pack that was made; 0 if there is none. */
+  nextIndex: number;
+  /** The packs of this run can be restored only if the archive reaches this index. */
+  needs = 0;
+  readonly #options: PackRunOptions;
+  /** In the order of their indexes. */
+  readonly #uploading: Promise<Uploaded>[] = [];
+  readonly #unlisted: Uploaded[] = [];
+  #listedAtMs: number;
+
+  private constructor(options: PackRunOptions) {
+    this.#options = options;
+    this.nextIndex = options.catalog.head.packsEnd;
+    this.#listedAtMs = options.clock.monotonic();
+  }
+
+  /** Lists the packs that `copy` makes. If it fails, those that are not listed yet are given up. */
+  static async with(options: PackRunOptions, copy: (run: PackRun) => Promise<void>): Promise<void> {
+    await options.catalog.settle();
+    const run = new PackRun(options);
+    try {
+      await copy(run);
+      await run.#listAll();
+    } finally {
+      for (const result of await Promise.allSettled(run.#uploading)) {
+        if (result.status === "fulfilled") run.#unlisted.push(result.value);
+      }
+      for (const { row } of run.#unlisted) options.catalog.release(row);
+    }
+  }
+
+  /** Makes packs of the entries up to `lastIndex` that the log still has. It began at `firstIndex`. */
+  async copy(firstIndex: number, lastIndex: number): Promise<void> {
+    const { clock, uploadsMax, listAfterMs } = this.#options;
+    for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
+      const pack = (await this.#packBeforeGap(from)) ?? (await this.#packFrom(from, lastIndex));
+      if (pack === undefined) {
+        from = await this.#firstIndexAfter(from);
+        continue;
+      }
+      const upload = this.#upload(pack, this.nextIndex);
+      // It is awaited later, in its order.
+      upload.catch(() => undefined);
+      this.#uploading.push(upload);
+      this.nextIndex = pack.facts.after.index;
+      from = Math.max(from, this.nextIndex);
+      this.needs = Math.max(this.needs, pack.facts.needs);
+      if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
+      if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
+    }
+  }
+
+  /** A pack after a gap replaces the whole tail, which has the only copy of the entries before it. */
+  async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
+    const { packOfTail } = this.#options;
+    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex)
+      return undefined;
+    await this.#listAll();
+    return packOfTail();
+  }
+
+  /** Undefined if retention has deleted its entries. */
+  async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | undefined> {
+    const { catalog, source, listAfterMs } = this.#options;
+    const { store, retry, signal } = catalog.ports;
+    const options = { signal, needsMd5: store.needsMd5 };
+    try {
+      return await retry(() => source.pack(fromIndex, lastIndex, options));
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+      // Otherwise each attempt until the repair would upload the packs before the damage again.
+      if (error.code === "DATA_LOSS" && listAfterMs !== Infinity) await this.#listAll();
+      throw error;
+    }
+  }
+
+  /** Where the log begins, now that retention has deleted the entry `index`. */
+  async #firstIndexAfter(index: number): Promise<number> {
+    const { catalog, source } = this.#options;
+    const { retry, signal } = catalog.ports;
+    const { firstIndex, commitIndex } = await retry(() => source.barrier(signal));
+    // Only from the entry that moved the log start can a restore do without the deleted entries.
+    this.needs = Math.max(this.needs, commitIndex);
+    if (firstIndex > index) return firstIndex;
+    const message = `retention deleted entries after index ${index} while they were copied: try again`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  async #upload(pack: Pack, formerEnd: number): Promise<Uploaded> {
+    const { catalog, onUploaded } = this.#options;
+    const first = pack.facts.before.index;
+    const isGap = formerEnd > 0 && first > formerEnd;
+    // No pack will have the erasures in the gap, nor those of a tail that could not become a pack.
+    const known = isGap ? [...pack.earlierErasures, ...(await tailErasures(catalog)).found] : [];
+    const missed = known.filter(({ index }) => index >= formerEnd && index < first);
+    const row = await catalog.upload(pack);
+    onUploaded(row);
+    return { row, erasures: [...missed, ...pack.erasures] };
+  }
+
+  async #awaitUpload(): Promise<void> {
+    const uploaded = await this.#uploading.shift();
+    if (uploaded !== undefined) this.#unlisted.push(uploaded);
+  }
+
+  async #listAll(): Promise<void> {
+    while (this.#uploading.length > 0) await this.#awaitUpload();
+    await this.#list();
+  }
+
+  async #list(): Promise<void> {
+    const { catalog, clock, onListed } = this.#options;
+    const added = this.#unlisted;
+    if (added.length === 0) return;
+    await catalog.update(({ head, packs }) => ({
+      packs: [...packs, ...added.map(({ row }) => row)],
+      erasures: [...head.erasures, ...added.flatMap(({ erasures }) => erasures)],
+    }));
+    this.#listedAtMs = clock.monotonic();
+    for (const { row } of added.splice(0)) catalog.release(row);
+    await onListed();
+  }
+}
+
+/** The erasures in the intact objects of the stored tail, and whether all objects are intact. */
+export async function tailErasures(
+  catalog: Catalog,
+): Promise<{ readonly found: readonly KnownErasure[]; readonly isWhole: boolean }> {
+  const { store, signal, retry } = catalog.ports;
+  if (catalog.head.tails.length === 0) return { found: [], isWhole: true };
+  try {
+    const view = await retry(() => readIntactPart(store, { signal }));
+    const found = view?.erasures.slice(view.head.erasures.length) ?? [];
+    return { found, isWhole: view !== undefined && view.damage === undefined };
+  } catch (error) {
+    if (!hasCode(error, "DATA_LOSS")) throw error;
+    return { found: [], isWhole: false };
+  }
+}
+
+/**
+ * The pack after `last`, in memory, from the first of the tail objects that continue it. It is for
+ * entries that the log no longer has.
+ */
+export async function packOfTail(
+  store: ReadableStore,
+  last: Row,
+  tail: readonly Row[],
+  options: StateOptions,
+): Promise<Pack> {
+  const state = await stateAfter(store, [last], last.after.index - 1, options);
+  const builder = await PackBuilder.after(state.marker());
+  const chunks: Uint8Array[] = [];
+  const frames = ({ entries }: Frames): void => {
+    // A tail object can begin inside the last pack.
+    const later = entries.filter(({ index }) => index >= builder.entries.after.index);
+    if (later.length === 0) return;
+    const step = encodeFrames(later);
+    builder.add(step);
+    chunks.push(step.bytes);
+  };
+  let needs = 0;
+  for (const row of tail) {
+    const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
+    if (isFull && chunks.length > 0) break;
+    await readObject(store, row, { frames }, options);
+    needs = Math.max(needs, row.needs);
+  }
+  return builder.finish(needs, () => chunks);
+}

@@ -1,0 +1,87 @@
+/**
+ * Uploads entries again whose pack is lost. A new pack has a new name, so no object is overwritten.
+ *
+ * It must not run beside the `Cleaner`, which could finish an erasure between the reading of a pack here
+ * and its listing.
+ */
+import { misconfigured } from "#base";
+import type { Cursor, KnownErasure } from "#storage/log";
+import type { Catalog } from "../catalog/catalog.ts";
+import { isSameCursor, keyOf } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import type { PackSource } from "../packs/source.ts";
+
+/** Entries that the archive lacks and the log has. */
+export interface Repair {
+  readonly fromIndex: number;
+  /** The position after them. */
+  readonly end: Cursor;
+  /** The lost pack, which can begin earlier; absent for a gap. */
+  readonly lost?: Row;
+  /** The lost pack, or the one after the gap. */
+  readonly key: string;
+}
+
+/**
+ * The repairs that the log can make. A part of a lost pack is uploaded only if a restore to the present
+ * needs it: the pack leaves the catalog then, and can no longer be put back. The same holds for a gap,
+ * such as a rebuild of `head` leaves for a lost pack, because retention makes gaps too.
+ */
+export function repairsOf(
+  packs: readonly Row[],
+  lost: ReadonlySet<string>,
+  { firstIndex, logStartIndex }: Pick<PackSource, "firstIndex" | "logStartIndex">,
+): Repair[] {
+  const repairs: Repair[] = [];
+  const neededFrom = Math.max(firstIndex, logStartIndex);
+  let formerEnd = 0;
+  for (const row of packs) {
+    const { before, after } = row;
+    if (before.index > Math.max(formerEnd, neededFrom))
+      repairs.push({ fromIndex: Math.max(formerEnd, firstIndex), end: before, key: keyOf(row) });
+    formerEnd = after.index;
+    if (lost.size === 0 || !lost.has(keyOf(row))) continue;
+    const fromIndex = Math.max(before.index, firstIndex);
+    if (fromIndex === before.index || after.index > neededFrom)
+      repairs.push({ fromIndex, end: after, lost: row, key: keyOf(row) });
+  }
+  return repairs;
+}
+
+/** Returns the new packs. Of a gap, it fills only as much as one pack has. */
+export async function repair(
+  catalog: Catalog,
+  source: PackSource,
+  { fromIndex, end, lost, key }: Repair,
+): Promise<readonly Row[]> {
+  const { store, signal } = catalog.ports;
+  const cursor = await source.cursorAt(end.index, signal);
+  if (cursor !== undefined && !isSameCursor(cursor, end)) {
+    const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. Use another location`;
+    throw misconfigured(message);
+  }
+  const erased = await source.erasuresFrom(fromIndex, signal);
+  const options = { signal, needsMd5: store.needsMd5, erased };
+  const rows: Row[] = [];
+  const erasures: KnownErasure[] = [];
+  try {
+    let next = fromIndex;
+    do {
+      const pack = await source.pack(next, end.index - 1, options);
+      rows.push(await catalog.upload(pack));
+      // Those of a lost pack came into `head` with it.
+      if (lost === undefined) erasures.push(...pack.erasures);
+      next = pack.facts.after.index;
+    } while (lost !== undefined && next < end.index);
+    await catalog.update(({ head, packs }) => ({
+      packs: [...packs.filter((row) => row !== lost), ...rows].sort(
+        (a, b) => a.before.index - b.before.index,
+      ),
+      erasures: [...head.erasures, ...erasures],
+    }));
+  } finally {
+    for (const row of rows) catalog.release(row);
+    if (lost !== undefined) catalog.release(lost);
+  }
+  return rows;
+}

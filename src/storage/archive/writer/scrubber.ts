@@ -1,0 +1,199 @@
+import { hasCode, type ProglogError, sleep } from "#base";
+import type { Clock } from "#base";
+import type { Catalog } from "../catalog/catalog.ts";
+import { readHead } from "../catalog/head.ts";
+import { PAGE_PREFIX, pageKey } from "../catalog/keys.ts";
+import { readPage } from "../catalog/pages.ts";
+import type { Page } from "../catalog/pages.ts";
+import { inParallel } from "../catalog/view.ts";
+import { keyOf, objectBytes, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readObject, readRow } from "../packs/stored.ts";
+import type { ListedObject } from "../stores/object-store.ts";
+import * as limits from "./limits.ts";
+
+/** An object that a restore can need. */
+export interface Needed extends ListedObject {
+  /** Absent for a page, and for a tail object of a former writer. */
+  readonly row?: Row;
+  readonly page?: Page;
+}
+
+export interface Loss extends Needed {
+  readonly error: ProglogError;
+}
+
+export function neededFor(row: Row): Needed {
+  return { key: keyOf(row), sizeBytes: objectBytes(row), row };
+}
+
+export interface ScrubberOptions {
+  readonly catalog: Catalog;
+  readonly clock: Clock;
+  /** The tail objects that count now. */
+  readonly tail: () => readonly Needed[];
+  readonly bytesPerSecond: number;
+  /** After this time, a damaged object is read again: an operator may have put it back. */
+  readonly lostAgainMs: number;
+  /** Called with losses that were not known. */
+  readonly onLost: (losses: readonly Loss[]) => void;
+}
+
+/**
+ * Finds the objects of an archive that are missing or damaged. It changes nothing.
+ *
+ * A listing can lag, a download can be spoilt on its way, and cleanup or a successor deletes objects at any
+ * time. So an object is lost only if two reads of it fail, and this writer's `head` still needs it afterwards.
+ */
+export class Scrubber {
+  readonly #options: ScrubberOptions;
+  readonly #losses = new Map<string, Loss>();
+  /** The lost objects that the last listing did not have. */
+  #unlisted = new Set<string>();
+  /** When each object is read again, by the monotonic clock. */
+  #dueAtMs = new Map<string, number>();
+  /** The rest of the present round. The newest object is the last, and is read first. */
+  #round: Needed[] = [];
+
+  constructor(options: ScrubberOptions) {
+    this.#options = options;
+  }
+
+  /** A loss ends when its object is intact again, or is no longer needed. */
+  get losses(): readonly Loss[] {
+    if (this.#losses.size === 0) return [];
+    const needed = new Set(this.#needed().map(({ key }) => key));
+    for (const key of this.#losses.keys()) if (!needed.has(key)) this.#losses.delete(key);
+    return [...this.#losses.values()];
+  }
+
+  /** Compares the listings with `head`. Throws `DATA_LOSS` if that is damaged itself. */
+  async compare(): Promise<void> {
+    const { catalog } = this.#options;
+    const { store, signal } = catalog.ports;
+    // Before the listings, which may lack later uploads.
+    const needed = this.#needed();
+    const sizes = new Map<string, number>();
+    for (const prefix of [PACK_PREFIX, TAIL_PREFIX, PAGE_PREFIX]) {
+      if (!needed.some(({ key }) => key.startsWith(prefix))) continue;
+      for await (const { key, sizeBytes } of store.list(prefix, { signal }))
+        sizes.set(key, sizeBytes);
+    }
+    await readHead(store, { signal });
+    await catalog.confirm();
+    const unlisted = needed.filter(({ key, sizeBytes }) => sizes.get(key) !== sizeBytes);
+    const keys = new Set(unlisted.map(({ key }) => key));
+    const suspects = unlisted.filter(({ key }) => !this.#losses.has(key));
+    await this.#examine(suspects, (object) => this.#readEnd(object));
+    await this.readBack([...this.#unlisted].filter((key) => !keys.has(key)));
+    this.#unlisted = new Set([...keys].filter((key) => this.#losses.has(key)));
+  }
+
+  /** Reads these objects now, as far as they are needed. */
+  async readBack(keys: readonly string[]): Promise<void> {
+    if (keys.length === 0) return;
+    const sought = new Set(keys);
+    for (const object of this.#needed().filter(({ key }) => sought.has(key)))
+      await this.#examine([object], () => this.#readAll(object, undefined));
+  }
+
+  /** Reads the next object that is due, at the limited rate. Returns false at the end of a round. */
+  async readNext(): Promise<boolean> {
+    const { catalog, clock, bytesPerSecond, lostAgainMs } = this.#options;
+    const pause = (bytes: number): Promise<void> =>
+      sleep(clock, (1_000 * bytes) / bytesPerSecond, catalog.ports.signal);
+    if (this.#round.length === 0) this.#beginRound();
+    const object = this.#round.at(-1);
+    if (object === undefined) return false;
+    try {
+      await pause(limits.scrubRequestBytes);
+      // Cleanup may have replaced it since the round began.
+      if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
+    } catch (error) {
+      // One object that the store refuses must not keep the others from being read.
+      this.#round.unshift(...this.#round.splice(-1));
+      throw error;
+    }
+    const pauseMs = this.#losses.has(object.key) ? lostAgainMs : limits.scrubAgainMs;
+    this.#dueAtMs.set(object.key, clock.monotonic() + pauseMs);
+    this.#round.pop();
+    return this.#round.length > 0;
+  }
+
+  #beginRound(): void {
+    const needed = this.#needed();
+    const nowMs = this.#options.clock.monotonic();
+    this.#dueAtMs = new Map(needed.map(({ key }) => [key, this.#dueAtMs.get(key) ?? nowMs]));
+    this.#round = needed.filter(({ key }) => (this.#dueAtMs.get(key) ?? nowMs) <= nowMs);
+  }
+
+  #needed(): Needed[] {
+    const { catalog, tail } = this.#options;
+    const pages = catalog.pages.map((page) => {
+      return { key: pageKey(page.link), sizeBytes: page.rows.length * ROW_BYTES, page };
+    });
+    return [...catalog.packs.map(neededFor), ...pages, ...tail()];
+  }
+
+  #isNeeded(object: Needed): boolean {
+    const { catalog, tail } = this.#options;
+    const { row, page } = object;
+    if (page !== undefined) return catalog.pages.includes(page);
+    return row?.kind === "pack" ? catalog.packs.includes(row) : tail().includes(object);
+  }
+
+  async #examine(
+    objects: readonly Needed[],
+    read: (object: Needed) => Promise<unknown>,
+  ): Promise<void> {
+    const { catalog, clock, onLost, lostAgainMs } = this.#options;
+    const { signal } = catalog.ports;
+    const failing = async (some: readonly Needed[]): Promise<Loss[]> => {
+      const results = await inParallel(some, { signal }, async (object): Promise<Loss[]> => {
+        try {
+          await read(object);
+          this.#losses.delete(object.key);
+          return [];
+        } catch (error) {
+          if (!hasCode(error, "DATA_LOSS")) throw error;
+          return [{ ...object, error }];
+        }
+      });
+      return results.flat();
+    };
+    const suspects = (await failing(objects)).filter(({ key }) => !this.#losses.has(key));
+    if (suspects.length === 0) return;
+    await sleep(clock, limits.secondReadAfterMs, signal);
+    const failed = await failing(suspects);
+    if (failed.length === 0) return;
+    await catalog.settle();
+    await catalog.confirm();
+    const fresh = new Set(failed.map(({ key }) => key).filter((key) => !this.#losses.has(key)));
+    for (const loss of failed) {
+      this.#losses.set(loss.key, loss);
+      this.#dueAtMs.set(loss.key, clock.monotonic() + lostAgainMs);
+    }
+    const found = this.losses.filter(({ key }) => fresh.has(key));
+    if (found.length > 0) onLost(found);
+  }
+
+  /** Shows with one small request that an object exists, and has its size. */
+  #readEnd(object: Needed): Promise<unknown> {
+    const { store, signal } = this.#options.catalog.ports;
+    const { page } = object;
+    return page ? readPage(store, page.link, { signal }) : readRow(store, object, { signal });
+  }
+
+  async #readAll(
+    object: Needed,
+    pause: ((bytes: number) => Promise<void>) | undefined,
+  ): Promise<void> {
+    const { store, signal } = this.#options.catalog.ports;
+    if (object.page !== undefined) {
+      await this.#readEnd(object);
+      return;
+    }
+    const row = object.row ?? (await readRow(store, object, { signal }));
+    await readObject(store, row, { frames: ({ bytes }) => pause?.(bytes.length) }, { signal });
+  }
+}

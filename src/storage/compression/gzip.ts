@@ -1,0 +1,58 @@
+import { createGunzip, gunzipSync } from "node:zlib";
+import { claimedInflatedBytes, isError, ProglogError } from "#base";
+import { damaged, tooLarge, trailingBytes } from "./failures.ts";
+import * as limits from "./limits.ts";
+
+/** Smaller output buffers are not faster. */
+const PIECE_BYTES_MIN = 1_024;
+
+/** Decompresses a block synchronously, to at most `bytesMax` bytes. */
+export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
+  let inflated: Uint8Array;
+  let consumedBytes: number;
+  try {
+    const { buffer, engine } = gunzipSync(block, {
+      maxOutputLength: bytesMax,
+      info: true,
+    }) as unknown as { buffer: Uint8Array; engine: { bytesWritten: number } };
+    inflated = buffer;
+    consumedBytes = engine.bytesWritten;
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
+      throw tooLarge(bytesMax, cause);
+    }
+    throw damaged("gzip", cause);
+  }
+  if (consumedBytes !== block.length) throw trailingBytes("gzip");
+  return inflated;
+}
+
+/** Decompresses a block in the thread pool, in pieces of `limits.inflatedPieceBytes`. */
+export function gunzipInPool(
+  block: Uint8Array,
+  bytesMax: number,
+  take: (piece: Uint8Array) => void,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    // One byte more than needed: after a full buffer, the stream would request another piece.
+    const claimed = Math.max(claimedInflatedBytes(block) + 1, PIECE_BYTES_MIN);
+    const stream = createGunzip({ chunkSize: Math.min(claimed, limits.inflatedPieceBytes) });
+    let bytes = 0;
+    stream.on("data", (piece: Buffer) => {
+      try {
+        bytes += piece.length;
+        if (bytes > bytesMax) throw tooLarge(bytesMax);
+        take(piece);
+      } catch (caught) {
+        stream.destroy();
+        reject(isError(caught) ? caught : ProglogError.from(caught));
+      }
+    });
+    stream.on("error", (cause) => reject(damaged("gzip", cause)));
+    stream.on("end", () => {
+      if (stream.bytesWritten === block.length) resolve();
+      else reject(trailingBytes("gzip"));
+    });
+    stream.end(block);
+  });
+}

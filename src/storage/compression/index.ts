@@ -1,0 +1,16 @@
+/**
+ * # storage/compression: the codecs of record batches
+ *
+ * `base` reads and checks batches, also in browsers. In Node it gets the functions that decompress
+ * them from this folder. Every call limits the decompressed size.
+ */
+export { compressBatch, type EncodedCodec } from "./compress-batch.ts";
+export { inflateBounded, inflateInPieces } from "./inflate.ts";
+export { encodeLz4 } from "./lz4-encoder.ts";
+export {
+  cursorIn,
+  inflateBatch,
+  inflateSmallBatch,
+  isUnreadable,
+  openBatch,
+} from "./stored-batch.ts";

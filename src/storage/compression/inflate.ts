@@ -1,0 +1,110 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { BATCH_CODEC, claimedInflatedBytes, Semaphore, unsupportedCompression } from "#base";
+import type { InflateInPiecesOptions } from "#base";
+import { gunzipInPool, gunzipNow } from "./gzip.ts";
+import * as limits from "./limits.ts";
+import { LzOutput } from "./lz-output.ts";
+import type { LzDecoder } from "./lz-output.ts";
+import { decodeLz4 } from "./lz4.ts";
+import { decodeSnappy } from "./snappy.ts";
+
+/** The limit applies to the whole process, because its thread pool does the work. */
+const turns: Semaphore = new Semaphore(limits.inflationsMax);
+
+/** For gzip up to these sizes, the detour through the thread pool takes longer than the work. */
+const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
+const SHORT_RESULT_BYTES_MAX = 256 * 1024;
+
+let zstd:
+  | { inflateZstd(block: Uint8Array, bytesMax: number, subject?: string): Promise<Uint8Array> }
+  | undefined;
+
+const LZ_DECODERS: ReadonlyMap<number, LzDecoder> = new Map([
+  [BATCH_CODEC.snappy, decodeSnappy],
+  [BATCH_CODEC.lz4, decodeLz4],
+]);
+
+/**
+ * Decompresses the records of a batch synchronously, to at most `bytesMax` bytes. Only for tools and
+ * for short blocks, because it blocks the event loop. Throws `BATCH_TOO_LARGE` beyond the limit,
+ * `CORRUPT_BATCH` if the block does not consist of whole frames of its codec, and
+ * `UNSUPPORTED_COMPRESSION` for an unknown codec, and for zstd, whose decoder loads asynchronously.
+ */
+export function inflateBounded(
+  block: Uint8Array,
+  bytesMax: number,
+  codec: number = BATCH_CODEC.gzip,
+): Uint8Array {
+  if (codec === BATCH_CODEC.gzip) return gunzipNow(block, bytesMax);
+  const output = new LzOutput(bytesMax);
+  const steps = lzDecoder(codec)(block, output);
+  while (steps.next().done !== true);
+  return output.view(0, output.length);
+}
+
+/**
+ * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
+ * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
+ * decompressed at once in this process; the others wait for their turn. Rejects with the errors of
+ * `inflateBounded`, or with the error that `take` throws.
+ */
+export async function inflateInPieces(
+  block: Uint8Array,
+  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInPiecesOptions,
+): Promise<void> {
+  await turns.run(async () => {
+    if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
+    const whole = await decode(block, bytesMax, codec, subject);
+    for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
+      if (at > 0) await nextTurn();
+      take(whole.subarray(at, at + limits.inflatedPieceBytes));
+    }
+  }, subject);
+}
+
+/** The same, with the result as one array. */
+export async function inflateWhole(
+  block: Uint8Array,
+  bytesMax: number,
+  codec: number = BATCH_CODEC.gzip,
+  subject?: string,
+): Promise<Uint8Array> {
+  const isShort = codec === BATCH_CODEC.gzip && block.length <= SHORT_BLOCK_BYTES_MAX;
+  if (isShort && claimedInflatedBytes(block) <= SHORT_RESULT_BYTES_MAX) {
+    await nextTurn();
+    try {
+      return gunzipNow(block, Math.min(bytesMax, SHORT_RESULT_BYTES_MAX));
+    } catch {
+      // The claimed size may be wrong. If the block is invalid, the error is thrown again.
+    }
+  }
+  return turns.run(() => decode(block, bytesMax, codec, subject), subject);
+}
+
+async function decode(
+  block: Uint8Array,
+  bytesMax: number,
+  codec: number,
+  subject?: string,
+): Promise<Uint8Array> {
+  if (codec === BATCH_CODEC.zstd) {
+    zstd ??= await import("./zstd.ts");
+    return zstd.inflateZstd(block, bytesMax, subject);
+  }
+  const output = new LzOutput(bytesMax);
+  if (codec === BATCH_CODEC.gzip) {
+    // The size in the trailer usually avoids copies. If it is too small, the array grows.
+    output.reserve(Math.min(claimedInflatedBytes(block), bytesMax));
+    await gunzipInPool(block, bytesMax, (piece) => output.append(piece, 0, piece.length));
+  } else {
+    const steps = lzDecoder(codec)(block, output);
+    while (steps.next().done !== true) await nextTurn();
+  }
+  return output.view(0, output.length);
+}
+
+function lzDecoder(codec: number): LzDecoder {
+  const decoder = LZ_DECODERS.get(codec);
+  if (decoder === undefined) throw unsupportedCompression(codec);
+  return decoder;
+}

@@ -1,0 +1,96 @@
+/**
+ * Reads compressed batches of a log. Their records may never have been validated, so a batch is
+ * checked as a whole before any of them is used: it is readable for all readers, or for none.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchCodec,
+  batchEndOffset,
+  isCompressed,
+  ProglogError,
+  RecordCursor,
+} from "#base";
+import { inflateWhole } from "./inflate.ts";
+import * as limits from "./limits.ts";
+
+/** The errors that the content of a batch causes. Others, such as a lack of memory, may pass. */
+const UNREADABLE: ReadonlySet<string> = new Set([
+  "BATCH_TOO_LARGE",
+  "CORRUPT_BATCH",
+  "UNSUPPORTED_COMPRESSION",
+]);
+
+export interface InflatedBatch {
+  readonly records: Uint8Array;
+  /** Whether a record has more bytes or headers than an append may have. */
+  readonly hasOversizedRecord: boolean;
+}
+
+/**
+ * Decompresses and checks a batch without blocking the event loop. Rejects with an error for which
+ * `isUnreadable` is true; its details `from_offset` and `to_offset` are the offsets of the batch.
+ */
+export async function inflateBatch(
+  batch: Uint8Array,
+  bytesMax: number = limits.readableBatchBytesMax,
+  subject?: string,
+): Promise<InflatedBatch> {
+  try {
+    const block = batch.subarray(BATCH_OVERHEAD_BYTES);
+    const records = await inflateWhole(block, bytesMax, batchCodec(batch), subject);
+    const cursor = cursorIn(batch, records);
+    let hasOversizedRecord = false;
+    for (let pauseAt = records.length - limits.inflatedPieceBytes; cursor.next();) {
+      hasOversizedRecord ||= cursor.isOversized;
+      if (cursor.unreadBytes > pauseAt) continue;
+      pauseAt = cursor.unreadBytes - limits.inflatedPieceBytes;
+      await nextTurn();
+    }
+    return { records, hasOversizedRecord };
+  } catch (caught) {
+    throw isUnreadable(caught) ? withOffsets(caught, batch) : caught;
+  }
+}
+
+/** Like `inflateBatch`, but undefined for a batch beyond `limits.smallInflatedBytesMax`. */
+export async function inflateSmallBatch(
+  batch: Uint8Array,
+  subject?: string,
+): Promise<InflatedBatch | undefined> {
+  try {
+    return await inflateBatch(batch, limits.smallInflatedBytesMax, subject);
+  } catch (caught) {
+    if (isUnreadable(caught) && caught.code === "BATCH_TOO_LARGE") return undefined;
+    throw caught;
+  }
+}
+
+/** A cursor before the first record of any batch. Rejects like `inflateBatch`. */
+export async function openBatch(batch: Uint8Array): Promise<RecordCursor> {
+  return cursorIn(batch, isCompressed(batch) ? (await inflateBatch(batch)).records : undefined);
+}
+
+/** A cursor before the first record. A compressed batch needs its decompressed `records`. */
+export function cursorIn(batch: Uint8Array, records: Uint8Array | undefined): RecordCursor {
+  const cursor = new RecordCursor({ inflate: records && (() => records) });
+  cursor.open(batch);
+  return cursor;
+}
+
+/** Whether an error of `inflateBatch` means that the batch can never be read. */
+export function isUnreadable(caught: unknown): caught is ProglogError {
+  return caught instanceof ProglogError && UNREADABLE.has(caught.code);
+}
+
+function withOffsets(cause: ProglogError, batch: Uint8Array): ProglogError {
+  const from = batchBaseOffset(batch);
+  const to = batchEndOffset(batch);
+  const offsets = to - from === 1 ? `offset ${from}` : `offsets ${from} to ${to - 1}`;
+  const message =
+    `${offsets} cannot be read: ${cause.message}. Continue at offset ${to}, or erase the whole ` +
+    `batch: proglog cluster erase ${from} ${to} --topic <its topic> --partition <its partition>`;
+  const details = { ...cause.details, from_offset: String(from), to_offset: String(to) };
+  return new ProglogError(cause.code, message, { cause, details });
+}

@@ -1,0 +1,135 @@
+/**
+ * zstd by `zstddec`, the reference decoder as WebAssembly, on every version of Node. It decodes into
+ * one buffer of a given size, which is also its window, so the header of a frame cannot make it
+ * allocate more. This file is imported when the first zstd batch is read.
+ */
+import { once } from "node:events";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Worker } from "node:worker_threads";
+import type { ZSTDDecoder } from "zstddec";
+import { assert, concatBytes, Semaphore } from "#base";
+import { damaged, tooLarge } from "./failures.ts";
+import * as limits from "./limits.ts";
+import { measureZstdFrames } from "./zstd-frame.ts";
+
+/**
+ * A frame with one byte, which is put after the others. `zstddec` reports every failure as a result
+ * without bytes, and valid frames may be empty too.
+ */
+const LAST_FRAME = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0);
+
+/**
+ * Does what `ZSTDDecoder.decode` does, with the compiled WebAssembly. The thread cannot import the
+ * library, which has no file of its own in the bundle of an application.
+ */
+const WORKER_SOURCE = `
+  import("node:worker_threads").then(({ parentPort, workerData }) => {
+    const env = { emscripten_notify_memory_growth() {} };
+    const { exports } = new WebAssembly.Instance(workerData, { env });
+    const { memory, malloc, free, ZSTD_decompress } = exports;
+    parentPort.on("message", ({ frames, bytesMax }) => {
+      const [from, to] = [malloc(frames.length), malloc(bytesMax)];
+      if (from === 0 || to === 0) throw new Error("there is no memory to decompress a zstd batch");
+      new Uint8Array(memory.buffer).set(frames, from);
+      const length = Math.max(0, ZSTD_decompress(to, bytesMax, from, frames.length));
+      const content = new Uint8Array(memory.buffer).slice(to, to + length);
+      free(from);
+      free(to);
+      parentPort.postMessage(content, [content.buffer]);
+    });
+  });`;
+
+interface Library {
+  readonly decoder: ZSTDDecoder;
+  /** The `WebAssembly.Module` of the decoder. */
+  readonly compiled: unknown;
+}
+
+let loaded: Promise<Library> | undefined;
+const workerTurns = new Semaphore(1);
+let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
+
+/** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */
+export async function inflateZstd(
+  block: Uint8Array,
+  bytesMax: number,
+  subject?: string,
+): Promise<Uint8Array> {
+  const size = measureZstdFrames(block);
+  if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
+  const roomBytes = Math.min(size.bytesMax, bytesMax);
+  const frames = concatBytes([block, LAST_FRAME]);
+  let content: Uint8Array = new Uint8Array(0);
+  if (size.bytesMin <= limits.zstdInlineBytesMax) {
+    const { decoder } = await loadedLibrary();
+    await nextTurn();
+    content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
+  }
+  if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
+    content = await workerTurns.run(() => decodeInWorker(frames, roomBytes + 1), subject);
+  }
+  if (content.length > 0) return content.subarray(0, -1);
+  // Frames that may be too large may also be damaged. The decoder does not tell which.
+  throw size.bytesMax > bytesMax ? tooLarge(bytesMax) : damaged("zstd");
+}
+
+/** After a failure, the next call tries again: the process may only have run out of file descriptors. */
+function loadedLibrary(): Promise<Library> {
+  return (loaded ??= load().catch((error: unknown) => {
+    loaded = undefined;
+    throw error;
+  }));
+}
+
+async function load(): Promise<Library> {
+  // Not at the top of the file: a module that has failed to load is never loaded again.
+  const library = await import("zstddec");
+  const decoder = new library.ZSTDDecoder();
+  const adopt = decoder._init.bind(decoder);
+  let compiled: unknown;
+  decoder._init = (result: { readonly module: unknown }) => {
+    compiled = result.module;
+    adopt(result);
+  };
+  await initWithoutFetch(decoder);
+  assert(compiled !== undefined, "only this file initializes the library");
+  return { decoder, compiled };
+}
+
+/**
+ * If `fetch` exists, `init` passes its own code through it as a `data:` URL. That would load Node's
+ * HTTP client, and fail in programs that replace `fetch`. It looks for `fetch` before it returns.
+ */
+function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
+  const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");
+  Reflect.deleteProperty(globalThis, "fetch");
+  try {
+    return decoder.init();
+  } finally {
+    if (fetch !== undefined) Object.defineProperty(globalThis, "fetch", fetch);
+  }
+}
+
+/** The memory of WebAssembly never shrinks, so the thread ends when it is not used. */
+async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+  const { compiled } = await loadedLibrary();
+  clearTimeout(idle?.timer);
+  const worker = idle?.worker ?? startWorker(compiled);
+  idle = undefined;
+  worker.ref();
+  worker.postMessage({ frames, bytesMax });
+  // This rejects if the thread ends with an error.
+  const [content] = (await once(worker, "message")) as [Uint8Array];
+  worker.unref();
+  const end = (): void => {
+    idle = undefined;
+    void worker.terminate();
+  };
+  idle = { worker, timer: setTimeout(end, limits.zstdWorkerIdleMs).unref() };
+  return content;
+}
+
+function startWorker(workerData: unknown): Worker {
+  // The options of the program, such as loaders and preloaded modules, are not for this thread.
+  return new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData });
+}

@@ -1,0 +1,555 @@
+import { assert, Deque, errorText, hasCode, ProglogError } from "#base";
+import type { Entry } from "#base";
+import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
+import type { DiskFile } from "./disk/disk.ts";
+import type { FilePool } from "./disk/file-pool.ts";
+import { controlAfter } from "./format/control-entries.ts";
+import type { Control, SideState } from "./format/control-entries.ts";
+import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./format/entry.ts";
+import type { Side } from "./format/side-file.ts";
+import type { StateFile, SyncedMark } from "./format/state-file.ts";
+import * as limits from "./limits.ts";
+import type { ResolvedLogOptions } from "./options.ts";
+import type { TailCache } from "./read/tail-cache.ts";
+import { cursorAfter } from "./segment/scan.ts";
+import type { Cursor } from "./segment/scan.ts";
+import type { SegmentList } from "./segment/segment-list.ts";
+import { createSegment } from "./segment/segment.ts";
+import { ZerosAhead } from "./zeros-ahead.ts";
+import type { ZerosAheadDeps } from "./zeros-ahead.ts";
+
+/**
+ * Queued between entries when a segment is full: the state at this point, for the next segment's
+ * `.side`.
+ */
+interface Roll {
+  readonly roll: Omit<Side, "previousFirstIndex" | "previousBytes" | "salt">;
+}
+
+interface Waiter {
+  readonly index: number;
+  readonly resolve: () => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+export interface AppenderDeps {
+  readonly options: ResolvedLogOptions;
+  readonly segments: SegmentList;
+  readonly files: FilePool;
+  readonly stateFile: StateFile;
+  readonly tail: TailCache;
+  readonly space: ZerosAheadDeps["space"];
+  readonly control: Control;
+  readonly end: Cursor;
+  readonly commitIndex: number;
+  /** The file of the active segment, open for writing. */
+  readonly file: DiskFile;
+  /** Restores the side and control state to the end of the active segment. */
+  readonly replay: () => Promise<Control>;
+}
+
+/**
+ * The only writer of a log. It writes entries in groups (group commit).
+ *
+ * Each group is one write and one fsync, and starts with a fence that records what was durable
+ * before it. Entries that arrive during an fsync share the next group. When a segment is full, the
+ * current state is queued with the entries; the next segment is created when everything before it
+ * is durable.
+ *
+ * Invariants: writes never overlap; a group is written only after the previous one was fsynced
+ * (unless fsync is relaxed); `written` never exceeds the content of the file; after a failure,
+ * nothing is acknowledged.
+ */
+export class Appender {
+  readonly #options: ResolvedLogOptions;
+  readonly #segments: SegmentList;
+  readonly #files: FilePool;
+  readonly #stateFile: StateFile;
+  readonly #tail: TailCache;
+  readonly #zeros: ZerosAhead;
+  readonly #state: SideState;
+  readonly #replay: () => Promise<Control>;
+
+  #control: Control;
+  /** The positions after the last appended, the last written, and the last durable entry. */
+  #appended: Cursor;
+  #written: Cursor;
+  #durable: Cursor;
+  #commitIndex: number;
+
+  #file: DiskFile;
+  readonly #queue = new Deque<Entry | Roll>();
+  /**
+   * First index and size of the segment for the next entry, assuming that all queued entries are
+   * written.
+   */
+  #plannedFirstIndex: number;
+  #plannedBytes: number;
+  #waiters: Waiter[] = [];
+  #buffer = Buffer.allocUnsafeSlow(limits.writeBufferBytesInitial);
+
+  #running: Promise<void> | undefined;
+  #exclusive = false;
+  #isTruncating = false;
+  #failure: ProglogError | undefined;
+  #fenceWanted = false;
+  /** Whether entries were written after the last fence. */
+  #unfenced = false;
+  #cancelFence: (() => void) | undefined;
+  #fenceDelayMs: number;
+  #markedAt: number;
+
+  constructor(deps: AppenderDeps) {
+    this.#options = deps.options;
+    this.#segments = deps.segments;
+    this.#files = deps.files;
+    this.#stateFile = deps.stateFile;
+    this.#tail = deps.tail;
+    this.#zeros = new ZerosAhead({
+      segmentBytesMax: deps.options.segmentBytesMax,
+      space: deps.space,
+    });
+    this.#state = deps.options.state;
+    this.#replay = deps.replay;
+    this.#control = deps.control;
+    this.#appended = this.#written = this.#durable = deps.end;
+    this.#commitIndex = deps.commitIndex;
+    this.#file = deps.file;
+    this.#fenceDelayMs = deps.options.idleFenceMs;
+    this.#plannedFirstIndex = deps.segments.active.firstIndex;
+    this.#plannedBytes = deps.segments.active.sizeBytes;
+    this.#markedAt = deps.options.clock.monotonic();
+  }
+
+  get control(): Control {
+    return this.#control;
+  }
+  get appended(): Cursor {
+    return this.#appended;
+  }
+  get written(): Cursor {
+    return this.#written;
+  }
+  get commitIndex(): number {
+    return this.#commitIndex;
+  }
+  /** Whether entries are being truncated. The side state is then being computed again. */
+  get isTruncating(): boolean {
+    return this.#exclusive || this.#isTruncating;
+  }
+  /** Whether a write is running, or the idle fence after the last one is still to come. */
+  get isBusy(): boolean {
+    return this.#running !== undefined || this.#unfenced;
+  }
+  get failure(): ProglogError | undefined {
+    return this.#failure;
+  }
+
+  setCommitIndex(index: number): void {
+    assert(index < this.#appended.index, "the commit index is at most the last index");
+    this.#commitIndex = Math.max(this.#commitIndex, index);
+  }
+
+  append(entry: Entry): void {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#isTruncating) throw diskFull("appended");
+    assert(!this.#exclusive, "no entry is appended during a truncation");
+    assertEntry(entry);
+    assert(
+      entry.index === this.#appended.index,
+      "entries are appended without gaps in their indexes",
+    );
+    assert(
+      entry.baseOffset === this.#appended.offset,
+      "entries are appended without gaps in their offsets",
+    );
+    assert(entry.term >= this.#appended.term, "terms never decrease");
+    const bytes = frameBytes(entry.payload.length);
+    this.#rollWhenFull(bytes);
+    this.#queue.push(entry);
+    this.#plannedBytes += bytes;
+    this.#control = controlAfter(this.#control, entry);
+    this.#state.apply(entry);
+    this.#appended = cursorAfter(entry);
+  }
+
+  sync(): Promise<void> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure);
+    const index = this.#appended.index - 1;
+    if (index < this.#written.index) return Promise.resolve();
+    return new Promise((resolve, reject) => {
+      this.#waiters.push({ index, resolve, reject });
+      this.#runSoon();
+    });
+  }
+
+  /**
+   * Runs a truncation after all queued entries are written. Appends are not allowed meanwhile.
+   * Rejects with `RESOURCE_EXHAUSTED` and leaves the log unchanged if the disk is full.
+   */
+  async exclusively<T>(work: () => Promise<T>): Promise<T> {
+    await this.#settle();
+    if (this.#failure !== undefined) throw this.#failure;
+    assert(!this.#exclusive, "only one truncation may run");
+    this.#exclusive = true;
+    this.#cancelFence?.();
+    try {
+      await this.#cutZeros();
+      return await work();
+    } catch (error) {
+      // The disk was full before the truncation began; the log is unchanged.
+      if (hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
+      throw this.fail("truncating the log failed", error);
+    } finally {
+      this.#exclusive = false;
+      this.#scheduleFence();
+    }
+  }
+
+  /** Continues at the end of the active segment after a truncation. */
+  async restart(file: DiskFile): Promise<void> {
+    if (file !== this.#file) {
+      await this.#file.close();
+      this.#file = file;
+    }
+    this.#control = await this.#replay();
+    this.#continueAtEnd();
+  }
+
+  #continueAtEnd(): void {
+    const { active } = this.#segments;
+    this.#appended = this.#written = this.#durable = active.end;
+    this.#commitIndex = Math.min(this.#commitIndex, active.end.index - 1);
+    this.#plannedFirstIndex = active.firstIndex;
+    this.#plannedBytes = active.sizeBytes;
+  }
+
+  /** Ends the active segment, unless it is empty. The next entry begins another one. */
+  async endSegment(): Promise<void> {
+    if (this.#failure !== undefined || this.#exclusive || this.#isTruncating) return;
+    this.#planRoll();
+    await this.#settle();
+  }
+
+  /** The synced mark for the current state. */
+  markAt(segmentBytes: number, clean: boolean): SyncedMark {
+    return {
+      index: this.#durable.index - 1,
+      term: this.#durable.term,
+      nextOffset: this.#durable.offset,
+      segment: this.#segments.active.firstIndex,
+      segmentBytes,
+      clean,
+      cutting: false,
+    };
+  }
+
+  get file(): DiskFile {
+    return this.#file;
+  }
+
+  /** Writes all queued entries and a last fence, then closes the file. */
+  async close(): Promise<void> {
+    this.#cancelFence?.();
+    await this.#settle();
+    if (this.#failure === undefined && this.#unfenced) {
+      this.#fenceWanted = true;
+      this.#runSoon();
+      await this.#settle();
+    }
+    this.#cancelFence?.();
+    this.#failure ??= new ProglogError("CLOSED", "the log is closed");
+    await this.#zeros.forget();
+    await this.#file.close();
+  }
+
+  /**
+   * Stops all acknowledgements after a failed write or fsync. The page cache may then differ from
+   * the disk.
+   */
+  fail(what: string, cause: unknown): ProglogError {
+    if (this.#failure !== undefined) return this.#failure;
+    const reason = errorText(cause);
+    const error = new ProglogError("STORAGE_FAILED", `${what}: ${reason}`, { cause });
+    this.#failure = error;
+    this.#options.observer.log("error", "log.storage-failed", { what, reason });
+    this.#rejectWaiters(error);
+    this.#options.onFailure(error);
+    return error;
+  }
+
+  #rollWhenFull(bytes: number): void {
+    if (this.#plannedBytes + bytes > this.#options.segmentBytesMax) this.#planRoll();
+  }
+
+  #planRoll(): void {
+    // Another segment with the same first index would use the same files.
+    if (this.#appended.index === this.#plannedFirstIndex) return;
+    this.#plannedFirstIndex = this.#appended.index;
+    this.#plannedBytes = 0;
+    this.#queue.push({
+      roll: {
+        ...this.#control,
+        firstIndex: this.#appended.index,
+        previousTerm: this.#appended.term,
+        nextOffset: this.#appended.offset,
+        appendedAt: this.#appended.appendedAt,
+        commitIndex: this.#commitIndex,
+        state: this.#state.encode(),
+      },
+    });
+  }
+
+  /** Resolves when all queued entries are written. */
+  async #settle(): Promise<void> {
+    if (this.#failure === undefined && this.#hasWork()) this.#runSoon();
+    while (this.#running !== undefined) await this.#running;
+  }
+
+  #runSoon(): void {
+    this.#running ??= this.#run().finally(() => {
+      this.#running = undefined;
+      if (this.#failure === undefined && this.#hasWork()) this.#runSoon();
+    });
+  }
+
+  #hasWork(): boolean {
+    return this.#queue.length > 0 || this.#fenceWanted;
+  }
+
+  async #run(): Promise<void> {
+    this.#cancelFence?.();
+    // All entries appended in this turn of the event loop share the first group.
+    await Promise.resolve();
+    try {
+      while (this.#failure === undefined && this.#hasWork()) {
+        const next = this.#queue.peek();
+        if (next === undefined) await this.#writeIdleFence();
+        else if ("roll" in next) await this.#roll(next);
+        else await this.#writeGroup(this.#takeGroup());
+        this.#answerWaiters();
+      }
+    } catch (error) {
+      await this.#failedWrite(error);
+    }
+    this.#scheduleFence();
+  }
+
+  #takeGroup(): Entry[] {
+    const group: Entry[] = [];
+    let bytes = 0;
+    for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
+      if ("roll" in next) break;
+      const frame = frameBytes(next.payload.length);
+      if (group.length > 0 && bytes + frame > limits.writeBytesMax) break;
+      group.push(next);
+      bytes += frame;
+      this.#queue.shift();
+    }
+    return group;
+  }
+
+  async #writeGroup(group: readonly Entry[]): Promise<void> {
+    await this.#clearClean();
+    const { active } = this.#segments;
+    const start = active.sizeBytes;
+    let bytes = FENCE_BYTES;
+    for (const entry of group) bytes += frameBytes(entry.payload.length);
+    const buffer = this.#bufferOf(bytes);
+    let at = this.#putFence(buffer, active.head.salt);
+    const positions: number[] = [];
+    for (const entry of group) {
+      positions.push(start + at);
+      at = writeEntry(buffer, at, entry);
+    }
+    if (this.#options.fsync) await this.#writeDurably(buffer.subarray(0, at), start);
+    else await this.#file.write(buffer.subarray(0, at), start);
+    this.#options.observer.measure("log_group_entries", group.length);
+    this.#options.observer.count("log_written_bytes_total", at);
+    this.#recordGroup(group, positions, start + at);
+    await this.#keepMark();
+  }
+
+  async #writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    const writer = this.#zeros.writerFor(position, bytes.length);
+    // Every error of this call counts as a failed fsync, even `ENOSPC`.
+    if (writer !== undefined) return this.#awaitSync(writer.write(bytes, position));
+    await this.#file.write(bytes, position);
+    await this.#zeros.extend(this.#file, position + bytes.length);
+    await this.#sync();
+  }
+
+  /** Makes the file of the active segment end with its last frame, durably. */
+  async #cutZeros(): Promise<void> {
+    if (await this.#zeros.cut(this.#file, this.#segments.active.sizeBytes)) await this.#sync();
+  }
+
+  /** Publishes a written group to readers. The next fence confirms it. */
+  #recordGroup(group: readonly Entry[], positions: readonly number[], sizeBytes: number): void {
+    const { active } = this.#segments;
+    const end = cursorAfter(group[group.length - 1] as Entry);
+    for (const [i, entry] of group.entries()) {
+      active.loadedIndexes?.note(entry, positions[i] as number);
+      this.#tail.add(entry);
+    }
+    active.grow(sizeBytes, end);
+    this.#written = end;
+    if (this.#options.fsync) this.#durable = end;
+    this.#unfenced = true;
+    this.#plannedBytes += FENCE_BYTES;
+  }
+
+  #putFence(buffer: Uint8Array, salt: Uint8Array): number {
+    const fence = {
+      index: this.#durable.index - 1,
+      term: this.#durable.term,
+      nextOffset: this.#written.offset,
+      appendedAt: this.#written.appendedAt,
+      unsynced: this.#written.index - this.#durable.index,
+      commitIndex: Math.min(this.#commitIndex, this.#written.index - 1),
+    };
+    return writeFence(buffer, 0, fence, salt);
+  }
+
+  async #writeIdleFence(): Promise<void> {
+    this.#fenceWanted = false;
+    if (!this.#unfenced) return;
+    const { active } = this.#segments;
+    if (!this.#options.fsync) await this.#syncRelaxed();
+    this.#zeros.rest();
+    await this.#cutZeros();
+    const end = this.#putFence(this.#bufferOf(FENCE_BYTES), active.head.salt);
+    try {
+      await this.#file.write(this.#buffer.subarray(0, end), active.sizeBytes);
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      await this.#file.truncate(active.sizeBytes);
+      this.#fenceDelayMs = limits.freeBytesCheckIntervalMs;
+      return;
+    }
+    this.#fenceDelayMs = this.#options.idleFenceMs;
+    await this.#sync();
+    this.#options.observer.count("log_written_bytes_total", end);
+    active.grow(active.sizeBytes + end, active.end);
+    this.#plannedBytes += FENCE_BYTES;
+    this.#unfenced = false;
+    await this.#saveMark();
+  }
+
+  async #syncRelaxed(): Promise<void> {
+    const end = this.#written;
+    await this.#sync();
+    this.#durable = end;
+  }
+
+  #sync(): Promise<void> {
+    return this.#awaitSync(this.#file.sync());
+  }
+
+  async #awaitSync(sync: Promise<void>): Promise<void> {
+    const { clock, observer } = this.#options;
+    const startedAt = clock.monotonic();
+    await durably(sync);
+    observer.measure("log_fsync_duration_seconds", (clock.monotonic() - startedAt) / 1_000);
+  }
+
+  #scheduleFence(): void {
+    if (this.#failure !== undefined || !this.#unfenced || this.#exclusive) return;
+    this.#cancelFence = this.#options.clock.after(this.#fenceDelayMs, () => {
+      this.#fenceWanted = true;
+      this.#runSoon();
+    });
+  }
+
+  /** Clears the "clean" flag before the first write after a clean stop. */
+  async #clearClean(): Promise<void> {
+    const { mark } = this.#stateFile;
+    if (mark?.clean === true) await durably(this.#stateFile.saveMark({ ...mark, clean: false }));
+  }
+
+  async #keepMark(): Promise<void> {
+    const now = this.#options.clock.monotonic();
+    if (now - this.#markedAt < limits.syncedMarkIntervalMs) return;
+    if (!this.#options.fsync) await this.#syncRelaxed();
+    await this.#saveMark();
+  }
+
+  async #saveMark(): Promise<void> {
+    this.#markedAt = this.#options.clock.monotonic();
+    const { active } = this.#segments;
+    const mark = this.markAt(active.sizeBytes, false);
+    await durably(this.#stateFile.saveMark(mark));
+  }
+
+  async #roll({ roll }: Roll): Promise<void> {
+    if (!this.#options.fsync) await this.#syncRelaxed();
+    // Recovery compares the length of the file with that in the next segment's `.side`.
+    await this.#cutZeros();
+    const ended = this.#segments.active;
+    const place = { ...this.#options, files: this.#files };
+    const { segment, file } = await createSegment(place, {
+      ...roll,
+      previousFirstIndex: ended.firstIndex,
+      previousBytes: ended.sizeBytes,
+    });
+    this.#queue.shift();
+    await ended.writeIndexes(roll.featureLevel);
+    this.#segments.push(segment);
+    this.#segments.markIndexesUsed(ended);
+    this.#segments.markIndexesUsed(segment);
+    await this.#file.close();
+    this.#file = file;
+    await this.#saveMark();
+  }
+
+  #bufferOf(bytes: number): Buffer {
+    if (this.#buffer.length < bytes) this.#buffer = Buffer.allocUnsafeSlow(bytes);
+    return this.#buffer;
+  }
+
+  #answerWaiters(): void {
+    const waiters = this.#waiters;
+    let answered = 0;
+    while (answered < waiters.length && (waiters[answered] as Waiter).index < this.#written.index) {
+      (waiters[answered] as Waiter).resolve();
+      answered++;
+    }
+    if (answered > 0) this.#waiters = waiters.slice(answered);
+  }
+
+  #rejectWaiters(error: ProglogError): void {
+    const waiters = this.#waiters;
+    this.#waiters = [];
+    for (const waiter of waiters) waiter.reject(error);
+  }
+
+  /**
+   * After a full disk, truncates everything that was not written completely. Any other error is
+   * final.
+   */
+  async #failedWrite(error: unknown): Promise<void> {
+    if (!isDiskFull(error)) {
+      this.fail("writing to the log failed", error);
+      return;
+    }
+    this.#isTruncating = true;
+    try {
+      await this.#zeros.forget();
+      await this.#file.truncate(this.#segments.active.sizeBytes);
+      // Entries reported as not appended must not reappear after a power failure.
+      await durably(this.#file.sync());
+      this.#queue.clear();
+      // The side state is incomplete during a replay. If only a new segment failed, no `sync` is
+      // pending that keeps a leader from deciding meanwhile, and the state is still correct.
+      if (this.#appended.index > this.#written.index) this.#control = await this.#replay();
+      this.#continueAtEnd();
+    } catch (failed) {
+      this.fail("truncating an incomplete write on the full disk failed", failed);
+      return;
+    } finally {
+      this.#isTruncating = false;
+    }
+    this.#options.observer.log("warn", "log.disk-full");
+    this.#rejectWaiters(diskFull("appended", error));
+  }
+}

@@ -1,0 +1,369 @@
+/**
+ * Retention inside segments. All topics share the segments, and those of a quiet log stay open for
+ * months, so the removal of whole segments alone would keep records far beyond their limits.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ProglogError, retentionOf } from "#base";
+import type { Entry, TopicRetentionRule, TopicSettings } from "#base";
+import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { PartitionId, Removal } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { readTwice } from "../read/reader.ts";
+import type { BatchFinder, FoundBatch } from "../read/batch-finder.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { TOPIC_ROWS } from "../topics/topic-table.ts";
+import type { Partition, TopicRow } from "../topics/topic-table.ts";
+import type { TimeRange } from "./segment-ages.ts";
+
+/** Reads begin with one batch, because often no more is due, and grow to this size. */
+const READ_BYTES_MAX = 128 * 1024;
+
+export interface BatchRetentionPass {
+  /** The times of entries that are older than a limit. */
+  readonly olderThan: (limitMs: number) => TimeRange;
+  /** False ends the pass early, such as when the server stops. */
+  readonly mayContinue: () => boolean;
+}
+
+interface Pass extends BatchRetentionPass {
+  /** What it may still read. */
+  leftBytes: number;
+  readonly states: Map<Segment, TopicRows | undefined>;
+}
+
+interface Passed {
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** What earlier passes have read about a partition or a copy, while its own lowest offset is the same. */
+interface Front {
+  readonly lowestOffset: number;
+  /** The batches at the start whose times are too early to be trusted: their end, and their size. */
+  doubtful?: Passed | undefined;
+  /** The oldest batch after them. */
+  first?: Pick<FoundBatch, "appendedAt" | "formerBytes"> | undefined;
+  /** The exact size of all batches before it. The table's can be too small. */
+  removedBytes?: number | undefined;
+  /** While that size is determined: a later place with a known size, and the batches counted so far. */
+  count?: { readonly end: TopicRow; nextOffset: number; bytes: number } | undefined;
+  /** The number of the next pass that may read, after a failure. */
+  pausedUntil?: number;
+}
+
+/** The limits of a topic at the time of a pass. */
+interface Rule extends TopicRetentionRule {
+  readonly old: TimeRange;
+  readonly slackMs: number;
+  readonly slackBytes: number;
+  /** For a copy: the size of its origin's own batches, which follow it and count for the limit. */
+  readonly laterBytes: number;
+}
+
+const NEVER: TimeRange = { from: 0, to: -Infinity };
+
+/**
+ * Finds the batches of topics that are too old or too many, by reading partitions from their start.
+ * A partition is read only if its oldest batch is unknown or overdue. A pass reads about
+ * `limits.retentionReadBytesMax`, and the next one continues with the next partition.
+ *
+ * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
+ * so it goes as a whole with the first own batch.
+ */
+export class BatchRetention {
+  readonly #segments: SegmentList;
+  readonly #committed: CommittedTopics;
+  readonly #finder: BatchFinder;
+  readonly #fronts = new WeakMap<Partition, Front>();
+  /** The last partition of a pass that ended early. */
+  #resumeAfter: PartitionId = DEFAULT_PARTITION;
+  #passes = 0;
+
+  constructor(segments: SegmentList, committed: CommittedTopics, finder: BatchFinder) {
+    this.#segments = segments;
+    this.#committed = committed;
+    this.#finder = finder;
+  }
+
+  async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {
+    const leftBytes = limits.retentionReadBytesMax;
+    const pass: Pass = { olderThan, mayContinue, leftBytes, states: new Map() };
+    const planned: { removal: Removal; isCurrent: () => boolean }[] = [];
+    const resumeAfter = this.#resumeAfter;
+    this.#resumeAfter = DEFAULT_PARTITION;
+    this.#passes += 1;
+    let looks = 0;
+    topics: for (const topic of this.#committed.table.all) {
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      const { settings } = topic;
+      const rule = topic.id < resumeAfter.topicId ? undefined : ruleOf(settings, pass);
+      if (rule === undefined) continue;
+      for (const partition of topic.partitions) {
+        if (++looks % limits.looksPerTurn === 0) await nextTurn();
+        if (comparePartitions(partition, resumeAfter) <= 0) continue;
+        const isDue = this.#isDue(partition, rule);
+        const { copy } = partition;
+        if (!isDue && copy === undefined) continue;
+        const removal =
+          (isDue ? await this.#plan(partition, rule, pass) : undefined) ??
+          (await this.#planInCopy(partition, rule, pass));
+        const isCurrent = (): boolean => topic.settings === settings && partition.copy === copy;
+        if (removal !== undefined) planned.push({ removal, isCurrent });
+        if (canRead(pass)) continue;
+        this.#resumeAfter = { topicId: topic.id, partition: partition.partition };
+        break topics;
+      }
+    }
+    // An operator may have raised a limit during the reads, or a round may have shrunk a partition.
+    return planned.filter((each) => each.isCurrent()).map((each) => each.removal);
+  }
+
+  #frontOf(partition: Partition): Front {
+    const { ownLowestOffset: lowestOffset } = partition;
+    const known = this.#fronts.get(partition);
+    if (known?.lowestOffset === lowestOffset) return known;
+    const front = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
+    this.#fronts.set(partition, front);
+    return front;
+  }
+
+  #isDue(partition: Partition, rule: Rule): boolean {
+    if (partition.ownLowestOffset >= partition.stableOffset) return false;
+    const front = this.#frontOf(partition);
+    if (this.#passes < (front.pausedUntil ?? 0)) return false;
+    if (isTooLarge(partition, front, rule)) return true;
+    const { from, to } = rule.old;
+    if (front.first === undefined) return to > from;
+    return front.first.appendedAt < to - rule.slackMs;
+  }
+
+  async #plan(partition: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
+    const front = this.#frontOf(partition);
+    try {
+      const mustCount = front.removedBytes === undefined && isTooLarge(partition, front, rule);
+      if (mustCount) await this.#countRemoved(partition, front, pass);
+      return await this.#walk(partition, front, rule, pass);
+    } catch (error) {
+      this.#pause(front, error, pass);
+      return undefined;
+    }
+  }
+
+  async #planInCopy(origin: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
+    const { copy } = origin;
+    if (copy === undefined) return undefined;
+    const own = this.#frontOf(origin);
+    const ruleWith = (removedBytes: number): Rule => ({
+      ...rule,
+      laterBytes: origin.appendedBytes - removedBytes,
+    });
+    const estimated = ruleWith(own.removedBytes ?? origin.removedBytes);
+    if (!this.#isDue(copy, estimated)) return undefined;
+    const front = this.#frontOf(copy);
+    if (own.removedBytes === undefined && isTooLarge(copy, front, estimated)) {
+      await this.#countRemoved(origin, own, pass).catch((error: unknown) =>
+        this.#pause(front, error, pass),
+      );
+    }
+    // Own batches count only if their exact size is known. An estimate could remove too many records.
+    const removal = await this.#plan(
+      copy,
+      ruleWith(own.removedBytes ?? origin.appendedBytes),
+      pass,
+    );
+    return removal && { ...removal, topicId: origin.topicId, partition: origin.partition };
+  }
+
+  /** Damage has its own reports, and must not stop the retention of other partitions. */
+  #pause(front: Front, error: unknown, pass: Pass): void {
+    if (!(error instanceof ProglogError)) throw error;
+    front.pausedUntil = this.#passes + limits.retentionFailedPasses;
+    pass.leftBytes -= limits.retentionReadBytesMin;
+  }
+
+  /**
+   * Passes the batches that can go, up to the first one that must stay or cannot be read. A time before
+   * `old.from` may be that of a wrong clock, so such a batch goes only with a later one that is old.
+   */
+  async #walk(
+    partition: Partition,
+    front: Front,
+    rule: Rule,
+    pass: Pass,
+  ): Promise<Removal | undefined> {
+    const { old, retentionBytes, laterBytes } = rule;
+    const { topicId, nextOffset, stableOffset, appendedBytes } = partition;
+    const isExact = front.removedBytes !== undefined;
+    const bytesBefore = front.removedBytes ?? partition.removedBytes;
+    let removed: Passed = { offset: front.lowestOffset, bytes: 0 };
+    let passed = isTooLarge(partition, front, rule) ? removed : (front.doubtful ?? removed);
+    let first: Front["first"];
+    try {
+      walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
+        for (const { appendedAt, formerBytes, to } of batches) {
+          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - formerBytes;
+          const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
+          const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
+          if (!goes && appendedAt >= old.from) {
+            first = { appendedAt, formerBytes };
+            break walk;
+          }
+          passed = { offset: to, bytes: passed.bytes + formerBytes };
+          if (goes) removed = passed;
+        }
+      }
+    } catch (error) {
+      this.#pause(front, error, pass);
+    }
+    const { offset } = removed;
+    const doubtful = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
+    if (offset === front.lowestOffset) {
+      front.first = first;
+      front.doubtful = doubtful;
+      return undefined;
+    }
+    const bytes = bytesBefore + removed.bytes;
+    // This holds from when the removal is committed.
+    this.#fronts.set(partition, {
+      lowestOffset: offset,
+      first,
+      doubtful,
+      removedBytes: isExact ? bytes : undefined,
+    });
+    const removedBytes = offset === nextOffset ? appendedBytes : Math.min(bytes, appendedBytes);
+    return { topicId, partition: partition.partition, offset, removedBytes };
+  }
+
+  /** Determines `front.removedBytes`, in several passes if necessary. */
+  async #countRemoved(partition: Partition, front: Front, pass: Pass): Promise<void> {
+    const { lowestOffset } = front;
+    const count = (front.count ??= {
+      end: await this.#knownPlace(partition, lowestOffset, pass),
+      nextOffset: lowestOffset,
+      bytes: 0,
+    });
+    const { end } = count;
+    for await (const batches of this.#read(partition, count.nextOffset, end.nextOffset, pass)) {
+      for (const { formerBytes, to } of batches) {
+        count.bytes += formerBytes;
+        count.nextOffset = to;
+      }
+    }
+    if (count.nextOffset === end.nextOffset) front.removedBytes = end.appendedBytes - count.bytes;
+  }
+
+  /** The first place from `offset` on for which the size of all earlier batches is stored. */
+  async #knownPlace(partition: Partition, offset: number, pass: Pass): Promise<TopicRow> {
+    const { nextOffset, appendedBytes } = partition;
+    const segment = await this.#finder.segmentWith(partition, offset);
+    for (const each of [segment, segment && this.#segments.after(segment)]) {
+      if (each === undefined) continue;
+      if (!pass.states.has(each)) {
+        const state = await each.topicsBefore();
+        pass.states.set(each, state);
+        pass.leftBytes -= (state?.count ?? 0) * TOPIC_ROWS.rowBytes;
+      }
+      const row = pass.states.get(each)?.find(partition);
+      // A later one is not committed.
+      if (row !== undefined && row.nextOffset >= offset && row.nextOffset < nextOffset) return row;
+    }
+    return { nextOffset, appendedBytes };
+  }
+
+  /** The batches from one offset to another, as far as the pass may read. */
+  async *#read(
+    partition: Partition,
+    from: number,
+    limitOffset: number,
+    pass: Pass,
+  ): AsyncGenerator<readonly FoundBatch[], void> {
+    let maxBytes = 1;
+    for (let next = from; next < limitOffset && canRead(pass);) {
+      let passedBytes = 0;
+      const options = { maxBytes, limitOffset, onRead: (bytes: number) => (passedBytes += bytes) };
+      const read = (): Promise<FoundBatch[]> => this.#finder.read(partition, next, options);
+      const batches = await readTwice(next, () => partition.ownLowestOffset, read);
+      const ownBytes = batches.reduce((sum, { batch }) => sum + batch.length, 0);
+      pass.leftBytes -= Math.max(ownBytes, passedBytes, limits.retentionReadBytesMin);
+      yield batches;
+      next = batches.at(-1)?.to ?? limitOffset;
+      maxBytes = Math.min(4 * ownBytes, READ_BYTES_MAX);
+    }
+  }
+}
+
+function canRead({ leftBytes, mayContinue }: Pass): boolean {
+  return leftBytes > 0 && mayContinue();
+}
+
+/** Undefined if the topic keeps all records. */
+function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined {
+  const { retentionMs, retentionBytes } = retentionOf(settings);
+  if (retentionMs < 0 && retentionBytes < 0) return undefined;
+  // Kafka is late by at most one segment. Other ports store any text for these settings.
+  const segmentOf = (name: string): number =>
+    Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
+  const bytesShare = retentionBytes * limits.retentionSlackBytesShare;
+  return {
+    retentionMs,
+    retentionBytes,
+    old: retentionMs < 0 ? NEVER : olderThan(retentionMs),
+    slackMs: Math.min(slackMsOf(retentionMs), segmentOf("segment.ms")),
+    slackBytes: Math.min(bytesShare, segmentOf("segment.bytes")),
+    laterBytes: 0,
+  };
+}
+
+function slackMsOf(retentionMs: number): number {
+  return Math.min(retentionMs * limits.retentionSlackShare, limits.retentionSlackMsMax);
+}
+
+/** Whether the excess is worth a read, and at least the oldest batch. */
+function isTooLarge(partition: Partition, front: Front, rule: Rule): boolean {
+  if (rule.retentionBytes < 0) return false;
+  const removedBytes = front.removedBytes ?? partition.removedBytes;
+  const bytes = partition.appendedBytes - removedBytes + rule.laterBytes;
+  return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, front.first?.formerBytes ?? 1);
+}
+
+/** The reads of `Log` that `expiredEnd` needs. */
+interface DefaultRecords {
+  readonly lowestOffset: number;
+  entryAt(offset: number): Promise<Entry | undefined>;
+  offsetAtTime(timestampMs: number): Promise<number | undefined>;
+}
+
+/**
+ * The offset after the expired records of `default` below `limitOffset`; undefined if none is overdue.
+ * `default` has an index by time, so this reads only a few entries.
+ */
+export async function expiredEnd(
+  records: DefaultRecords,
+  old: TimeRange,
+  bounds: {
+    readonly retentionMs: number;
+    readonly limitOffset: number;
+    readonly commitIndex: number;
+  },
+): Promise<number | undefined> {
+  const { retentionMs, limitOffset, commitIndex } = bounds;
+  const { lowestOffset } = records;
+  if (lowestOffset >= limitOffset || old.to <= old.from) return undefined;
+  try {
+    const first = await records.entryAt(lowestOffset);
+    const isOverdue = first !== undefined && first.appendedAt < old.to - slackMsOf(retentionMs);
+    if (!isOverdue) return undefined;
+    const end = Math.min(limitOffset, (await records.offsetAtTime(old.to)) ?? limitOffset);
+    const last = end > lowestOffset ? await records.entryAt(end - 1) : undefined;
+    if (last === undefined || last.index > commitIndex) return undefined;
+    // The index knows nothing about wrong clocks. All records before an old one are old.
+    return last.appendedAt >= old.from && last.appendedAt < old.to ? end : undefined;
+  } catch (error) {
+    // Damaged records go with their segment.
+    if (error instanceof ProglogError) return undefined;
+    throw error;
+  }
+}

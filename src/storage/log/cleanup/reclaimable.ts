@@ -1,0 +1,92 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_TOPIC_ID } from "#base";
+import type { IsRemoved } from "../format/emptied-entries.ts";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
+import { comparePartitions } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+
+/** What is removed: records of topics as the table says, and those of `default` below an offset. */
+export interface Removed {
+  readonly topics: TopicTable;
+  readonly lowestOffset: number;
+}
+
+export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {
+  return (id, endOffset) => {
+    if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
+    const partition = topics.partition(id);
+    if (partition !== undefined) {
+      if (endOffset <= partition.lowestOffset) return true;
+      return endOffset <= partition.ownLowestOffset && "compacted";
+    }
+    // A deleted topic or a former copy, unless the entry that created it is damaged.
+    return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
+  };
+}
+
+/** A segment and the next one, with the topics before each. */
+export interface SegmentStates {
+  readonly segment: Segment;
+  readonly before: TopicRows;
+  readonly next: Segment;
+  readonly after: TopicRows;
+}
+
+/**
+ * About how many bytes of a sealed segment belonged to removed records when the segment ended,
+ * without reading it: the states around it show how much each partition had.
+ */
+export async function removedBytesIn(
+  { segment, before, next, after }: SegmentStates,
+  { topics, lowestOffset }: Removed,
+): Promise<number> {
+  const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
+  const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
+  const inDefault = next.head.previousBytes - headers - inTopics;
+  const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
+  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics);
+  // Topics that are missing from an incomplete table may exist.
+  const inHeads = after.transactions.headBytes - before.transactions.headBytes;
+  const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
+  return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
+}
+
+/** The size of the batches between two states: of all present topics and copies, and those not removed. */
+export async function topicBytesBetween(
+  before: TopicRows,
+  after: TopicRows,
+  topics: TopicTable,
+): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
+  let knownBytes = 0;
+  let keptBytes = 0;
+  let former = 0;
+  for (let row = 0; row < after.count; row++) {
+    if (row % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+    const { nextOffset, appendedBytes, ...id } = after.at(row);
+    // Both are sorted.
+    while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;
+    const partition = topics.partition(id);
+    if (partition === undefined) continue;
+    const found = former < before.count ? before.at(former) : undefined;
+    const isSame = found !== undefined && comparePartitions(found, id) === 0;
+    const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
+    knownBytes += bytes;
+    // The offsets of a copy have large gaps, so they say little about its bytes.
+    if (topics.copyWithId(id.topicId) !== undefined) {
+      keptBytes += Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes));
+      continue;
+    }
+    const share = shareBelow(partition.ownLowestOffset, isSame ? found.nextOffset : 0, nextOffset);
+    keptBytes += bytes * (1 - share);
+  }
+  return { knownBytes, keptBytes };
+}
+
+/** The share of the offsets from `from` to `to` that are below `lowest`. */
+export function shareBelow(lowest: number, from: number, to: number): number {
+  if (lowest <= from) return 0;
+  return lowest >= to ? 1 : (lowest - from) / (to - from);
+}

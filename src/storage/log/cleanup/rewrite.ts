@@ -1,0 +1,131 @@
+import { concatBytes } from "#base";
+import type { Entry } from "#base";
+import type { Disk } from "../disk/disk.ts";
+import { isForRun, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
+import type { IsRemoved } from "../format/emptied-entries.ts";
+import { frameOf, withPayload } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { Replacement } from "../segment/replacement.ts";
+import type { CheckedFile, Pause } from "../segment/replacement.ts";
+import { cursorAfter } from "../segment/scan.ts";
+import type { Cursor, ScanResult } from "../segment/scan.ts";
+import type { Segment } from "../segment/segment.ts";
+import { entryWithoutErased } from "../topics/erasures.ts";
+import type { Erasures } from "../topics/erasures.ts";
+
+export interface RewriteOptions {
+  readonly isRemoved: IsRemoved;
+  readonly erasures: Erasures;
+  readonly pause: Pause;
+}
+
+/**
+ * Writes a sealed segment without its removed and erased records into a second file. Index, term,
+ * offsets and time of every entry stay. Undefined if the segment is damaged, or changed meanwhile.
+ */
+export async function rewrite(
+  disk: Disk,
+  segment: Segment,
+  { isRemoved, erasures, pause }: RewriteOptions,
+): Promise<{ readonly file: Replacement; readonly checked: CheckedFile } | undefined> {
+  const { life } = segment;
+  const file = await Replacement.open(disk, segment, "rewrite");
+  try {
+    const writer = new EntryWriter(file, segment.start);
+    await file.writeFences(segment.start);
+    let result: ScanResult | undefined;
+    while (result?.isDone !== true) {
+      const position = result?.endPosition ?? 0;
+      result = await segment.reading(() =>
+        segment.scan({
+          position,
+          cursor: result?.cursor ?? segment.start,
+          bytesMax: limits.replacementStepBytes,
+          chunkBytes: limits.replacementStepBytes,
+          onEntry: (entry) => {
+            const left = withoutRemoved(entry, isRemoved);
+            writer.take(left, entryWithoutErased(left, erasures));
+            return undefined;
+          },
+        }),
+      );
+      const isLost = result.damage.some(({ fence }) => fence === undefined);
+      if (isLost || segment.life !== life) break;
+      await writer.flush();
+      await pause(result.endPosition - position);
+    }
+    await writer.end();
+    const checked =
+      result.isDone && segment.life === life ? await file.check(segment.end, pause) : undefined;
+    if (checked !== undefined) return { file, checked };
+  } catch (error) {
+    await file.drop();
+    throw error;
+  }
+  await file.drop();
+  return undefined;
+}
+
+/** Writes entries with fences between them, and packs runs of emptied ones. */
+class EntryWriter {
+  readonly #file: Replacement;
+  #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
+  #run: Entry[] = [];
+  #runBytes = 0;
+  #cursor: Cursor;
+  #fencedAt = 0;
+
+  constructor(file: Replacement, start: Cursor) {
+    this.#file = file;
+    this.#cursor = start;
+  }
+
+  /** Copies the entry. `changed` is written in its place. */
+  take(entry: Entry, changed?: Promise<Entry>): void {
+    const bytes = runBytes(entry);
+    if (changed !== undefined) {
+      this.#endRun();
+      const frame = changed.then(frameOf);
+      // `flush` reports its error.
+      frame.catch(() => undefined);
+      this.#frames.push(frame);
+    } else if (!isForRun(entry, this.#run.length > 0) || bytes > limits.emptiedRunBytesMax) {
+      this.#endRun();
+      this.#frames.push(frameOf(entry));
+    } else {
+      const isOther = this.#run[0]?.term !== entry.term;
+      if (isOther || this.#runBytes + bytes > limits.emptiedRunBytesWanted) this.#endRun();
+      this.#run.push(withPayload(entry, new Uint8Array(entry.payload)));
+      this.#runBytes += bytes;
+    }
+    this.#cursor = cursorAfter(entry);
+  }
+
+  /** Writes the entries that are complete. */
+  async flush(): Promise<void> {
+    await this.#writeFrames();
+    if (this.#file.writtenBytes - this.#fencedAt >= limits.replacementStepBytes) await this.end();
+  }
+
+  /** Writes everything, and a fence that confirms it. */
+  async end(): Promise<void> {
+    this.#endRun();
+    await this.#writeFrames();
+    await this.#file.writeFences(this.#cursor);
+    this.#fencedAt = this.#file.writtenBytes;
+  }
+
+  async #writeFrames(): Promise<void> {
+    const frames: Uint8Array[] = [];
+    for (const frame of this.#frames.splice(0)) {
+      frames.push(frame instanceof Promise ? await frame : frame);
+    }
+    if (frames.length > 0) await this.#file.write(concatBytes(frames));
+  }
+
+  #endRun(): void {
+    if (this.#run.length > 0) this.#frames.push(frameOf(packRun(this.#run)));
+    this.#run = [];
+    this.#runBytes = 0;
+  }
+}

@@ -1,0 +1,153 @@
+import type { Clock, Observer } from "#base";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/**
+ * The `appendedAt` of the next entry: the clock's time, but at least that of the previous entry,
+ * because records are searched by time. Exception: if the previous entry was stamped by a clock
+ * that was years ahead, the time decreases, so that later entries do not keep that wrong time.
+ *
+ * A clock with an impossible time does not prove that the previous entry is wrong.
+ */
+export function nextAppendedAt(clockMs: number, lastMs: number): number {
+  const isLastWrong = lastMs - clockMs > limits.clockErrorMsMin && clockMs >= limits.clockMsMin;
+  return isLastWrong ? clockMs : Math.max(clockMs, lastMs);
+}
+
+/** Times from `from` up to but not including `to`, in ms since 1970. */
+export interface TimeRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+type Timed = Pick<Segment, "end">;
+
+/**
+ * The minimum ages of a log's segments. Wall clocks can be changed, and leaders have different
+ * ones, so there are two measurements, and the larger age counts:
+ *
+ * - The monotonic clock, from the moment this process first saw the segment closed. It is always
+ *   correct, but restarts with the process.
+ * - The timestamps of the entries. They survive restarts, but count only while the wall clock is
+ *   trusted.
+ */
+export class SegmentAges {
+  readonly #clock: Clock;
+  readonly #jumps: ClockJumps;
+  /** The time between the last entry and the start, by the wall clock. */
+  readonly #idleMs: number;
+  readonly #closedMs = new WeakMap<Timed, number>();
+
+  constructor(
+    { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
+    lastAppendedAt: number,
+  ) {
+    this.#clock = clock;
+    this.#jumps = new ClockJumps(clock, observer);
+    this.#idleMs = clock.now() - lastAppendedAt;
+  }
+
+  /** The ages of all closed segments, oldest first. An age above `limitMs` is reliable. */
+  of(segments: readonly Timed[], nowMs: number, limitMs: number): number[] {
+    const times = segments.map(({ end }) => end.appendedAt);
+    const latestMs = times.reduce((a, b) => Math.max(a, b), 0);
+    const ages = this.#trusts(latestMs, limitMs) ? agesByTimes(times, nowMs) : [];
+    const monotonicMs = this.#clock.monotonic();
+    return segments.slice(0, -1).map((segment, at) => {
+      const closedMs = this.#closedMs.get(segment) ?? monotonicMs;
+      this.#closedMs.set(segment, closedMs);
+      return Math.max(ages[at] ?? 0, monotonicMs - closedMs);
+    });
+  }
+
+  /**
+   * Entries from this time on are older than `limitMs` if they were appended before `to`. None are
+   * while the wall clock is not trusted. `latestMs` is the timestamp of the last entry.
+   */
+  olderThan(latestMs: number, nowMs: number, limitMs: number): TimeRange {
+    const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin;
+    const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
+    const yearAgoMs = latestMs - limits.clockErrorMsMin;
+    // With a limit above half a year, records are kept for that long, so their times are plausible.
+    const keptFromMs = latestMs - limitMs - limits.clockErrorMsMin / 2;
+    const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, keptFromMs));
+    return { from, to: isKnown ? nowMs - limitMs : -Infinity };
+  }
+
+  #trusts(latestMs: number, limitMs: number): boolean {
+    const settledMs = this.#jumps.settledMs(latestMs);
+    const isSettled = settledMs >= Math.min(limitMs, limits.clockSettledMs);
+    // If the log was written until shortly before the start, the wall clock agrees with it.
+    return isSettled || (!this.#jumps.hasJumped && this.#idleMs <= limitMs);
+  }
+}
+
+/**
+ * The ages of segments by the timestamps of their last entries. The difference between two
+ * neighbours counts only if it is plausible. If a clock was corrected, from 1970 or from years
+ * ahead, segments before the correction count as no older than those after it.
+ */
+function agesByTimes(times: readonly number[], nowMs: number): number[] {
+  const ages: number[] = [];
+  let passedMs = 0;
+  let ageMs = 0;
+  let nextMs = nowMs;
+  for (const timeMs of [...times].reverse()) {
+    const differenceMs = nextMs - timeMs;
+    if (differenceMs > 0 && differenceMs <= limits.clockErrorMsMin) passedMs += differenceMs;
+    // A segment is at least as old as the next one.
+    ageMs = Math.max(ageMs, Math.min(passedMs, nowMs - timeMs));
+    ages.push(ageMs);
+    nextMs = timeMs;
+  }
+  return ages.reverse();
+}
+
+/** Compares the wall clock with the monotonic clock and with the log, and reports errors. */
+class ClockJumps {
+  readonly #clock: Clock;
+  readonly #observer: Observer;
+  /** The wall clock minus the monotonic clock. */
+  #differenceMs: number;
+  /** In monotonic time. */
+  #settledSinceMs: number;
+  #hasJumped = false;
+  #isBehind = false;
+
+  constructor(clock: Clock, observer: Observer) {
+    this.#clock = clock;
+    this.#observer = observer;
+    this.#settledSinceMs = clock.monotonic();
+    this.#differenceMs = clock.now() - this.#settledSinceMs;
+  }
+
+  get hasJumped(): boolean {
+    return this.#hasJumped;
+  }
+
+  /**
+   * The time since the last jump of the wall clock. `latestMs` is the latest timestamp in the log.
+   */
+  settledMs(latestMs: number): number {
+    const nowMs = this.#clock.now();
+    const monotonicMs = this.#clock.monotonic();
+    const jumpMs = Math.round(nowMs - monotonicMs - this.#differenceMs);
+    if (Math.abs(jumpMs) > limits.clockJumpMsMin) {
+      this.#hasJumped = true;
+      this.#settledSinceMs = monotonicMs;
+      this.#observer.log("warn", "clock.jumped", { by_ms: jumpMs });
+    }
+    // Updated at every call, so that many small corrections do not add up to a jump.
+    this.#differenceMs = nowMs - monotonicMs;
+    this.#compare(latestMs - nowMs);
+    return monotonicMs - this.#settledSinceMs;
+  }
+
+  #compare(behindMs: number): void {
+    const isBehind = behindMs > limits.clockBehindMsMin;
+    if (isBehind && !this.#isBehind) {
+      this.#observer.log("warn", "clock.behind-log", { behind_ms: behindMs });
+    }
+    this.#isBehind = isBehind;
+  }
+}

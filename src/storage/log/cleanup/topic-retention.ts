@@ -1,0 +1,258 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expiryOf, isDeletedWhenEmpty, retentionOf } from "#base";
+import type { Removal } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { Partition, Topic, TopicTable } from "../topics/topic-table.ts";
+import type { TimeRange } from "./segment-ages.ts";
+
+/** Segments whose state is read in one pass. The next pass continues. */
+const STATES_READ_MAX = 8;
+/** Removals in one entry. */
+export const REMOVALS_MAX = 10_000;
+
+/**
+ * Finds the old records of topics that can be removed, and the segments that still contain records
+ * of a topic. The state before each segment shows how far each partition was at that point.
+ */
+export class TopicRetention {
+  readonly #segments: SegmentList;
+  readonly #committed: CommittedTopics;
+  #front = 0;
+  /** A partition or a copy with records in the first segment that is needed. */
+  #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
+  #looks = 0;
+  /**
+   * The state in which no partition had too many bytes. Removals end at a segment, so the search would
+   * find nothing new before there is another segment, or another setting.
+   */
+  #withoutExcess = "";
+
+  constructor(segments: SegmentList, committed: CommittedTopics) {
+    this.#segments = segments;
+    this.#committed = committed;
+  }
+
+  /**
+   * The first index that topics need, as far as `findFront` has found out. Entries that are not
+   * committed yet may contain records of topics that the committed state does not show.
+   */
+  get front(): number {
+    const { table, index } = this.#committed;
+    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#front);
+  }
+
+  /**
+   * Call this after a truncation or a replacement of the log: new entries can be before the index
+   * that was found.
+   */
+  forgetFront(): void {
+    this.#front = 0;
+    this.#holder = undefined;
+  }
+
+  /** Looks for the first segment with a record of a topic, a few segments at a time. */
+  async findFront(): Promise<void> {
+    const { table } = this.#committed;
+    const holder = this.#holder;
+    const holds = holder && table.partition(holder.partition);
+    if (table.size === 0 || (holds && holds.ownLowestOffset === holder.ownLowestOffset)) return;
+    const all = this.#segments.all.filter(({ end }) => end.index > this.#front);
+    for (const [at, segment] of all.slice(0, STATES_READ_MAX).entries()) {
+      const next = all[at + 1];
+      if (next === undefined || !this.#isCommittedBefore(next)) return;
+      const before = await next.topicsBefore();
+      if (before === undefined) return;
+      const partition = await this.#firstWithRecords(before);
+      // The log may have been replaced meanwhile.
+      if (!this.#segments.all.includes(next)) return;
+      if (partition !== undefined) {
+        this.#holder = { partition, ownLowestOffset: partition.ownLowestOffset };
+        this.#front = Math.max(this.#front, segment.firstIndex);
+        return;
+      }
+      this.#front = next.firstIndex;
+    }
+  }
+
+  /** A partition or a copy that had records at that point which are neither removed nor compacted. */
+  async #firstWithRecords(before: TopicRows): Promise<Partition | undefined> {
+    const { table } = this.#committed;
+    for (let row = 0; row < before.count; row++) {
+      const looked = this.#look();
+      if (looked !== undefined) await looked;
+      const { nextOffset, ...id } = before.at(row);
+      const partition = table.partition(id);
+      if (partition !== undefined && nextOffset > partition.ownLowestOffset) return partition;
+    }
+    return undefined;
+  }
+
+  #isCommittedBefore({ firstIndex }: Segment): boolean {
+    return firstIndex <= this.#committed.index + 1;
+  }
+
+  /** Yields to the event loop from time to time, because there may be 100,000 topics. */
+  #look(): Promise<void> | undefined {
+    this.#looks = (this.#looks + 1) % limits.looksPerTurn;
+    return this.#looks === 0 ? nextTurn() : undefined;
+  }
+
+  /**
+   * The records of topics that are too old, or too many, by the settings of each topic: those in
+   * whole segments, and all records of a partition whose last one is too old. Retention never passes
+   * the stable offset.
+   */
+  async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
+    const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
+    const oldEnds = new Map<number, number>();
+    const oldEndOf = (retentionMs: number): number => {
+      const known = oldEnds.get(retentionMs);
+      if (known !== undefined) return known;
+      const end = agesMs(retentionMs).findLastIndex((ageMs) => ageMs > retentionMs) + 1;
+      oldEnds.set(retentionMs, end);
+      return end;
+    };
+    const oldTimes = new Map<number, TimeRange>();
+    const oldOf = (retentionMs: number): TimeRange => {
+      const known = oldTimes.get(retentionMs) ?? olderThan(retentionMs);
+      oldTimes.set(retentionMs, known);
+      return known;
+    };
+    const states = new Map<Segment, TopicRows | undefined>();
+    const removals: Removal[] = [];
+    const state = `${all.at(-1)?.firstIndex} ${this.#committed.table.settingsVersion}`;
+    const mayHaveExcess = state !== this.#withoutExcess;
+    let isComplete = true;
+    for (const topic of this.#committed.table.all) {
+      const looked = this.#look();
+      if (looked !== undefined) await looked;
+      const { retentionMs, retentionBytes } = retentionOf(topic.settings);
+      const expiry = expiryOf(topic.settings);
+      if (retentionMs < 0 && retentionBytes < 0 && expiry === undefined) continue;
+      const oldEnd = retentionMs < 0 ? 0 : Math.min(oldEndOf(retentionMs), all.length - 1);
+      const old = retentionMs < 0 ? undefined : oldOf(retentionMs);
+      for (const partition of topic.partitions) {
+        if (partition.lowestOffset === partition.nextOffset) continue;
+        const { lastAppendedAt } = partition;
+        const isOld =
+          isWithin(old, lastAppendedAt) ||
+          (expiry?.term === term &&
+            isWithin(oldOf(expiry.keptMs), Math.max(expiry.atMs, lastAppendedAt)));
+        if (isOld && partition.stableOffset === partition.nextOffset) {
+          removals.push(removalOfAll(partition));
+          if (removals.length === REMOVALS_MAX) return removals;
+          continue;
+        }
+        const isLimited = retentionBytes >= 0 && mayHaveExcess;
+        const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
+        const segment = all[Math.max(oldEnd, largeEnd)];
+        if (segment === undefined || segment === all[0]) continue;
+        if (!states.has(segment)) {
+          if (states.size === STATES_READ_MAX) {
+            isComplete = false;
+            continue;
+          }
+          states.set(segment, await segment.topicsBefore());
+        }
+        const row = states.get(segment)?.find(partition);
+        if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
+        // The row knows nothing about the batches of a copy. `BatchRetention` reads them.
+        if (row.nextOffset < partition.ownLowestOffset) continue;
+        // Readers could not get these records yet. The next pass looks again.
+        if (row.nextOffset > partition.stableOffset) {
+          isComplete = false;
+          continue;
+        }
+        // The search has read unverified rows.
+        const left = partition.appendedBytes - row.appendedBytes;
+        if (largeEnd > oldEnd && left < retentionBytes) continue;
+        const { topicId, partition: number } = partition;
+        const [offset, removedBytes] = [row.nextOffset, row.appendedBytes];
+        removals.push({ topicId, partition: number, offset, removedBytes });
+        if (removals.length === REMOVALS_MAX) return removals;
+      }
+    }
+    if (isComplete && removals.length === 0) this.#withoutExcess = state;
+    return removals;
+  }
+
+  /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
+  async removalBefore(partition: Partition, offset: number): Promise<Removal> {
+    const { topicId, partition: number } = partition;
+    const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
+    let { removedBytes } = stored;
+    for (const segment of this.#segments.all) {
+      const row = await segment.rowBefore(stored);
+      if (row === undefined) continue;
+      if (row.nextOffset > offset) break;
+      removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, stored.appendedBytes));
+    }
+    return { topicId, partition: number, offset, removedBytes };
+  }
+}
+
+/** What retention by time needs to know. */
+export interface TopicAges {
+  /** The term of the leader, for an `Expiry`. */
+  readonly term: number;
+  /** The ages of all closed segments, oldest first. */
+  readonly agesMs: (limitMs: number) => readonly number[];
+  /** The times of entries that are older than the limit. */
+  readonly olderThan: (limitMs: number) => TimeRange;
+}
+
+function isWithin(range: TimeRange | undefined, timeMs: number): boolean {
+  return range !== undefined && timeMs >= range.from && timeMs < range.to;
+}
+
+export function removalOfAll({
+  topicId,
+  partition,
+  nextOffset,
+  appendedBytes,
+}: Partition): Removal {
+  return { topicId, partition, offset: nextOffset, removedBytes: appendedBytes };
+}
+
+/** Topics to delete by their settings, because all their records are removed. At most `topicsEmptiedMax`. */
+export async function emptiedTopics({ all }: TopicTable): Promise<Topic[]> {
+  const emptied: Topic[] = [];
+  let looks = 0;
+  for (const topic of all) {
+    if (++looks % limits.looksPerTurn === 0) await nextTurn();
+    if (isEmptied(topic)) emptied.push(topic);
+    if (emptied.length === limits.topicsEmptiedMax) break;
+  }
+  return emptied;
+}
+
+/** Whether a topic had records that are all removed, and its settings then delete it. */
+export function isEmptied(topic: Topic): boolean {
+  return (
+    (isDeletedWhenEmpty(topic.settings) || expiryOf(topic.settings) !== undefined) &&
+    topic.partitions.every((each) => each.lowestOffset === each.nextOffset) &&
+    topic.partitions.some((each) => each.nextOffset > 0)
+  );
+}
+
+/** The last segment from which on a partition has at least `bytes`; 0 if there is none. */
+async function lastWithBytesAfter(
+  all: readonly Segment[],
+  partition: Partition,
+  bytes: number,
+): Promise<number> {
+  if (partition.ownBytes <= bytes) return 0;
+  let low = 0;
+  let high = all.length - 1;
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1;
+    const row = await (all[middle] as Segment).rowBefore(partition);
+    if (partition.appendedBytes - (row?.appendedBytes ?? 0) >= bytes) low = middle;
+    else high = middle - 1;
+  }
+  return low;
+}

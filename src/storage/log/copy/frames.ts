@@ -1,0 +1,184 @@
+/** Entries as consecutive frames without fences, for copies of a log outside its directory. */
+import { concatBytes, ENTRY_TYPE, equalBytes } from "#base";
+import type { Entry, ProglogError } from "#base";
+import { isForRun, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  frameBytes,
+  frameIsIntact,
+  readFrame,
+  supportedEntry,
+  writeEntry,
+  writeEntryHeader,
+} from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { continues, cursorAfter } from "../segment/scan.ts";
+import type { Cursor } from "../segment/scan.ts";
+
+/** Whole frames with at least one entry. */
+export interface Frames {
+  readonly bytes: Uint8Array;
+  readonly entries: readonly Entry[];
+  /** The position of each entry's frame in `bytes`. The emptied entries of a run share one. */
+  readonly positions: readonly number[];
+}
+
+/** Encodes consecutive entries. Emptied ones are stored in runs, as in a rewritten segment. */
+export function encodeFrames(entries: readonly Entry[]): Frames {
+  const frames: Entry[] = [];
+  const positions: number[] = [];
+  let sizeBytes = 0;
+  for (let at = 0; at < entries.length;) {
+    const runEnd = endOfRun(entries, at);
+    const frame = runEnd > at ? packRun(entries.slice(at, runEnd)) : (entries[at] as Entry);
+    for (const end = Math.max(runEnd, at + 1); at < end; at++) positions.push(sizeBytes);
+    frames.push(frame);
+    sizeBytes += frameBytes(frame.payload.length);
+  }
+  const bytes = Buffer.allocUnsafeSlow(sizeBytes);
+  let end = 0;
+  for (const frame of frames) end = writeEntry(bytes, end, frame);
+  return { bytes, entries, positions };
+}
+
+/** The bytes of `encodeFrames`, in which a large entry that was read from a frame is not copied. */
+export function framesInSteps(entries: readonly Entry[]): Frames[] {
+  const steps: Frames[] = [];
+  let from = 0;
+  for (const [at, entry] of entries.entries()) {
+    const bytes = frameAround(entry);
+    if (bytes === undefined) continue;
+    if (from < at) steps.push(encodeFrames(entries.slice(from, at)));
+    steps.push({ bytes, entries: [entry], positions: [0] });
+    from = at + 1;
+  }
+  if (from < entries.length) steps.push(encodeFrames(entries.slice(from)));
+  return steps;
+}
+
+/** The frame of a large entry, if its header is in the memory before its payload. */
+function frameAround(entry: Entry): Uint8Array | undefined {
+  const { buffer, byteOffset, length } = entry.payload;
+  if (length < limits.reusedFrameBytesMin || byteOffset < ENTRY_HEADER_BYTES) return undefined;
+  if (isForRun(entry, true)) return undefined;
+  const header = new Uint8Array(ENTRY_HEADER_BYTES);
+  writeEntryHeader(header, 0, entry);
+  const frame = new Uint8Array(buffer, byteOffset - ENTRY_HEADER_BYTES, frameBytes(length));
+  return equalBytes(frame.subarray(0, ENTRY_HEADER_BYTES), header) ? frame : undefined;
+}
+
+/** The end of the run that begins at `from`; `from` if that entry is stored on its own. */
+function endOfRun(entries: readonly Entry[], from: number): number {
+  const { term } = entries[from] as Entry;
+  let bytes = 0;
+  let end = from;
+  for (let entry = entries[end]; entry?.term === term; entry = entries[++end]) {
+    bytes += runBytes(entry);
+    if (bytes > limits.emptiedRunBytesWanted || !isForRun(entry, end > from)) break;
+  }
+  return end;
+}
+
+const LENGTH_BYTES = 4;
+
+/**
+ * Decodes frames that arrive in chunks of any size. Unlike a scan of a segment, it skips nothing:
+ * each frame must be intact and continue the one before.
+ */
+export class FrameReader {
+  readonly #damaged: (why: string) => ProglogError;
+  #cursor: Cursor | undefined;
+  /** The beginning of a frame that the last chunks did not complete. */
+  #pieces: Uint8Array[] = [];
+  #piecesBytes = 0;
+  #wantedBytes = LENGTH_BYTES;
+
+  /** Without `start`, any entry may be the first. `damaged` creates the error for an invalid frame. */
+  constructor(start: Cursor | undefined, damaged: (why: string) => ProglogError) {
+    this.#cursor = start;
+    this.#damaged = damaged;
+  }
+
+  /** The position after the last entry. Throws if the last frame is incomplete. */
+  end(): Cursor | undefined {
+    if (this.#piecesBytes > 0) throw this.#invalid("is incomplete");
+    return this.#cursor;
+  }
+
+  /** The frames that the chunk completes, in steps of about `copyStepBytes`. They are views of it. */
+  *take(chunk: Uint8Array): Generator<Frames, void, undefined> {
+    let rest = chunk;
+    while (rest.length > 0) {
+      if (this.#piecesBytes === 0 && this.#wholeBytesAt(rest, 0) > 0) {
+        const frames = this.#decode(rest);
+        rest = rest.subarray(frames.bytes.length);
+        yield frames;
+        continue;
+      }
+      const piece = rest.subarray(0, this.#wantedBytes - this.#piecesBytes);
+      rest = rest.subarray(piece.length);
+      const frame = this.#collect(piece);
+      if (frame !== undefined) yield this.#decode(frame);
+    }
+  }
+
+  /** Returns the frame if this piece completes it. */
+  #collect(piece: Uint8Array): Uint8Array | undefined {
+    this.#pieces.push(piece);
+    this.#piecesBytes += piece.length;
+    if (this.#piecesBytes < this.#wantedBytes) return undefined;
+    const bytes = concatBytes(this.#pieces);
+    if (this.#wantedBytes === LENGTH_BYTES) {
+      this.#wantedBytes = this.#claimedBytesAt(bytes, 0);
+      return undefined;
+    }
+    this.#pieces = [];
+    this.#piecesBytes = 0;
+    this.#wantedBytes = LENGTH_BYTES;
+    return bytes;
+  }
+
+  /** The size of the frame at `at`; 0 if the bytes end before it does. */
+  #wholeBytesAt(bytes: Uint8Array, at: number): number {
+    if (at + LENGTH_BYTES > bytes.length) return 0;
+    const total = this.#claimedBytesAt(bytes, at);
+    return at + total <= bytes.length ? total : 0;
+  }
+
+  #claimedBytesAt(bytes: Uint8Array, at: number): number {
+    const total = claimedFrameBytes(bytes, at);
+    if (total === BAD_FRAME) throw this.#invalid("has an impossible length");
+    return total;
+  }
+
+  #decode(bytes: Uint8Array): Frames {
+    const entries: Entry[] = [];
+    const positions: number[] = [];
+    let decodedBytes = 0;
+    let at = 0;
+    while (decodedBytes < limits.copyStepBytes) {
+      const total = this.#wholeBytesAt(bytes, at);
+      if (total === 0) break;
+      if (!frameIsIntact(bytes, at, total)) throw this.#invalid("has a wrong checksum");
+      const frame = readFrame(bytes, at, total);
+      if (this.#cursor !== undefined && !continues(frame, this.#cursor))
+        throw this.#invalid("does not continue the entries before it");
+      const isRun = frame.type === ENTRY_TYPE.emptied;
+      for (const entry of isRun ? unpackRun(frame) : [supportedEntry(frame, bytes, at)]) {
+        entries.push(entry);
+        positions.push(at);
+        decodedBytes += frameBytes(entry.payload.length);
+      }
+      this.#cursor = cursorAfter(entries[entries.length - 1] as Entry);
+      at += total;
+    }
+    return { bytes: bytes.subarray(0, at), entries, positions };
+  }
+
+  #invalid(why: string): ProglogError {
+    const index = this.#cursor?.index;
+    return this.#damaged(`${index === undefined ? "an entry" : `entry ${index}`} ${why}`);
+  }
+}

@@ -1,0 +1,512 @@
+import { rmdir } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { assert, hasCode, ProglogError, systemRandom } from "#base";
+import type { Observer, Random } from "#base";
+import { retryingDisk, SpareDescriptors } from "../disk/descriptor-retry.ts";
+import { directoryError } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
+import { overlayDisk } from "../disk/overlay-disk.ts";
+import { ownersDisk, realDisk } from "../disk/real-disk.ts";
+import {
+  decodeMeta,
+  encodeMeta,
+  INCOMPLETE_RESTORE,
+  newClusterId,
+  newMeta,
+  unsupported,
+} from "../format/meta-file.ts";
+import type { Meta } from "../format/meta-file.ts";
+import { spareSpaceDisk } from "../free-space.ts";
+import * as limits from "../limits.ts";
+import { unlinkIfThere } from "../segment/segment-files.ts";
+import { logDirectories, refuseSharedDirectory } from "./directory-owner.ts";
+import { lockDirectory, refuseLocked } from "./lock.ts";
+import type { DirectoryLock } from "./lock.ts";
+
+const META_FILE = "meta.json";
+/** The name of `meta.json` until the first start has created the log. */
+const UNFINISHED_META_FILE = "meta.json.tmp";
+/** Suffix of a new version of a small file, before it is renamed over the old one. */
+const NEXT = ".next";
+/** A file that is deleted to free space on a full disk (`spareSpaceDisk`). */
+const SPARE_FILE = "spare-space";
+/** Exists from a restore until the first start of a server, which chooses the names. */
+const UNNAMED_FILE = "restored";
+/** Files that an empty directory may have. */
+const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
+const LOGS = "logs";
+const DEFAULT_LOG = "default";
+const LOG_NAME = /^[a-z0-9][a-z0-9._-]{0,127}$/;
+/** The names of a log's files. */
+const LOG_FILE = /^(\d{20}\.(log|index|time|side)|raft\.state)$/;
+
+export interface DataDirectoryOptions {
+  /** The configured cluster name. A directory of another cluster is refused. Default: any. */
+  readonly clusterName?: string | undefined;
+  /**
+   * The configured name of this replica. The directory of another replica is refused. Default: any.
+   */
+  readonly name?: string | undefined;
+  /** The name for a new directory if `name` is not set. */
+  readonly nameIfNew?: string | undefined;
+  /** Whether a new directory belongs to no cluster until `joinCluster`. */
+  readonly waitsIfNew?: boolean | undefined;
+  /**
+   * Whether a restore creates the log. The directory must be empty, or have an incomplete restore,
+   * which is deleted. Until `finishFirstStart`, no version opens it for another purpose.
+   */
+  readonly restores?: boolean | undefined;
+  readonly random?: Random | undefined;
+  /** Default: the disk of this machine. Other disks are not locked. */
+  readonly disk?: Disk | undefined;
+  /** Keeps all changes in memory (`overlayDisk`). */
+  readonly readOnly?: boolean | undefined;
+  /**
+   * Whether a command opens the directory while the server is stopped. The directory may then
+   * belong to any user, because such commands are often run as root; new files get the owner of the
+   * directory.
+   */
+  readonly offline?: boolean | undefined;
+  /** Receives a warning when the log waits for file descriptors or memory. */
+  readonly observer?: Observer | undefined;
+}
+
+type Names = Pick<Meta, "name" | "clusterName" | "replicaId">;
+
+/** The data directory of a replica, in use by this process. */
+export interface DataDirectory extends AsyncDisposable {
+  /** The absolute path. */
+  readonly path: string;
+  readonly meta: Meta;
+  /** Whether no start has created a log here yet. If false, a missing log is a data loss. */
+  readonly fresh: boolean;
+  /** The disk for the logs. */
+  readonly disk: Disk;
+  /** False for a reader without write permission: a server may start while it reads. */
+  readonly isLocked: boolean;
+  /** The directory of a log. That of the log "default" exists. */
+  logDirectory(name: string): string;
+  /** Reads a small file next to `meta.json`; undefined if it does not exist. */
+  readSmallFile(name: string): Promise<Uint8Array | undefined>;
+  /** Replaces the file durably and atomically. */
+  replaceSmallFile(name: string, bytes: Uint8Array): Promise<void>;
+  /** Stores the cluster of this directory, which must not belong to one yet. */
+  joinCluster(clusterId: string): Promise<void>;
+  /**
+   * Assigns a new cluster id to the directory and returns it. From then on, the servers of the old
+   * cluster and this one reject each other.
+   */
+  leaveCluster(): Promise<string>;
+  /** Gives a restored directory its final names, with the replica id that they have in the log. */
+  name(names: Names): Promise<void>;
+  /** Call this once the log is durable. After that, a missing log is a data loss. */
+  finishFirstStart(): Promise<void>;
+  /** Deletes the files that an incomplete restore has written. */
+  emptyLogs(): Promise<void>;
+  /** Deletes all logs and the identity, then closes. */
+  remove(): Promise<void>;
+  /** Releases the lock. */
+  close(): Promise<void>;
+}
+
+/**
+ * Opens a data directory or creates it, with an identity and `logs/default`. Both are durable when
+ * this resolves. The identity has a temporary name until `finishFirstStart`; so an empty
+ * `logs/default` next to `meta.json` shows that a log was lost.
+ *
+ * - `LOCKED`: another process uses the directory.
+ * - `UNSUPPORTED_FORMAT`: it is not a data directory, or has another version.
+ * - `CONFIGURATION`: it belongs to another server or cluster, permissions are missing, other users
+ *   have access (`refuseSharedDirectory`), or it contains symbolic links.
+ * - `STORAGE_FAILED`: the disk has failed.
+ */
+export async function openDataDirectory(
+  path: string,
+  options: DataDirectoryOptions = {},
+): Promise<DataDirectory> {
+  const { readOnly = false, offline = false } = options;
+  const isReal = options.disk === undefined || options.disk === realDisk;
+  const directory = isReal ? resolve(path) : path;
+  const spares = isReal ? new SpareDescriptors() : undefined;
+  const disk = diskFor(directory, options, spares);
+  try {
+    await makeDurably(disk, directory);
+    const inside = isReal ? await logDirectories(join(directory, LOGS)) : [];
+    if (isReal && !readOnly && !offline) {
+      for (const each of [directory, ...inside]) await refuseSharedDirectory(each);
+    }
+    const lock = isReal ? await take(directory, readOnly) : undefined;
+    try {
+      const identity = await (options.restores === true
+        ? beginRestore(disk, directory, options)
+        : identify(disk, directory, options));
+      await disk.makeDirectory(join(directory, LOGS, DEFAULT_LOG));
+      // Also if everything exists: a process that was killed may have created it without an fsync.
+      await disk.syncDirectory(join(directory, LOGS));
+      await disk.syncDirectory(directory);
+      return new HeldDirectory(disk, directory, identity, lock, spares);
+    } catch (error) {
+      await lock?.release();
+      throw error;
+    }
+  } catch (error) {
+    spares?.[Symbol.dispose]();
+    throw directoryError(directory, error);
+  }
+}
+
+/**
+ * - `none`: no server has begun a log here, and no restore.
+ * - `incomplete`: a restore has begun, and has not ended.
+ * - `unnamed`: a restore has ended, and no server has started since.
+ * - `used`: everything else, also a directory that cannot be read. Opening it reports the error.
+ */
+export async function directoryState(
+  directory: string,
+  disk: Disk = realDisk,
+): Promise<"none" | "incomplete" | "unnamed" | "used"> {
+  try {
+    const names = await disk.list(directory);
+    if (!names.includes(META_FILE)) return names.includes(UNFINISHED_META_FILE) ? "used" : "none";
+    if (await hasIncompleteRestore(disk, directory)) return "incomplete";
+    return names.includes(UNNAMED_FILE) ? "unnamed" : "used";
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "ENOENT" ? "none" : "used";
+  }
+}
+
+/** Spare descriptors are used only for the disk of this machine. */
+function diskFor(
+  directory: string,
+  { disk, readOnly = false, offline = false, observer }: DataDirectoryOptions,
+  spares: SpareDescriptors | undefined,
+): Disk {
+  if (spares === undefined) {
+    assert(disk !== undefined, "without a given disk, the real one is used");
+    return readOnly ? overlayDisk(disk) : disk;
+  }
+  const freeSpare = (): boolean => spares.free();
+  const below = retryingDisk(offline ? ownersDisk : realDisk, { freeSpare, observer });
+  return readOnly ? overlayDisk(below) : spareSpaceDisk(below, join(directory, SPARE_FILE));
+}
+
+/** Errors of a directory in which this process cannot create files, and therefore no lock. */
+const CANNOT_WRITE: readonly unknown[] = ["EROFS", "EACCES", "ENOSPC", "EDQUOT"];
+
+/**
+ * Readers without write permission work without a lock, but never on a directory that a server
+ * uses.
+ */
+async function take(directory: string, readOnly: boolean): Promise<DirectoryLock | undefined> {
+  try {
+    return await lockDirectory(directory);
+  } catch (error) {
+    const { details } = ProglogError.from(error);
+    if (!readOnly || !CANNOT_WRITE.includes(details["errno"])) throw error;
+  }
+  await refuseLocked(directory);
+  return undefined;
+}
+
+/**
+ * Creates a directory with its parents. Each name is durable before anything is created below it.
+ */
+async function makeDurably(disk: Disk, directory: string): Promise<void> {
+  const missing: string[] = [];
+  let there = directory;
+  while (!(await isThere(disk, there, there === directory))) {
+    missing.unshift(there);
+    there = dirname(there);
+  }
+  await disk.syncDirectory(dirname(there)).catch((error: unknown) => {
+    // The parent of a given directory may not be readable.
+    const { code } = error as NodeJS.ErrnoException;
+    if (code !== "EACCES" && code !== "EPERM" && code !== "EROFS") throw error;
+  });
+  for (const made of missing) {
+    await disk.makeDirectory(made);
+    await disk.syncDirectory(dirname(made));
+  }
+}
+
+async function isThere(disk: Disk, directory: string, mustBeReadable: boolean): Promise<boolean> {
+  try {
+    await disk.list(directory);
+    return true;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "ENOENT") return false;
+    if (code === "EACCES" && !mustBeReadable) return true;
+    throw error;
+  }
+}
+
+type Identity = Pick<DataDirectory, "meta" | "fresh">;
+
+async function identify(
+  disk: Disk,
+  directory: string,
+  options: DataDirectoryOptions,
+): Promise<Identity> {
+  const path = join(directory, META_FILE);
+  const names = await disk.list(directory);
+  if (names.includes(META_FILE)) {
+    const bytes = await readSmall(disk, path);
+    if (isIncompleteRestore(bytes)) {
+      const text = `the restore into ${directory} has not ended: run it again, or empty the directory`;
+      throw new ProglogError("CONFIGURATION", text, { details: { directory } });
+    }
+    const meta = decodeMeta(bytes, path);
+    refuseOther(directory, meta, options);
+    return { meta, fresh: false };
+  }
+  if (names.includes(UNFINISHED_META_FILE)) {
+    const meta = await unfinishedMeta(disk, join(directory, UNFINISHED_META_FILE));
+    if (meta !== undefined) {
+      refuseOther(directory, meta, options);
+      return { meta, fresh: true };
+    }
+  }
+  if (names.includes(LOGS)) await refuseLogs(disk, directory);
+  return createIdentity(disk, directory, options);
+}
+
+async function createIdentity(
+  disk: Disk,
+  directory: string,
+  options: DataDirectoryOptions,
+): Promise<Identity> {
+  const { clusterName = "proglog", nameIfNew = "local", random = systemRandom } = options;
+  const clusterId = options.waitsIfNew === true ? "" : newClusterId(random);
+  const meta = newMeta({ clusterName, clusterId, name: options.name ?? nameIfNew }, random);
+  const unfinished = join(directory, UNFINISHED_META_FILE);
+  await writeDurably(disk, unfinished, encodeMeta(meta), "replace");
+  return { meta, fresh: true };
+}
+
+/**
+ * Every version starts from a directory without `meta.json`, also if it has `meta.json.tmp` and a
+ * part of a log. So an invalid `meta.json` comes first, and `finishFirstStart` replaces it.
+ */
+async function beginRestore(
+  disk: Disk,
+  directory: string,
+  options: DataDirectoryOptions,
+): Promise<Identity> {
+  const names = (await disk.list(directory)).filter((name) => !IGNORED_FILE.test(name));
+  if (names.length === 0) {
+    const path = join(directory, META_FILE);
+    await writeDurably(disk, `${path}${NEXT}`, Buffer.from(INCOMPLETE_RESTORE), "replace");
+    await disk.rename(`${path}${NEXT}`, path);
+  } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
+    const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
+    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory. Use another one, or move these files aside`;
+    throw new ProglogError("CONFIGURATION", text, { details: { directory } });
+  }
+  await disk.syncDirectory(directory);
+  if (names.includes(LOGS)) await emptyLogs(disk, directory);
+  await writeDurably(disk, join(directory, UNNAMED_FILE), new Uint8Array(), "replace");
+  return createIdentity(disk, directory, options);
+}
+
+async function hasIncompleteRestore(disk: Disk, directory: string): Promise<boolean> {
+  return isIncompleteRestore(await readSmall(disk, join(directory, META_FILE)));
+}
+
+function isIncompleteRestore(meta: Uint8Array): boolean {
+  return Buffer.from(INCOMPLETE_RESTORE).equals(meta);
+}
+
+/** Deletes the files of all logs, and returns their directories. */
+async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
+  const logs = join(dataDirectory, LOGS);
+  const directories = (await disk.list(logs)).map((name) => join(logs, name));
+  for (const directory of directories) {
+    for (const name of await disk.list(directory)) await disk.unlink(join(directory, name));
+    await disk.syncDirectory(directory);
+  }
+  return directories;
+}
+
+/**
+ * Returns undefined if writing the file was interrupted; nothing was created under that identity
+ * then. A complete file is written again, because a killed process may have left it only in the
+ * page cache.
+ */
+async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefined> {
+  const bytes = await readSmall(disk, path);
+  try {
+    const meta = decodeMeta(bytes, path);
+    await writeDurably(disk, path, bytes, "write");
+    return meta;
+  } catch (error) {
+    if (hasCode(error, "UNSUPPORTED_FORMAT")) return undefined;
+    throw error;
+  }
+}
+
+async function readSmall(disk: Disk, path: string): Promise<Uint8Array> {
+  const file = await disk.open(path, "read");
+  try {
+    const size = await file.size();
+    if (size > limits.metaBytesMax) throw unsupported(path, `it has ${size} bytes`);
+    const bytes = new Uint8Array(size);
+    return bytes.subarray(0, await file.read(bytes, 0));
+  } finally {
+    await file.close();
+  }
+}
+
+/** Writes and fsyncs a file. The caller fsyncs the directory to make its name durable. */
+async function writeDurably(
+  disk: Disk,
+  path: string,
+  bytes: Uint8Array,
+  mode: "write" | "replace",
+): Promise<void> {
+  const file = await disk.open(path, mode);
+  try {
+    await file.write(bytes, 0);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * Rejects a log without `meta.json`: with a new identity, its records would belong to another
+ * replica.
+ */
+async function refuseLogs(disk: Disk, directory: string): Promise<void> {
+  for (const log of await disk.list(join(directory, LOGS))) {
+    const files = await disk.list(join(directory, LOGS, log)).catch(() => []);
+    if (files.some((name) => LOG_FILE.test(name))) {
+      throw unsupported(directory, `it holds the log "${log}", but no ${META_FILE}`);
+    }
+  }
+}
+
+function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOptions): void {
+  for (const [field, word] of [
+    ["clusterName", "cluster name"],
+    ["name", "node name"],
+  ] as const) {
+    const wanted = configured[field];
+    if (wanted === undefined || wanted === meta[field]) continue;
+    throw new ProglogError(
+      "CONFIGURATION",
+      `the data directory ${directory} belongs to "${meta.name}" of the cluster ` +
+        `"${meta.clusterName}", but the configured ${word} is "${wanted}"`,
+      { details: { directory, name: meta.name, clusterName: meta.clusterName } },
+    );
+  }
+}
+
+class HeldDirectory implements DataDirectory {
+  readonly path: string;
+  readonly disk: Disk;
+  meta: Meta;
+  fresh: boolean;
+  readonly #lock: DirectoryLock | undefined;
+  readonly #spares: SpareDescriptors | undefined;
+
+  constructor(
+    disk: Disk,
+    path: string,
+    found: Identity,
+    lock: DirectoryLock | undefined,
+    spares: SpareDescriptors | undefined,
+  ) {
+    this.disk = disk;
+    this.path = path;
+    this.meta = found.meta;
+    this.fresh = found.fresh;
+    this.#lock = lock;
+    this.#spares = spares;
+  }
+
+  get isLocked(): boolean {
+    return this.#lock !== undefined;
+  }
+
+  async readSmallFile(name: string): Promise<Uint8Array | undefined> {
+    if (!(await this.disk.list(this.path)).includes(name)) return undefined;
+    return readSmall(this.disk, join(this.path, name));
+  }
+
+  async replaceSmallFile(name: string, bytes: Uint8Array): Promise<void> {
+    await writeDurably(this.disk, join(this.path, `${name}${NEXT}`), bytes, "replace");
+    await this.#rename(`${name}${NEXT}`, name);
+  }
+
+  async joinCluster(clusterId: string): Promise<void> {
+    assert(this.meta.clusterId === "" && !this.fresh, "the directory belongs to no cluster yet");
+    await this.#setMeta({ clusterId });
+  }
+
+  async leaveCluster(): Promise<string> {
+    assert(this.meta.clusterId !== "" && !this.fresh, "the directory belongs to a cluster");
+    const clusterId = newClusterId(systemRandom);
+    await this.#setMeta({ clusterId });
+    return clusterId;
+  }
+
+  async name({ name, clusterName, replicaId }: Names): Promise<void> {
+    await this.#setMeta({ name, clusterName, replicaId });
+    await unlinkIfThere(this.disk, join(this.path, UNNAMED_FILE));
+    await this.disk.syncDirectory(this.path);
+  }
+
+  async #setMeta(changed: Partial<Meta>): Promise<void> {
+    const meta = { ...this.meta, ...changed };
+    await this.replaceSmallFile(META_FILE, encodeMeta(meta));
+    this.meta = meta;
+  }
+
+  async finishFirstStart(): Promise<void> {
+    if (!this.fresh) return;
+    await this.#rename(UNFINISHED_META_FILE, META_FILE);
+    this.fresh = false;
+  }
+
+  async #rename(from: string, to: string): Promise<void> {
+    await this.disk.rename(join(this.path, from), join(this.path, to));
+    await this.disk.syncDirectory(this.path);
+  }
+
+  logDirectory(name: string): string {
+    assert(LOG_NAME.test(name), `"${name}" is a valid log name`);
+    return join(this.path, LOGS, name);
+  }
+
+  async emptyLogs(): Promise<void> {
+    assert(this.fresh, "the log is not complete");
+    await emptyLogs(this.disk, this.path);
+  }
+
+  async remove(): Promise<void> {
+    // If the removal is interrupted, the rest must not look like a lost log.
+    if (!this.fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
+    this.fresh = true;
+    const logs = join(this.path, LOGS);
+    const directories = await emptyLogs(this.disk, this.path);
+    // Removed last, because a log without its identity is refused.
+    await this.disk.unlink(join(this.path, UNFINISHED_META_FILE));
+    if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));
+    await this.disk.syncDirectory(this.path);
+    await this.close();
+    // Only the real disk has a lock.
+    if (this.#lock === undefined) return;
+    for (const empty of [...directories, logs, this.path])
+      await rmdir(empty).catch(() => undefined);
+  }
+
+  async close(): Promise<void> {
+    this.#spares?.[Symbol.dispose]();
+    await this.#lock?.release();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}

@@ -1,0 +1,345 @@
+import { randomBytes } from "node:crypto";
+import { readdir, stat } from "node:fs/promises";
+import { createConnection, createServer } from "node:net";
+import type { Server, Socket } from "node:net";
+import { hostname } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import { assert, ProglogError } from "#base";
+import { directoryError } from "../disk/disk-errors.ts";
+import * as limits from "../limits.ts";
+import { openSocketDirectory } from "./socket-directory.ts";
+import type { SocketDirectory } from "./socket-directory.ts";
+
+/**
+ * A lock that allows one process per data directory, without a native addon and without `flock`.
+ *
+ * A claim is a Unix socket in the directory. The kernel closes it when the process ends, even after
+ * `kill -9`, so a claim is alive exactly as long as its process. Every process that can open the
+ * directory can connect to the claim, even from another network namespace. Each claim has a unique
+ * name (`LOCK.<pid>.<random>.sock`) and is created before the process looks for others, for two
+ * reasons:
+ *
+ * - If two processes start at the same time, at least one sees the other.
+ * - A dead claim can be removed safely. With one common name, a new process could replace the dead
+ *   socket between the failed connection and the removal.
+ *
+ * If two candidates see each other, the name that sorts first wins.
+ *
+ * If the file system does not support sockets, the lock is an abstract socket on Linux, which is
+ * visible only in the same network namespace, or a named pipe on Windows. A directory that is
+ * shared by several hosts is not protected.
+ */
+export interface DirectoryLock extends AsyncDisposable {
+  release(): Promise<void>;
+}
+
+/** The process behind another claim, according to its answer. */
+interface Rival {
+  readonly name: string;
+  readonly pid: number | undefined;
+  readonly host: string | undefined;
+  /**
+   * - `holds`: the process has the lock, or did not answer in time.
+   * - `asks`: it is also a candidate.
+   * - `hung up`: it closed the connection without an answer, because it is giving up or has too
+   *   many connections.
+   */
+  readonly state: "holds" | "asks" | "hung up";
+}
+
+const CLAIM_FILE = /^LOCK\.(\d+)\.[0-9a-f]{16}\.sock$/;
+/** For a pid of ten digits. */
+const CLAIM_NAME_BYTES_MAX = 37;
+/** The errors of `bind` on file systems without sockets. */
+const NO_SOCKETS: readonly unknown[] = ["EOPNOTSUPP", "ENOTSUP", "EPERM", "ENOSYS"];
+
+/**
+ * Locks an existing directory. Throws `LOCKED` with the holder's pid in the message and in
+ * `details`, or `CONFIGURATION` if the directory cannot be used.
+ */
+export async function lockDirectory(directory: string): Promise<DirectoryLock> {
+  try {
+    if (process.platform === "win32") return await lockByName(directory);
+    return await lockBySocketFile(directory);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (process.platform !== "linux" || !NO_SOCKETS.includes(code)) {
+      throw directoryError(directory, error);
+    }
+  }
+  return lockByName(directory);
+}
+
+async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
+  const place = await openPlace(directory);
+  try {
+    const claim = await Claim.make((name) => place.socketPath(name));
+    try {
+      await settle(claim, place);
+    } catch (error) {
+      await claim.withdraw();
+      throw error;
+    }
+    claim.holds = true;
+    await place.releaseLink();
+    return lockOf(claim, async () => {
+      // Closing the socket has removed its file, unless it was bound through a link.
+      await place.remove(claim.name);
+      await place.close();
+    });
+  } catch (error) {
+    await place.close();
+    throw error;
+  }
+}
+
+/**
+ * For readers without write permission, which cannot create a claim. Rejects with `LOCKED` if
+ * another process has or requests the lock. A process that starts later is not prevented from
+ * taking it.
+ */
+export async function refuseLocked(directory: string): Promise<void> {
+  try {
+    const place = await openPlace(directory);
+    try {
+      const claims = await claimsIn(place);
+      const others = await Promise.all(claims.map((name) => ask(place, name)));
+      const other = others.find((rival) => rival !== undefined) ?? (await holderByName(directory));
+      if (other !== undefined) throw locked(directory, other);
+    } finally {
+      await place.close();
+    }
+  } catch (error) {
+    throw directoryError(directory, error);
+  }
+}
+
+async function claimsIn(place: Place): Promise<string[]> {
+  const names = await readdir(place.path);
+  return names.filter((name) => CLAIM_FILE.test(name) && !place.links.has(name));
+}
+
+/** Returns when this claim is the only one. */
+async function settle(claim: Claim, place: Place): Promise<void> {
+  for (let round = 1; ; round++) {
+    const names = await claimsIn(place);
+    const others = names.filter((name) => name !== claim.name);
+    const asked = await Promise.all(others.map((name) => ask(place, name)));
+    const rivals = asked.filter((rival) => rival !== undefined);
+    const stronger = rivals.find(
+      ({ name, state }) => state === "holds" || (state === "asks" && name < claim.name),
+    );
+    if (stronger !== undefined) throw locked(place.directory, stronger);
+    if (rivals.length === 0 && names.includes(claim.name)) return;
+    // Another candidate has removed this claim, because it was not listening yet.
+    if (!names.includes(claim.name)) throw locked(place.directory, rivals[0]);
+    if (round === limits.lockRoundsMax) throw locked(place.directory, rivals[0]);
+    await delay(limits.lockRoundMs);
+  }
+}
+
+/**
+ * Asks the process behind a claim for its state. If the process has ended, removes the claim and
+ * returns undefined.
+ */
+async function ask(place: Place, name: string): Promise<Rival | undefined> {
+  try {
+    return rivalFrom(name, await answerOf(place.socketPath(name)));
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "ENOENT") return undefined;
+    if (code !== "ECONNREFUSED") return rivalFrom(name, NO_ANSWER);
+    await place.remove(name);
+    return undefined;
+  }
+}
+
+/** The pid is taken from the answer, or from the name of the claim. */
+function rivalFrom(name: string, answer: Answer): Rival {
+  const fields = /^proglog (\d+) (holds|asks) (.*)\n$/.exec(answer.text);
+  const pid = Number(fields?.[1] ?? CLAIM_FILE.exec(name)?.[1] ?? NaN);
+  const said = fields?.[2] === "asks" ? "asks" : "holds";
+  return {
+    name,
+    pid: Number.isNaN(pid) ? undefined : pid,
+    host: fields?.[3],
+    state: fields === null && answer.inTime ? "hung up" : said,
+  };
+}
+
+interface Answer {
+  readonly text: string;
+  /** False if the answer was too late or too long; the process may be stopped or busy. */
+  readonly inTime: boolean;
+}
+
+const NO_ANSWER: Answer = { text: "", inTime: true };
+
+function answerOf(socketPath: string): Promise<Answer> {
+  return new Promise((resolve, reject) => {
+    let text = "";
+    let inTime = true;
+    const socket = createConnection(socketPath);
+    const hangUp = (): void => {
+      inTime = false;
+      socket.destroy();
+    };
+    const timer = setTimeout(hangUp, limits.lockAnswerTimeoutMs);
+    socket.setEncoding("latin1");
+    socket.on("data", (more: string) => {
+      text += more;
+      if (text.length > limits.lockAnswerBytesMax) hangUp();
+    });
+    socket.on("error", (error: NodeJS.ErrnoException) => {
+      // An accepted connection that is reset later proves that the process is alive.
+      if (error.code !== "ECONNRESET" && error.code !== "EPIPE") reject(error);
+    });
+    socket.on("close", () => {
+      clearTimeout(timer);
+      resolve({ text, inTime });
+    });
+  });
+}
+
+/** A listening socket that answers each connection. It does not keep the process alive. */
+class Claim {
+  readonly name: string;
+  holds = false;
+  readonly #server: Server;
+  readonly #sockets = new Set<Socket>();
+
+  private constructor(name: string) {
+    this.name = name;
+    this.#server = createServer((socket) => {
+      this.#answer(socket);
+    });
+    this.#server.maxConnections = limits.lockConnectionsMax;
+  }
+
+  static async make(socketPath: (name: string) => string): Promise<Claim> {
+    const claim = new Claim(`LOCK.${process.pid}.${randomBytes(8).toString("hex")}.sock`);
+    const server = claim.#server;
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject);
+      const path = socketPath(claim.name);
+      // All users may connect, independent of the umask. Abstract sockets have no file mode.
+      const forAll = !path.startsWith("\0");
+      const mode = { readableAll: forAll, writableAll: forAll };
+      // Not shared between the workers of a `cluster`.
+      server.listen({ path, exclusive: true, ...mode }, () => {
+        server.off("error", reject);
+        resolve();
+      });
+    });
+    // Without a free descriptor, the connection gets no answer, which other processes treat as
+    // "holds".
+    server.on("error", () => undefined);
+    server.unref();
+    return claim;
+  }
+
+  /** Closes the socket and all connections; this also removes the socket's file. */
+  withdraw(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#server.close(() => {
+        resolve();
+      });
+      for (const socket of this.#sockets) socket.destroy();
+    });
+  }
+
+  #answer(socket: Socket): void {
+    this.#sockets.add(socket);
+    socket.on("close", () => this.#sockets.delete(socket));
+    socket.on("error", () => undefined);
+    socket.setTimeout(limits.lockAnswerTimeoutMs, () => {
+      socket.destroy();
+    });
+    socket.unref();
+    socket.resume();
+    socket.end(`proglog ${process.pid} ${this.holds ? "holds" : "asks"} ${hostname()}\n`, "latin1");
+  }
+}
+
+/** The directory to lock, with its claims. */
+interface Place extends SocketDirectory {
+  /** The path given by the caller. */
+  readonly directory: string;
+  /**
+   * Symbolic links in the directory. They are not claims, because they could lead to sockets of
+   * other programs.
+   */
+  readonly links: ReadonlySet<string>;
+}
+
+async function openPlace(directory: string): Promise<Place> {
+  const links = await linksIn(directory);
+  return { ...(await openSocketDirectory(directory, CLAIM_NAME_BYTES_MAX)), directory, links };
+}
+
+/** Rejects with `ENOTDIR` for a file, which `open` accepts. */
+async function linksIn(directory: string): Promise<ReadonlySet<string>> {
+  // Some file systems need a second call for the type, which fails if the file was removed
+  // meanwhile.
+  const entries = await readdir(directory, { withFileTypes: true }).catch(async () => {
+    await readdir(directory);
+    return [];
+  });
+  return new Set(entries.filter((entry) => entry.isSymbolicLink()).map(({ name }) => name));
+}
+
+/**
+ * Locks a directory by a name outside the file system, derived from its device and inode numbers.
+ */
+export async function lockByName(directory: string): Promise<DirectoryLock> {
+  try {
+    const path = await nameOutside(directory);
+    const claim = await Claim.make(() => path).catch(async (error: unknown) => {
+      if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
+      throw locked(directory, rivalFrom(path, await answerOf(path).catch(() => NO_ANSWER)));
+    });
+    claim.holds = true;
+    return lockOf(claim, () => Promise.resolve());
+  } catch (error) {
+    throw directoryError(directory, error);
+  }
+}
+
+/** An abstract socket, or a named pipe on Windows. */
+async function nameOutside(directory: string): Promise<string> {
+  const { dev, ino } = await stat(directory, { bigint: true });
+  const name = `proglog-${dev}-${ino}`;
+  return process.platform === "win32" ? `\\\\.\\pipe\\${name}` : `\0${name}`;
+}
+
+/** The process that holds the lock by this name. */
+async function holderByName(directory: string): Promise<Rival | undefined> {
+  if (process.platform !== "linux") return undefined;
+  const path = await nameOutside(directory);
+  return answerOf(path).then(
+    (answer) => rivalFrom(path, answer),
+    () => undefined,
+  );
+}
+
+function lockOf(claim: Claim, closePlace: () => Promise<void>): DirectoryLock {
+  assert(claim.holds, "the claim holds the lock");
+  let released: Promise<void> | undefined;
+  const release = (): Promise<void> => (released ??= claim.withdraw().then(closePlace));
+  return { release, [Symbol.asyncDispose]: release };
+}
+
+function locked(directory: string, holder: Rival | undefined): ProglogError {
+  const pid = holder?.pid;
+  const host = holder?.host === hostname() ? undefined : holder?.host;
+  const elsewhere = host === undefined ? "" : ` on ${host}`;
+  const by = pid === undefined ? "another process" : `process ${pid}${elsewhere}`;
+  const mine = pid === process.pid && host === undefined ? " (this process)" : "";
+  return new ProglogError("LOCKED", `the data directory ${directory} is in use by ${by}${mine}`, {
+    details: {
+      directory,
+      ...(pid === undefined ? {} : { pid: String(pid) }),
+      ...(host === undefined ? {} : { host }),
+    },
+  });
+}

@@ -1,0 +1,145 @@
+import { closeSync, openSync } from "node:fs";
+import { devNull } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import { isOutOfDescriptors, isShortage, silentObserver, systemClock } from "#base";
+import type { Observer } from "#base";
+import * as limits from "../limits.ts";
+import type { Disk, DiskFile } from "./disk.ts";
+import { callsOf } from "./disk.ts";
+
+export interface RetryingDiskOptions {
+  /** Closes a spare descriptor. Returns false if there is none. */
+  readonly freeSpare?: (() => boolean) | undefined;
+  /** Receives `log.waits-for-system` at most once a minute. */
+  readonly observer?: Observer | undefined;
+  /** Resolves after `ms` milliseconds. */
+  readonly wait?: ((ms: number) => Promise<void>) | undefined;
+}
+
+/**
+ * A disk that repeats calls which fail because the system has no file descriptors or memory left
+ * (`isShortage`). Otherwise a log would stop at the next segment, and readers would report lost
+ * records. After `limits.shortageWaitMs` the error is thrown, because a process that leaks
+ * descriptors recovers only by a restart. File fsyncs are never repeated.
+ */
+export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
+  const idleFileClosers = new Set<() => boolean>();
+  const patience = new Patience(options, idleFileClosers);
+  return {
+    idleFileClosers,
+    open: async (path, mode) =>
+      retryingFile(await patience.repeat(() => below.open(path, mode)), patience),
+    list: (directory) => patience.repeat(() => below.list(directory)),
+    makeDirectory: (directory) => patience.repeat(() => below.makeDirectory(directory)),
+    rename: (from, to) => patience.repeat(() => below.rename(from, to)),
+    unlink: (path) => patience.repeat(() => below.unlink(path)),
+    syncDirectory: (directory) => patience.repeat(() => below.syncDirectory(directory)),
+    free: (directory) => patience.repeat(() => below.free(directory)),
+  };
+}
+
+class Patience {
+  readonly #freeSpare: () => boolean;
+  readonly #idleFileClosers: ReadonlySet<() => boolean>;
+  readonly #observer: Observer;
+  readonly #wait: (ms: number) => Promise<void>;
+  #loggedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(options: RetryingDiskOptions, idleFileClosers: ReadonlySet<() => boolean>) {
+    this.#freeSpare = options.freeSpare ?? (() => false);
+    this.#idleFileClosers = idleFileClosers;
+    this.#observer = options.observer ?? silentObserver;
+    this.#wait = options.wait ?? ((ms) => delay(ms));
+  }
+
+  async repeat<T>(call: () => Promise<T>): Promise<T> {
+    let waitedMs = 0;
+    for (;;) {
+      try {
+        return await call();
+      } catch (error) {
+        if (!isShortage(error) || waitedMs >= limits.shortageWaitMs) throw error;
+        this.#log(error);
+        if (isOutOfDescriptors(error) && this.#freeDescriptor()) continue;
+        const pauseMs = Math.min(Math.max(waitedMs, 1), limits.shortagePauseMs);
+        await this.#wait(pauseMs);
+        waitedMs += pauseMs;
+      }
+    }
+  }
+
+  #freeDescriptor(): boolean {
+    for (const closeIdleFile of this.#idleFileClosers) if (closeIdleFile()) return true;
+    return this.#freeSpare();
+  }
+
+  #log(error: unknown): void {
+    const now = systemClock.monotonic();
+    if (now - this.#loggedAt < limits.shortageLogIntervalMs) return;
+    this.#loggedAt = now;
+    const remedy = isOutOfDescriptors(error)
+      ? "raise the limit of open files (ulimit -n, LimitNOFILE)"
+      : "give this machine more memory";
+    const { message } = error as Error;
+    this.#observer.log("warn", "log.waits-for-system", { error: message, remedy });
+  }
+}
+
+/** `openDurable` is not repeated, because the log also works without it. */
+function retryingFile(file: DiskFile, patience: Patience): DiskFile {
+  return {
+    ...callsOf(file),
+    read: (into, position) => patience.repeat(() => file.read(into, position)),
+    write: (bytes, position) => patience.repeat(() => file.write(bytes, position)),
+    truncate: (length) => patience.repeat(() => file.truncate(length)),
+    size: () => patience.repeat(() => file.size()),
+  };
+}
+
+/**
+ * File descriptors reserved for the log. Connections, or other parts of an embedding program, may
+ * use up all descriptors of the process. The log then closes a spare one and opens its file.
+ */
+export class SpareDescriptors implements Disposable {
+  readonly #descriptors: number[] = [];
+  #cancelRefill: (() => void) | undefined;
+
+  constructor() {
+    this.#refill();
+  }
+
+  /**
+   * Closes a spare descriptor; returns false if none is left. It is replaced when the process has
+   * one available.
+   */
+  free(): boolean {
+    const descriptor = this.#descriptors.pop();
+    if (descriptor === undefined) return false;
+    closeSync(descriptor);
+    this.#refillLater();
+    return true;
+  }
+
+  [Symbol.dispose](): void {
+    this.#cancelRefill?.();
+    for (const descriptor of this.#descriptors.splice(0)) closeSync(descriptor);
+  }
+
+  #refill(): void {
+    try {
+      while (this.#descriptors.length < limits.spareDescriptors) {
+        this.#descriptors.push(openSync(devNull, "r"));
+      }
+    } catch {
+      // The process has no free descriptor yet.
+      this.#refillLater();
+    }
+  }
+
+  #refillLater(): void {
+    this.#cancelRefill ??= systemClock.after(limits.spareDescriptorsIntervalMs, () => {
+      this.#cancelRefill = undefined;
+      this.#refill();
+    });
+  }
+}

@@ -1,0 +1,93 @@
+import { errorText, isError, isShortage, ProglogError } from "#base";
+
+/**
+ * Waits for an fsync and turns its error into `STORAGE_FAILED`. A failed fsync cannot be retried:
+ * the kernel may have dropped the dirty pages, and the next fsync would succeed without them.
+ */
+export async function durably(sync: Promise<void>): Promise<void> {
+  try {
+    await sync;
+  } catch (cause) {
+    throw new ProglogError("STORAGE_FAILED", `fsync failed: ${errorText(cause)}`, { cause });
+  }
+}
+
+/** Whether this is an error of the operating system, not a bug. */
+export function isDiskError(error: unknown): boolean {
+  return isError(error) && "code" in error && "syscall" in error;
+}
+
+/**
+ * The error for a write that did not fit on the disk and was undone. The log is unchanged and
+ * remains usable.
+ */
+export function diskFull(nothingWas: "appended" | "cut", cause?: unknown): ProglogError {
+  const message = `the disk is full; nothing was ${nothingWas}`;
+  return new ProglogError("RESOURCE_EXHAUSTED", message, { cause, notAppended: true });
+}
+
+/** Whether a write failed because of missing disk space. */
+export function isDiskFull(error: unknown): boolean {
+  const code = error instanceof ProglogError ? undefined : (error as NodeJS.ErrnoException).code;
+  return code === "ENOSPC" || code === "EDQUOT";
+}
+
+/** Whether the disk cannot read stored data (`EIO`). */
+export function isUnreadable(error: unknown): boolean {
+  return isError(error) && "code" in error && error.code === "EIO";
+}
+
+/**
+ * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, otherwise
+ * `DATA_LOSS`.
+ */
+export function unreadable(cause: unknown): ProglogError {
+  const reason = errorText(cause);
+  if (isShortage(cause)) {
+    const message = `the log cannot be read at the moment: ${reason}`;
+    return new ProglogError("UNAVAILABLE", message, { cause });
+  }
+  return new ProglogError("DATA_LOSS", `the disk cannot read stored data: ${reason}`, {
+    cause,
+  });
+}
+
+/** Explanations of errors that the operator can fix. */
+const WORDS: Readonly<Record<string, string>> = {
+  EACCES: "permission is denied",
+  EPERM: "it is not permitted",
+  EROFS: "the file system is read-only",
+  ENOENT: "it does not exist",
+  ENOTDIR: "it, or a part of its path, is not a directory",
+  EEXIST: "it, or a part of its path, is not a directory",
+  EISDIR: "there is a directory where a file should be",
+  ELOOP: "its path is a loop of symbolic links",
+  ENAMETOOLONG: "its path is too long",
+};
+
+/**
+ * The error for an unusable data directory: `CONFIGURATION` if another path or other permissions
+ * would help, `STORAGE_FAILED` if the disk failed. A `ProglogError` is returned unchanged.
+ */
+export function directoryError(directory: string, cause: unknown): ProglogError {
+  if (cause instanceof ProglogError) return cause;
+  const { code, message } = cause as NodeJS.ErrnoException;
+  const words = code === undefined ? undefined : WORDS[code];
+  const reason = words === undefined ? message : `${words} (${message})`;
+  return new ProglogError(
+    words === undefined ? "STORAGE_FAILED" : "CONFIGURATION",
+    `the data directory ${directory} cannot be used: ${reason}`,
+    { cause, details: { directory, ...(code === undefined ? {} : { errno: code }) } },
+  );
+}
+
+/** The error for a symbolic link among the files of a data directory. */
+export function symbolicLinkError(path: string): ProglogError {
+  return new ProglogError(
+    "CONFIGURATION",
+    `${path} is a symbolic link: links inside a data directory are refused, because they could lead ` +
+      "to files of other users. Replace the link by its target, or mount the other disk there. The " +
+      "data directory itself may be a link",
+    { details: { path } },
+  );
+}

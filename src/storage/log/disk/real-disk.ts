@@ -1,0 +1,328 @@
+import * as fs from "node:fs";
+import { dirname } from "node:path";
+import { promisify } from "node:util";
+import { assert } from "#base";
+import { symbolicLinkError } from "./disk-errors.ts";
+import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
+
+/**
+ * The disk of the operating system. It uses Node's callback API, which needs about a quarter less
+ * time than the promise API for write, fdatasync and read.
+ */
+const open = promisify(fs.open);
+const close = promisify(fs.close);
+const rename = promisify(fs.rename);
+const unlink = promisify(fs.unlink);
+const readdir = promisify(fs.readdir);
+const statfs = promisify(fs.statfs);
+const mkdir = promisify(fs.mkdir);
+const stat = promisify(fs.stat);
+const lstat = promisify(fs.lstat);
+const fstat = promisify(fs.fstat);
+const fchown = promisify(fs.fchown);
+const fsync = promisify(fs.fsync);
+
+// Windows has no O_NOFOLLOW. Undefined counts as 0 here.
+const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL, O_TRUNC, O_NOFOLLOW, O_DSYNC } = fs.constants;
+const FLAGS = {
+  read: O_RDONLY | O_NOFOLLOW,
+  write: O_RDWR | O_NOFOLLOW,
+  create: O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW,
+  replace: O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW,
+} as const;
+/** The errors of `O_NOFOLLOW` for a link on Linux and macOS, FreeBSD, and NetBSD. */
+const LINK_ERRORS: readonly unknown[] = ["ELOOP", "EMLINK", "EFTYPE"];
+// Records are readable by the owner and the group only.
+const FILE_MODE = 0o640;
+const DIRECTORY_MODE = 0o750;
+
+/**
+ * Throws `CONFIGURATION` for a symbolic link in place of a file, and otherwise the errors of the
+ * operating system.
+ */
+export const realDisk: Disk = {
+  async open(path, mode) {
+    return new RealFile(path, await openFile(path, mode), mode !== "read");
+  },
+  list: (directory) => readdir(directory),
+  makeDirectory: (directory) => makeDirectory(directory),
+  rename: (from, to) => rename(from, to),
+  unlink: (path) => unlink(path),
+  async syncDirectory(directory) {
+    await syncDirectory(directory);
+  },
+  async free(directory) {
+    return freeBytesOf(await statfs(directory));
+  },
+};
+
+/**
+ * The disk for commands on the directory of a stopped server. If root runs such a command, new
+ * files and folders get the owner of their directory; otherwise a server with its own user could
+ * not open them.
+ */
+export const ownersDisk: Disk = {
+  ...realDisk,
+  async open(path, mode) {
+    const descriptor = await openFile(path, mode);
+    const isNew = mode === "create" || mode === "replace";
+    if (isNew) await giveToOwner(descriptor, dirname(path));
+    return new RealFile(path, descriptor, mode !== "read");
+  },
+  makeDirectory: (directory) => makeDirectory(directory, isRoot() ? giveFolderToOwner : undefined),
+};
+
+function isRoot(): boolean {
+  return process.geteuid?.() === 0;
+}
+
+async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number> {
+  try {
+    return await open(path, FLAGS[mode], FILE_MODE);
+  } catch (error) {
+    const mayBeLink = LINK_ERRORS.includes((error as NodeJS.ErrnoException).code);
+    if (mayBeLink && (await lstat(path)).isSymbolicLink()) throw symbolicLinkError(path);
+    throw error;
+  }
+}
+
+/**
+ * Gives a new file of root the owner of a directory. Errors are ignored, because root may not be
+ * allowed to do this, as on NFS with `root_squash`.
+ */
+export async function giveToOwner(descriptor: number, directory: string): Promise<void> {
+  if (!isRoot()) return;
+  const { uid, gid } = await stat(directory);
+  // A file with a second name may belong to root; the owner of the directory could have linked it
+  // there.
+  const stats = await fstat(descriptor);
+  if (!stats.isDirectory() && stats.nlink > 1) return;
+  await fchown(descriptor, uid, gid).catch(() => undefined);
+}
+
+async function giveFolderToOwner(folder: string): Promise<void> {
+  const descriptor = await openFile(folder, "read");
+  try {
+    await giveToOwner(descriptor, dirname(folder));
+  } finally {
+    await close(descriptor);
+  }
+}
+
+/** Creates parents step by step, because Node's `recursive` option never returns below `/proc`. */
+async function makeDirectory(
+  directory: string,
+  onMade?: (folder: string) => Promise<void>,
+): Promise<void> {
+  try {
+    await mkdir(directory, DIRECTORY_MODE);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "EEXIST" && (await stat(directory)).isDirectory()) return;
+    if (code !== "ENOENT" || dirname(directory) === directory) throw error;
+    await makeDirectory(dirname(directory), onMade);
+    await mkdir(directory, DIRECTORY_MODE);
+  }
+  await onMade?.(directory);
+}
+
+/** `f_type` of ext4 and XFS on Linux. */
+const IN_PLACE_TYPES: readonly number[] = [0xef53, 0x58465342];
+
+/**
+ * Whether `O_DSYNC` can replace `fdatasync` for overwrites. Linux runs the same code for both. On
+ * macOS, only Node's `fdatasync` flushes the drive's cache (`F_FULLFSYNC`). On copy-on-write file
+ * systems an overwrite needs space, and its `ENOSPC` could not be told from a failed fsync.
+ */
+export function hasDurableOverwrites(platform: string, fileSystemType: number): boolean {
+  return platform === "linux" && IN_PLACE_TYPES.includes(fileSystemType);
+}
+
+class RealFile implements DiskFile {
+  readonly #path: string;
+  readonly #descriptor: number;
+  readonly #isWritable: boolean;
+  /**
+   * The number of running system calls. The file is closed after them, because its descriptor may
+   * be reused.
+   */
+  #callsUnderWay = 0;
+  #closed: Promise<void> | undefined;
+  #idle: (() => void) | undefined;
+
+  constructor(path: string, descriptor: number, isWritable: boolean) {
+    this.#path = path;
+    this.#descriptor = descriptor;
+    this.#isWritable = isWritable;
+  }
+
+  /** Repeats short reads until the end of the file. */
+  read(into: Uint8Array, position: number): Promise<number> {
+    return this.#call((end) => {
+      const readFrom = (at: number): void => {
+        fs.read(this.#descriptor, into, at, into.length - at, position + at, (error, count) => {
+          if (error !== null || count === 0 || at + count === into.length) end(error, at + count);
+          else readFrom(at + count);
+        });
+      };
+      readFrom(0);
+    });
+  }
+
+  /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
+  write(bytes: Uint8Array, position: number): Promise<void> {
+    return this.#call((end) => {
+      const writeFrom = (at: number): void => {
+        fs.write(this.#descriptor, bytes, at, bytes.length - at, position + at, (error, count) => {
+          if (error !== null || at + count === bytes.length) end(error);
+          else if (count === 0) end(this.#noProgress());
+          else writeFrom(at + count);
+        });
+      };
+      writeFrom(0);
+    });
+  }
+
+  truncate(length: number): Promise<void> {
+    return this.#call((end) => fs.ftruncate(this.#descriptor, length, end));
+  }
+
+  sync(): Promise<void> {
+    // Windows can sync only files that are open for writing; other systems would not reveal the
+    // bug.
+    assert(this.#isWritable, `${this.#path} is open for writing`);
+    return this.#call((end) => fs.fdatasync(this.#descriptor, end));
+  }
+
+  size(): Promise<number> {
+    return this.#stats().then(({ size }) => Number(size));
+  }
+
+  hasName(): Promise<boolean> {
+    return this.#stats().then(({ nlink }) => nlink > 0n);
+  }
+
+  async openDurable(): Promise<DurableWriter | undefined> {
+    if (!hasDurableOverwrites(process.platform, (await statfs(this.#path)).type)) return undefined;
+    const other = new RealFile(this.#path, await open(this.#path, FLAGS.write | O_DSYNC), true);
+    // The name may belong to another file by now.
+    const isSame = await Promise.all([this.#stats(), other.#stats()]).then(
+      ([mine, its]) => mine.dev === its.dev && mine.ino === its.ino,
+      () => false,
+    );
+    if (isSame) return other;
+    await other.close();
+    return undefined;
+  }
+
+  /** With `bigint`, because the number of an inode can exceed 2^53. */
+  #stats(): Promise<fs.BigIntStats> {
+    return this.#call((end) => fs.fstat(this.#descriptor, { bigint: true }, end));
+  }
+
+  /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
+  close(): Promise<void> {
+    this.#closed ??= this.#whenIdle().then(() => close(this.#descriptor));
+    return this.#closed;
+  }
+
+  /** `end` is a callback in Node's style, and must be called once. */
+  #call<T>(start: (end: (error: Error | null, value?: T) => void) => void): Promise<T> {
+    assert(this.#closed === undefined, `${this.#path} is open`);
+    this.#callsUnderWay++;
+    return new Promise((resolve, reject) => {
+      start((error, value) => {
+        this.#callsUnderWay--;
+        if (this.#callsUnderWay === 0) this.#idle?.();
+        if (error === null) resolve(value as T);
+        else reject(error);
+      });
+    });
+  }
+
+  async #whenIdle(): Promise<void> {
+    if (this.#callsUnderWay > 0) await new Promise<void>((resolve) => (this.#idle = resolve));
+  }
+
+  #noProgress(): Error {
+    const message = `EIO: a write of ${this.#path} made no progress`;
+    return Object.assign(new Error(message), { code: "EIO", path: this.#path });
+  }
+}
+
+/**
+ * The errors of `fsync` on a directory if the file system does not support it: shared folders of
+ * VirtualBox, SMB shares, some FUSE file systems. Disk errors are `EIO`.
+ */
+const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"];
+
+/**
+ * Makes the names in a directory durable, after files were created, renamed or removed. Resolves
+ * with false if the file system does not support this; a power failure may then undo the latest
+ * changes. Rejects with the error of the operating system, also if the directory cannot be read.
+ */
+export async function syncDirectory(directory: string): Promise<boolean> {
+  if (isJournaledOnly()) return true;
+  const descriptor = await open(directory, "r");
+  try {
+    await fsync(descriptor);
+    return true;
+  } catch (error) {
+    return refusesToSync(error);
+  } finally {
+    await close(descriptor);
+  }
+}
+
+/** The synchronous version. */
+export function syncDirectorySync(directory: string): boolean {
+  if (isJournaledOnly()) return true;
+  const descriptor = fs.openSync(directory, "r");
+  try {
+    fs.fsyncSync(descriptor);
+    return true;
+  } catch (error) {
+    return refusesToSync(error);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+/** Windows cannot open a directory as a file. NTFS has a journal for names. */
+function isJournaledOnly(): boolean {
+  return process.platform === "win32";
+}
+
+function refusesToSync(error: unknown): false {
+  if (CANNOT_SYNC.includes((error as NodeJS.ErrnoException).code)) return false;
+  throw error;
+}
+
+/**
+ * `f_type` of all FUSE file systems on Linux, including virtiofs and the mounts of Docker Desktop.
+ */
+const FUSE_TYPE = 0x65735546;
+const FUSE_FRAGMENT_BYTES = 4096;
+
+/** The result of Node's `statfs`. Old versions do not have `frsize`. */
+interface SpaceStats {
+  readonly type: number;
+  readonly bsize: number;
+  readonly bavail: number;
+  readonly frsize?: number;
+}
+
+/**
+ * The free bytes of a file system.
+ *
+ * `bavail` counts fragments (`frsize`), while `bsize` is the preferred transfer size. On Linux they
+ * differ only on FUSE file systems: Docker Desktop reports transfers of 1 MiB and fragments of 4
+ * KiB, so that `bavail * bsize` would be 256 times too much. If Node does not return `frsize`, 4
+ * KiB are assumed for FUSE. If fragments are larger, appends are refused too early, which is the
+ * safe error.
+ */
+export function freeBytesOf(stats: SpaceStats): number {
+  const { bavail, bsize, type, frsize } = stats;
+  const blockBytes = type === FUSE_TYPE ? Math.min(bsize, FUSE_FRAGMENT_BYTES) : bsize;
+  return bavail * (frsize ?? blockBytes);
+}

@@ -1,0 +1,96 @@
+/**
+ * The payload of an entry of type `compaction`. A round of compaction appends the surviving records
+ * of a partition to a hidden partition, the copy. One entry then switches all replicas to it.
+ */
+import { FieldReader, FieldWriter, ProglogError } from "#base";
+import type { PartitionId } from "./topic-entry.ts";
+
+/** The tombstones below `offset` have been in a copy since a time, in ms since 1970. */
+export interface Tombstones {
+  readonly offset: number;
+  readonly sinceMs: number;
+}
+
+/** Creates a copy, whose id is the index of the entry. Deletes any other unfinished copy. */
+export interface CompactionBegin extends PartitionId {
+  readonly kind: "begin";
+  /** The lowest offset of the partition, at which the copy begins. */
+  readonly offset: number;
+}
+
+/** Makes the copy current. Removes the former copy, and the partition's own records below `offset`. */
+export interface CompactionSwitch extends PartitionId {
+  readonly kind: "switch";
+  readonly copyId: number;
+  /** The end of the copy. */
+  readonly offset: number;
+  /** The size of all own batches that were ever appended below it, approximately. */
+  readonly removedBytes: number;
+  /** The records that this round has left out. */
+  readonly removedRecords: number;
+  readonly tombstones: Tombstones | undefined;
+}
+
+/** Deletes the unfinished copy. */
+export interface CompactionCancel extends PartitionId {
+  readonly kind: "cancel";
+  readonly copyId: number;
+}
+
+/** Each step names the partition that is compacted. */
+export type CompactionStep = CompactionBegin | CompactionSwitch | CompactionCancel;
+
+const KINDS = ["begin", "switch", "cancel"] as const;
+const STEP_BYTES = 64;
+
+/**
+ * kind u32 · partition u32 · topic id u64 · copy id u64 · offset u64 · removed bytes u64 · removed
+ * records u64 · tombstones. Fields that a kind does not have are 0.
+ */
+export function encodeCompaction(step: CompactionStep): Uint8Array {
+  const switched = step.kind === "switch" ? step : undefined;
+  const writer = new FieldWriter(STEP_BYTES);
+  writer.u32(KINDS.indexOf(step.kind));
+  writer.u32(step.partition);
+  writer.u64(step.topicId);
+  writer.u64(step.kind === "begin" ? 0 : step.copyId);
+  writer.u64(step.kind === "cancel" ? 0 : step.offset);
+  writer.u64(switched?.removedBytes ?? 0);
+  writer.u64(switched?.removedRecords ?? 0);
+  writeTombstones(writer, switched?.tombstones);
+  return writer.finish();
+}
+
+/** Throws `UNSUPPORTED_FORMAT` for a malformed payload, or for a kind of a newer version. */
+export function decodeCompaction(payload: Uint8Array): CompactionStep {
+  const reader = new FieldReader(payload, malformed);
+  const kind = KINDS[reader.u32()];
+  if (kind === undefined) throw malformed("has an unknown kind");
+  const partition = reader.u32();
+  const topicId = reader.u64();
+  const copyId = reader.u64();
+  const offset = reader.u64();
+  const removedBytes = reader.u64();
+  const removedRecords = reader.u64();
+  const tombstones = readTombstones(reader);
+  reader.end();
+  if (kind === "begin") return { kind, topicId, partition, offset };
+  if (kind === "cancel") return { kind, topicId, partition, copyId };
+  return { kind, topicId, partition, copyId, offset, removedBytes, removedRecords, tombstones };
+}
+
+/** offset u64 (0: none) · time u64 */
+export function writeTombstones(writer: FieldWriter, tombstones: Tombstones | undefined): void {
+  writer.u64(tombstones?.offset ?? 0);
+  writer.u64(tombstones?.sinceMs ?? 0);
+}
+
+export function readTombstones(reader: FieldReader): Tombstones | undefined {
+  const offset = reader.u64();
+  const sinceMs = reader.u64();
+  return offset === 0 ? undefined : { offset, sinceMs };
+}
+
+function malformed(why: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", `an entry of compaction ${why}`);
+}

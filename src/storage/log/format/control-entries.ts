@@ -1,0 +1,81 @@
+import { decodeConfiguration, ENTRY_TYPE, getU32 } from "#base";
+import type { Configuration, Entry } from "#base";
+import { decodeLogStart } from "./log-start.ts";
+import type { LogStart } from "./log-start.ts";
+import type { LostEnd } from "./topic-entry.ts";
+
+/** The state set by control entries up to an index. Part of every `.side` file. */
+export interface Control {
+  readonly configuration: Configuration;
+  readonly configurationIndex: number;
+  readonly featureLevel: number;
+  readonly logStart: LogStart;
+  /**
+   * The size of all entries with batches of topics; undefined means 0. Without them, a segment's size is
+   * that of `default`.
+   */
+  readonly topicBytes?: number | undefined;
+}
+
+/** Extracts the control state from a `.side` file's content. */
+export function controlOf(side: Control): Control {
+  const { configuration, configurationIndex, featureLevel, logStart, topicBytes } = side;
+  return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
+}
+
+/** The control state after one more entry. */
+export function controlAfter(control: Control, entry: Entry): Control {
+  switch (entry.type) {
+    case ENTRY_TYPE.configuration:
+      return {
+        ...control,
+        configuration: decodeConfiguration(entry.payload),
+        configurationIndex: entry.index,
+      };
+    case ENTRY_TYPE.logStart:
+      return { ...control, logStart: decodeLogStart(entry.payload) };
+    case ENTRY_TYPE.featureLevel:
+      return { ...control, featureLevel: getU32(entry.payload, 0) };
+    case ENTRY_TYPE.topicRecords:
+    case ENTRY_TYPE.transaction: {
+      const { configuration, configurationIndex, featureLevel, logStart } = control;
+      const topicBytes = (control.topicBytes ?? 0) + entry.payload.length;
+      return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
+    }
+    case ENTRY_TYPE.records:
+    case ENTRY_TYPE.noop:
+    case ENTRY_TYPE.producerCreated:
+    case ENTRY_TYPE.topic:
+    case ENTRY_TYPE.removal:
+    case ENTRY_TYPE.compaction:
+    case ENTRY_TYPE.emptied:
+    case ENTRY_TYPE.fence:
+      return control;
+  }
+}
+
+/**
+ * State that a component above the log derives from its entries, such as the producer table. The
+ * log restores it from a `.side` file, applies each entry in order, and restores it again after a
+ * truncation.
+ */
+export interface SideState {
+  /** Applies an entry; called in index order, on append and on replay. */
+  apply(entry: Entry): void;
+  /**
+   * Entries are damaged. The argument is where their topics ended, or the number of entries if that is
+   * unknown.
+   */
+  lost?(ends: readonly LostEnd[] | number): void;
+  /** Encodes the state after the last applied entry. */
+  encode(): Uint8Array;
+  /** Restores an encoded state; an empty array is the initial state. */
+  restore(bytes: Uint8Array): void;
+}
+
+/** For a log without such state. */
+export const noSideState: SideState = {
+  apply: () => undefined,
+  encode: () => new Uint8Array(0),
+  restore: () => undefined,
+};

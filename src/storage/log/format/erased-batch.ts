@@ -1,0 +1,218 @@
+import { createHash } from "node:crypto";
+import { pipeline } from "node:stream/promises";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { createGzip } from "node:zlib";
+import {
+  BATCH_ATTRIBUTES,
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchEndOffset,
+  concatBytes,
+  isCompressed,
+  isMarkerBatch,
+  ProglogError,
+  putVarint,
+  replaceRecords,
+  Semaphore,
+  VarintReader,
+  varintSize,
+} from "#base";
+import type { RecordCursor } from "#base";
+import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
+import * as limits from "../limits.ts";
+
+/** Offsets from `from` up to but not including `to`. */
+export interface OffsetRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Records are read and copied in steps of this size, so that other work is not delayed. */
+const STEP_BYTES = 256 * 1024;
+/** The fields after offset and time in a record without content: null, null, and no headers. */
+const NO_CONTENT = new Uint8Array([1, 1, 0]);
+/** Pieces below this size are joined for gzip, because each write goes through the thread pool. */
+const WRITE_BYTES_MIN = 64 * 1024;
+
+/** One large batch at a time is in memory for this, in the whole process. */
+const largeTurns = new Semaphore(1);
+/**
+ * The latest results for large batches, by a hash of batch and ranges; undefined: nothing to erase.
+ * Every read of an erased record needs one, also after its segment was rewritten.
+ */
+const largeResults = new Map<string, Uint8Array | undefined>();
+
+/**
+ * The batch without the content of the records in `ranges`, which are sorted and do not touch; the
+ * same array if they have none. Each of them keeps its offset and time, and has neither key nor value
+ * nor headers. It therefore never becomes larger, so that a batch without compression does not
+ * either. Compressed batches are compressed again, always with gzip, which every client supports.
+ *
+ * An unreadable batch can be erased only as a whole, and its records get the time in its header.
+ * Otherwise this throws the error of `inflateBatch`. Throws `UNSUPPORTED_COMPRESSION` if the result
+ * is too large for a batch.
+ */
+export async function eraseRecords(
+  batch: Uint8Array,
+  ranges: readonly OffsetRange[],
+): Promise<Uint8Array> {
+  if (!isErasable(batch)) return batch;
+  if (isCompressed(batch)) return (await eraseCompressed(batch, ranges)) ?? batch;
+  const pieces = await piecesWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
+  if (pieces === undefined) return batch;
+  return replaceRecords(batch, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+}
+
+/**
+ * Whether a batch has records of a client. Emptied batches and gap batches are only a header. A marker
+ * stays, because clients parse its key.
+ */
+export function isErasable(batch: Uint8Array): boolean {
+  return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
+}
+
+/** Undefined if there is nothing to erase. */
+async function eraseCompressed(
+  batch: Uint8Array,
+  ranges: readonly OffsetRange[],
+): Promise<Uint8Array | undefined> {
+  const erasedIn = async (records: Uint8Array): Promise<Uint8Array | undefined> => {
+    const pieces = await piecesWithout(batch, records, ranges);
+    return pieces && withGzip(batch, pieces);
+  };
+  const erasedUnreadable = (caught: unknown): Promise<Uint8Array> => {
+    const isWhole = ranges.some(
+      ({ from, to }) => from <= batchBaseOffset(batch) && to >= batchEndOffset(batch),
+    );
+    if (!isUnreadable(caught) || !isWhole) throw caught;
+    return withGzip(batch, [emptyRecords(batchEndOffset(batch) - batchBaseOffset(batch))]);
+  };
+  const eraseLarge = async (): Promise<Uint8Array | undefined> => {
+    const key = createHash("sha256").update(batch).update(JSON.stringify(ranges)).digest("base64");
+    const result = largeResults.has(key)
+      ? largeResults.get(key)
+      : await inflateBatch(batch).then(({ records }) => erasedIn(records), erasedUnreadable);
+    largeResults.delete(key);
+    largeResults.set(key, result);
+    const [oldest = key] = largeResults.keys();
+    if (largeResults.size > limits.erasedBatchesKeptMax) largeResults.delete(oldest);
+    // Callers may modify their batch.
+    return result?.slice();
+  };
+  return inflateSmallBatch(batch).then(
+    (small) => (small === undefined ? largeTurns.run(eraseLarge) : erasedIn(small.records)),
+    erasedUnreadable,
+  );
+}
+
+/** The batch with other records. Stops as soon as they are too large. */
+async function withGzip(batch: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
+  const block: Uint8Array[] = [];
+  let bytes = BATCH_OVERHEAD_BYTES;
+  await pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
+    for await (const part of packed) {
+      bytes += part.length;
+      if (bytes > limits.batchBytesMax) return;
+      block.push(part);
+    }
+  }).catch((error: unknown) => {
+    if (bytes <= limits.batchBytesMax) throw error;
+  });
+  if (bytes > limits.batchBytesMax) throw cannotShrink(batch);
+  return replaceRecords(batch, concatBytes(block), BATCH_ATTRIBUTES.erased | BATCH_CODEC.gzip);
+}
+
+function* joinShort(pieces: readonly Uint8Array[]): Generator<Uint8Array, void, undefined> {
+  let short: Uint8Array[] = [];
+  let bytes = 0;
+  for (const piece of pieces) {
+    const isLong = piece.length >= WRITE_BYTES_MIN;
+    if (bytes > 0 && (isLong || bytes >= WRITE_BYTES_MIN)) {
+      yield concatBytes(short);
+      short = [];
+      bytes = 0;
+    }
+    if (isLong) yield piece;
+    else {
+      short.push(piece);
+      bytes += piece.length;
+    }
+  }
+  yield concatBytes(short);
+}
+
+/** Records without content, with consecutive offsets and without a time of their own. */
+function emptyRecords(count: number): Uint8Array {
+  // The length, the attributes and the time have one byte each.
+  const sizeOf = (delta: number): number => 3 + varintSize(delta) + NO_CONTENT.length;
+  const records = new Uint8Array(count * sizeOf(count));
+  let at = 0;
+  for (let delta = 0; delta < count; delta++) {
+    at = putVarint(records, at, sizeOf(delta) - 1);
+    at = putVarint(records, at + 2, delta);
+    records.set(NO_CONTENT, at);
+    at += NO_CONTENT.length;
+  }
+  return records.subarray(0, at);
+}
+
+/** The records with the erased ones replaced; undefined if there is nothing to erase. */
+async function piecesWithout(
+  batch: Uint8Array,
+  records: Uint8Array,
+  ranges: readonly OffsetRange[],
+): Promise<Uint8Array[] | undefined> {
+  const cursor = cursorIn(batch, records);
+  const pieces: Uint8Array[] = [];
+  let copiedTo = 0;
+  let pauseAt = STEP_BYTES;
+  let range = 0;
+  for (let at = 0; cursor.next(); at = records.length - cursor.unreadBytes) {
+    const end = records.length - cursor.unreadBytes;
+    if (end > pauseAt) {
+      pauseAt = end + STEP_BYTES;
+      await nextTurn();
+    }
+    const { offset } = cursor;
+    // Both are sorted.
+    while (range < ranges.length && (ranges[range] as OffsetRange).to <= offset) range += 1;
+    const isErased = offset >= (ranges[range]?.from ?? Infinity);
+    if (!isErased || !hasContent(cursor)) continue;
+    pieces.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
+    copiedTo = end;
+  }
+  if (copiedTo === 0) return undefined;
+  pieces.push(records.subarray(copiedTo));
+  return pieces;
+}
+
+function hasContent({ keyStart, valueStart, headerCount }: RecordCursor): boolean {
+  return keyStart >= 0 || valueStart >= 0 || headerCount > 0;
+}
+
+/** The record between two positions, with its attributes, time and offset only. */
+function withoutContent(records: Uint8Array, at: number, end: number): Uint8Array {
+  const reader = new VarintReader(records, at, end);
+  reader.read();
+  const kept = reader.at;
+  reader.at += 1;
+  reader.read();
+  reader.read();
+  const length = reader.at - kept + NO_CONTENT.length;
+  const record = new Uint8Array(varintSize(length) + length);
+  const start = putVarint(record, 0, length);
+  record.set(records.subarray(kept, reader.at), start);
+  record.set(NO_CONTENT, record.length - NO_CONTENT.length);
+  return record;
+}
+
+function cannotShrink(batch: Uint8Array): ProglogError {
+  const from = batchBaseOffset(batch);
+  const to = batchEndOffset(batch);
+  return new ProglogError(
+    "UNSUPPORTED_COMPRESSION",
+    `without the erased records, the batch with offsets ${from} to ${to - 1} is too large for gzip: erase all of its records, or delete all records before offset ${to}`,
+    { details: { from_offset: String(from), to_offset: String(to) } },
+  );
+}

@@ -1,0 +1,56 @@
+import { getU64, ProglogError, putU64 } from "#base";
+
+/**
+ * Where the log starts, and its retention rule. The leader decides it and replicates it as an
+ * entry, so that all replicas start at the same offset.
+ *
+ * Payload of an entry of type `logStart`, 32 bytes, little-endian: index u64 · offset u64 ·
+ * retention bytes u64 · retention ms u64. A retention of 0 is unlimited.
+ */
+export interface LogStart {
+  /** The first index to keep. Entries below it may be deleted. */
+  readonly index: number;
+  /** The first readable offset. */
+  readonly offset: number;
+  readonly retentionBytes: number;
+  readonly retentionMs: number;
+}
+
+export const LOG_START_BYTES = 32;
+
+export const logStartInitial: LogStart = {
+  index: 1,
+  offset: 0,
+  retentionBytes: 0,
+  retentionMs: 0,
+};
+
+export function encodeLogStart(start: LogStart): Uint8Array {
+  const bytes = new Uint8Array(LOG_START_BYTES);
+  writeLogStart(bytes, 0, start);
+  return bytes;
+}
+
+export function writeLogStart(into: Uint8Array, at: number, start: LogStart): void {
+  putU64(into, at, start.index);
+  putU64(into, at + 8, start.offset);
+  putU64(into, at + 16, start.retentionBytes);
+  putU64(into, at + 24, start.retentionMs);
+}
+
+export function readLogStart(bytes: Uint8Array, at: number): LogStart {
+  return {
+    index: getU64(bytes, at),
+    offset: getU64(bytes, at + 8),
+    retentionBytes: getU64(bytes, at + 16),
+    retentionMs: getU64(bytes, at + 24),
+  };
+}
+
+/** Decodes the payload of a `logStart` entry. Throws `UNSUPPORTED_FORMAT` if it is invalid. */
+export function decodeLogStart(payload: Uint8Array): LogStart {
+  if (payload.length !== LOG_START_BYTES) {
+    throw new ProglogError("UNSUPPORTED_FORMAT", "a `logStart` entry must have 32 bytes");
+  }
+  return readLogStart(payload, 0);
+}

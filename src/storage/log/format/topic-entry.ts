@@ -1,0 +1,374 @@
+/**
+ * The payloads of entries about topics, little-endian. A topic is identified by the index of the
+ * entry that created it, so an id is never used again, not even for a topic with the same name.
+ */
+import {
+  assert,
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchEndOffset,
+  concatBytes,
+  DEFAULT_TOPIC_ID,
+  ENTRY_TYPE,
+  formerBatchBytes,
+  getU32,
+  getU64,
+  hasErasedRecords,
+  ProglogError,
+  putU32,
+  putU64,
+  settingsFromStore,
+  settingsToStore,
+} from "#base";
+import type { Entry, TopicSettings } from "#base";
+import type { OffsetRange } from "./erased-batch.ts";
+
+/** The partition of a topic, as entries name it. */
+export interface PartitionId {
+  /** The index of the entry that created the topic. */
+  readonly topicId: number;
+  /** From 0. */
+  readonly partition: number;
+}
+
+/** The only partition of `default`. */
+export const DEFAULT_PARTITION: PartitionId = { topicId: DEFAULT_TOPIC_ID, partition: 0 };
+
+/** Below, equal to or above 0: the order of partitions in all tables. */
+export function comparePartitions(a: PartitionId, b: PartitionId): number {
+  return a.topicId - b.topicId || a.partition - b.partition;
+}
+
+/** Where a partition ended after a damaged entry. */
+export interface LostEnd extends PartitionId {
+  readonly nextOffset: number;
+}
+
+/** One batch in an entry of type `topicRecords` or `transaction`. */
+export interface TopicPart extends PartitionId {
+  /** A RecordBatch with the partition's offsets. */
+  readonly batch: Uint8Array;
+  /** The size that the batch had when it was appended, if records of it were erased. */
+  readonly formerBytes?: number | undefined;
+  /** Every batch of a copy has it, until it is emptied. */
+  readonly origin?: PartOrigin | undefined;
+}
+
+/**
+ * The partition whose records a batch of a copy has. With it, an erasure finds them in former copies
+ * too, which no table knows any more.
+ */
+export interface PartOrigin extends PartitionId {
+  /** When the newest of its source batches was appended. */
+  readonly appendedAt: number;
+}
+
+/**
+ * The bytes before each batch: topic id u64 · partition u32 · bytes of the batch u32. A batch with
+ * erased records is followed by its former size u32. In a copy, the highest bit of that is set, and
+ * the origin stands before it: topic id u64 · partition u32 · time of the append u64. The bytes of the
+ * batch include all this.
+ */
+export const PART_HEAD_BYTES = 16;
+
+/** Writes the head of a part at `at` and returns its end, where the batch begins. */
+export function writePartHead(
+  into: Uint8Array,
+  at: number,
+  { topicId, partition }: PartitionId,
+  batchBytes: number,
+): number {
+  putU64(into, at, topicId);
+  putU32(into, at + 8, partition);
+  putU32(into, at + 12, batchBytes);
+  return at + PART_HEAD_BYTES;
+}
+
+/** The head of the part at `at`, without any check. */
+export function readPartHead(
+  bytes: Uint8Array,
+  at: number,
+): PartitionId & { readonly batchBytes: number } {
+  return {
+    topicId: getU64(bytes, at),
+    partition: getU32(bytes, at + 8),
+    batchBytes: getU32(bytes, at + 12),
+  };
+}
+
+export const FORMER_BYTES = 4;
+const ORIGIN_BYTES = 20;
+const HAS_ORIGIN = 2 ** 31;
+
+function bytesOf({ batch, origin }: TopicPart): number {
+  const isCopy = origin !== undefined;
+  if (hasErasedRecords(batch)) return batch.length + FORMER_BYTES + (isCopy ? ORIGIN_BYTES : 0);
+  assert(!isCopy, "the batches of a copy have the attribute `erased`");
+  return batch.length;
+}
+
+export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
+  const length = parts.reduce((sum, part) => sum + PART_HEAD_BYTES + bytesOf(part), 0);
+  const payload = new Uint8Array(length);
+  let at = 0;
+  for (const part of parts) {
+    at = writePartHead(payload, at, part, bytesOf(part));
+    payload.set(part.batch, at);
+    at += part.batch.length;
+    if (!hasErasedRecords(part.batch)) continue;
+    const { origin } = part;
+    if (origin !== undefined) {
+      putU64(payload, at, origin.topicId);
+      putU32(payload, at + 8, origin.partition);
+      putU64(payload, at + 12, origin.appendedAt);
+      at += ORIGIN_BYTES;
+    }
+    putU32(payload, at, formerPartBytes(part) + (origin === undefined ? 0 : HAS_ORIGIN));
+    at += FORMER_BYTES;
+  }
+  return payload;
+}
+
+/** The size of a batch when it was appended. */
+export function formerPartBytes({ batch, formerBytes }: TopicPart): number {
+  return formerBytes ?? formerBatchBytes(batch);
+}
+
+/** Whether entries of a type can have batches of topics. */
+export function hasParts(type: number): boolean {
+  return type === ENTRY_TYPE.topicRecords || type === ENTRY_TYPE.transaction;
+}
+
+type Content = Pick<Entry, "type" | "payload">;
+
+const NO_PARTS: readonly TopicPart[] = [];
+
+/** The batches of topics in an entry of any type, as views. Throws `UNSUPPORTED_FORMAT`. */
+export function partsIn(entry: Content): readonly TopicPart[] {
+  return hasParts(entry.type) ? partsOf(entry.payload, partsStart(entry)) : NO_PARTS;
+}
+
+/** The position of the parts in the payload of an entry that can have some. */
+export function partsStart({ type, payload }: Content): number {
+  return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;
+}
+
+/** The payload of such an entry with other parts. */
+export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): Uint8Array {
+  const start = partsStart(entry);
+  const encoded = encodeParts(parts);
+  return start === 0 ? encoded : concatBytes([entry.payload.subarray(0, start), encoded]);
+}
+
+/** The size of what precedes the parts in an entry of type `transaction`. */
+export function transactionHeadBytes(payload: Uint8Array): number {
+  const bytes = payload.length < 4 ? 0 : getU32(payload, 0);
+  if (bytes >= 4 && bytes <= payload.length) return bytes;
+  throw malformed("the entry of a transaction is truncated");
+}
+
+/** The parts from `start` on; batches are views. Throws `UNSUPPORTED_FORMAT` if they are malformed. */
+export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
+  const parts: TopicPart[] = [];
+  let at = start;
+  while (at < payload.length) {
+    const batchAt = at + PART_HEAD_BYTES;
+    if (batchAt > payload.length) throw malformed("an entry of topic records is truncated");
+    const end = batchAt + getU32(payload, at + 12);
+    if (end > payload.length || end - batchAt < BATCH_OVERHEAD_BYTES) {
+      throw malformed("an entry of topic records has a batch of an invalid size");
+    }
+    const topicId = safe(getU64(payload, at));
+    const partition = getU32(payload, at + 8);
+    const batch = payload.subarray(batchAt, end);
+    const part = { topicId, partition, batch };
+    parts.push(hasErasedRecords(batch) ? withoutTrailer(part) : part);
+    at = end;
+  }
+  return parts;
+}
+
+/** Separates a batch from the numbers that follow it. */
+function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
+  const formerAt = bytes.length - FORMER_BYTES;
+  const former = getU32(bytes, formerAt);
+  if (former < HAS_ORIGIN) {
+    return { topicId, partition, batch: bytes.subarray(0, formerAt), formerBytes: former };
+  }
+  const at = formerAt - ORIGIN_BYTES;
+  if (at < BATCH_OVERHEAD_BYTES) throw malformed("a batch of a copy is truncated");
+  const origin = {
+    topicId: safe(getU64(bytes, at)),
+    partition: getU32(bytes, at + 8),
+    appendedAt: safe(getU64(bytes, at + 12)),
+  };
+  const batch = bytes.subarray(0, at);
+  return { topicId, partition, batch, formerBytes: former - HAS_ORIGIN, origin };
+}
+
+/** The offsets of a batch: that of its first record, and the one after its last. */
+export function offsetsOf(batch: Uint8Array): { readonly from: number; readonly to: number } {
+  return { from: batchBaseOffset(batch), to: batchEndOffset(batch) };
+}
+
+/** The content of an entry of type `topic`. */
+export type TopicChange =
+  | {
+      readonly kind: "create";
+      readonly name: string;
+      readonly partitions: number;
+      readonly settings: TopicSettings;
+    }
+  | {
+      readonly kind: "change";
+      readonly topicId: number;
+      /** At least the present number. */
+      readonly partitions: number;
+      readonly settings: TopicSettings;
+    }
+  | { readonly kind: "delete"; readonly topicId: number };
+
+const KINDS = ["create", "change", "delete"] as const;
+const CHANGE_HEAD_BYTES = 20;
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { fatal: true });
+
+/**
+ * kind u8 (0 create, 1 change, 2 delete) · 0 u8 · bytes of the name u16 · bytes of the settings u32
+ * · topic id u64 (0 for `create`) · partitions u32 · name · settings
+ */
+export function encodeTopicChange(change: TopicChange): Uint8Array {
+  const name = encoder.encode(change.kind === "create" ? change.name : "");
+  const settings = change.kind === "delete" ? NOTHING : encodeSettings(change.settings);
+  const bytes = new Uint8Array(CHANGE_HEAD_BYTES + name.length + settings.length);
+  bytes[0] = KINDS.indexOf(change.kind);
+  bytes[2] = name.length;
+  bytes[3] = name.length >>> 8;
+  putU32(bytes, 4, settings.length);
+  putU64(bytes, 8, change.kind === "create" ? 0 : change.topicId);
+  putU32(bytes, 16, change.kind === "delete" ? 0 : change.partitions);
+  bytes.set(name, CHANGE_HEAD_BYTES);
+  bytes.set(settings, CHANGE_HEAD_BYTES + name.length);
+  return bytes;
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
+export function decodeTopicChange(payload: Uint8Array): TopicChange {
+  const kind = KINDS[payload[0] ?? KINDS.length];
+  if (payload.length < CHANGE_HEAD_BYTES || kind === undefined || payload[1] !== 0) {
+    throw malformed("a topic entry is malformed");
+  }
+  const nameEnd = CHANGE_HEAD_BYTES + ((payload[2] as number) | ((payload[3] as number) << 8));
+  if (nameEnd + getU32(payload, 4) !== payload.length)
+    throw malformed("a topic entry is truncated");
+  const topicId = safe(getU64(payload, 8));
+  if (kind === "delete") return { kind, topicId };
+  const partitions = getU32(payload, 16);
+  const settings = decodeSettings(payload.subarray(nameEnd));
+  if (kind === "change") return { kind, topicId, partitions, settings };
+  return { kind, name: textOf(payload.subarray(CHANGE_HEAD_BYTES, nameEnd)), partitions, settings };
+}
+
+const NOTHING = new Uint8Array(0);
+
+/** Settings are stored as JSON with sorted names, so that equal settings have equal bytes. */
+export function encodeSettings(settings: TopicSettings): Uint8Array {
+  const pairs = Object.entries(settingsToStore(settings));
+  if (pairs.length === 0) return NOTHING;
+  pairs.sort(([a], [b]) => (a < b ? -1 : 1));
+  return encoder.encode(JSON.stringify(Object.fromEntries(pairs)));
+}
+
+/** Throws `UNSUPPORTED_FORMAT` unless the bytes are pairs of texts. */
+export function decodeSettings(bytes: Uint8Array): TopicSettings {
+  if (bytes.length === 0) return {};
+  let value: unknown;
+  try {
+    value = JSON.parse(decoder.decode(bytes));
+  } catch {
+    value = undefined;
+  }
+  const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
+  if (!isObject || Object.values(value as object).some((each) => typeof each !== "string")) {
+    throw malformed("the settings of a topic are malformed");
+  }
+  return settingsFromStore(value as TopicSettings);
+}
+
+function textOf(bytes: Uint8Array): string {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    throw malformed("the name of a topic is not UTF-8");
+  }
+}
+
+/** All records of a partition below an offset are removed. */
+export interface Removal extends PartitionId {
+  /** The first offset to keep. */
+  readonly offset: number;
+  /** The size of all batches that were ever appended below it, approximately. */
+  readonly removedBytes: number;
+}
+
+/** The content of some records is erased. Their offsets stay. */
+export interface Erasure extends PartitionId, OffsetRange {}
+
+const REMOVAL_BYTES = 32;
+const REMOVAL_KIND = { before: 0, erasure: 1 } as const;
+
+/**
+ * For each one: topic id u64 · partition u32 · kind u32 · two numbers u64. Kind 0 removes the oldest
+ * records: the first offset to keep · the removed bytes. Kind 1 erases records: the first offset · the
+ * one after the last.
+ */
+export function encodeRemovals(
+  removals: readonly Removal[],
+  erasures: readonly Erasure[] = [],
+): Uint8Array {
+  const bytes = new Uint8Array((removals.length + erasures.length) * REMOVAL_BYTES);
+  let at = 0;
+  const put = (id: PartitionId, kind: number, first: number, second: number): void => {
+    putU64(bytes, at, id.topicId);
+    putU32(bytes, at + 8, id.partition);
+    putU32(bytes, at + 12, kind);
+    putU64(bytes, at + 16, first);
+    putU64(bytes, at + 24, second);
+    at += REMOVAL_BYTES;
+  };
+  for (const each of removals) put(each, REMOVAL_KIND.before, each.offset, each.removedBytes);
+  for (const each of erasures) put(each, REMOVAL_KIND.erasure, each.from, each.to);
+  return bytes;
+}
+
+/** Throws `UNSUPPORTED_FORMAT` for a malformed payload, or for a kind of a newer version. */
+export function decodeRemovals(payload: Uint8Array): {
+  readonly removals: readonly Removal[];
+  readonly erasures: readonly Erasure[];
+} {
+  if (payload.length % REMOVAL_BYTES !== 0) throw malformed("a removal entry is truncated");
+  const removals: Removal[] = [];
+  const erasures: Erasure[] = [];
+  for (let at = 0; at < payload.length; at += REMOVAL_BYTES) {
+    const topicId = safe(getU64(payload, at));
+    const partition = getU32(payload, at + 8);
+    const first = safe(getU64(payload, at + 16));
+    const second = safe(getU64(payload, at + 24));
+    const kind = getU32(payload, at + 12);
+    if (kind === REMOVAL_KIND.before)
+      removals.push({ topicId, partition, offset: first, removedBytes: second });
+    else if (kind === REMOVAL_KIND.erasure)
+      erasures.push({ topicId, partition, from: first, to: second });
+    else throw malformed("a removal entry has an unknown kind");
+  }
+  return { removals, erasures };
+}
+
+function safe(number: number): number {
+  if (Number.isSafeInteger(number)) return number;
+  throw malformed("an entry about topics has a number beyond 2^53");
+}
+
+function malformed(sentence: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", sentence);
+}

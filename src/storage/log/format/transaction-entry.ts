@@ -1,0 +1,213 @@
+/**
+ * The payload of an entry of type `transaction`, little-endian: a head, then parts as in an entry of
+ * topic records. Removing records never changes the head.
+ *
+ *     length of the head u32 (with this field) · kind u8 · flags u8 · epoch u16 · producer id u64 · body
+ *
+ * An entry states the results of the leader's decision, so that no rule is a part of the format.
+ */
+import {
+  batchBaseOffset,
+  concatBytes,
+  FieldReader,
+  FieldWriter,
+  ProglogError,
+  putU32,
+} from "#base";
+import type { Entry, ProducerIdentity, TransactionResult } from "#base";
+import { encodeParts, partsIn, transactionHeadBytes } from "./topic-entry.ts";
+import type { PartitionId, TopicPart } from "./topic-entry.ts";
+
+/** As a producer id in `init` and in `next`: the index of this entry. */
+export const NEW_PRODUCER_ID = 0;
+
+/** Gives a transactional id a producer, and forgets its last result. No transaction of it is open. */
+export interface TransactionInit {
+  readonly kind: "init";
+  /** The producer from now on. Its id may be `NEW_PRODUCER_ID`. */
+  readonly producer: ProducerIdentity;
+  readonly transactionalId: string;
+  /** A subject, or "". */
+  readonly owner: string;
+  readonly timeoutMs: number;
+  /** `previous` of the row from now on. */
+  readonly previous?: ProducerIdentity | undefined;
+  /** The producer ids of idle rows that are deleted to make room. */
+  readonly dropped?: readonly number[] | undefined;
+}
+
+/** Opens the transaction unless it is open, and adds partitions to it, perhaps none. */
+export interface TransactionAdd {
+  readonly kind: "add";
+  readonly producer: ProducerIdentity;
+  readonly partitions: readonly PartitionId[];
+}
+
+/** Opens the transaction unless it is open, and adds offsets of a group, which the log does not read. */
+export interface TransactionOffsets {
+  readonly kind: "offsets";
+  readonly producer: ProducerIdentity;
+  readonly offsets: Uint8Array;
+}
+
+/** Where the records of a transaction begin in a partition. */
+export interface FirstOffset extends PartitionId {
+  readonly firstOffset: number;
+}
+
+/** Ends the transaction, if one is open. The parts are its markers, and the offsets of a commit. */
+export interface TransactionEnd {
+  readonly kind: "end";
+  /** The producer whose transaction ends. */
+  readonly producer: ProducerIdentity;
+  readonly result: TransactionResult;
+  /** The producer from now on. Its id may be `NEW_PRODUCER_ID`. */
+  readonly next: ProducerIdentity;
+  /** `previous` of the row from now on. */
+  readonly previous?: ProducerIdentity | undefined;
+  /** For an abort: the partitions with records. Their markers are among the parts, in this order. */
+  readonly aborted: readonly FirstOffset[];
+}
+
+/** The head of an entry of type `transaction`. */
+export type TransactionChange =
+  TransactionInit | TransactionAdd | TransactionOffsets | TransactionEnd;
+
+const KINDS = ["init", "add", "offsets", "end"] as const;
+const FLAGS = { previous: 1, commit: 2 } as const;
+const KNOWN_FLAGS = { init: FLAGS.previous, add: 0, offsets: 0, end: 3 } as const;
+
+/** Only an `end` has parts. Their batches must have their offsets. */
+export function encodeTransaction(
+  change: TransactionChange,
+  parts: readonly TopicPart[] = [],
+): Uint8Array {
+  const writer = new FieldWriter();
+  const previous = "previous" in change ? change.previous : undefined;
+  const isCommit = change.kind === "end" && change.result === "commit";
+  writer.u32(0);
+  writer.u8(KINDS.indexOf(change.kind));
+  writer.u8((previous === undefined ? 0 : FLAGS.previous) | (isCommit ? FLAGS.commit : 0));
+  writeProducer(writer, change.producer);
+  if (previous !== undefined) writeProducer(writer, previous);
+  writeBody(writer, change);
+  const head = writer.finish();
+  putU32(head, 0, head.length);
+  return parts.length === 0 ? head : concatBytes([head, encodeParts(parts)]);
+}
+
+function writeBody(writer: FieldWriter, change: TransactionChange): void {
+  switch (change.kind) {
+    case "init":
+      writer.u32(change.timeoutMs);
+      writer.text(change.transactionalId);
+      writer.text(change.owner);
+      for (const producerId of change.dropped ?? []) writer.u64(producerId);
+      return;
+    case "add":
+      for (const partition of change.partitions) writePartition(writer, partition);
+      return;
+    case "offsets":
+      writer.raw(change.offsets);
+      return;
+    case "end":
+      writeProducer(writer, change.next);
+      for (const each of change.aborted) {
+        writePartition(writer, each);
+        writer.u64(each.firstOffset);
+      }
+  }
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the head is malformed. The result shares no memory with the payload. */
+export function decodeTransaction(payload: Uint8Array): TransactionChange {
+  const reader = new FieldReader(payload.subarray(4, transactionHeadBytes(payload)), malformed);
+  const kind = KINDS[reader.u8()];
+  const flags = reader.u8();
+  if (kind === undefined || (flags & ~KNOWN_FLAGS[kind]) !== 0) {
+    throw malformed("has an unknown kind or flag");
+  }
+  const producer = readProducer(reader);
+  const previous = (flags & FLAGS.previous) === 0 ? undefined : readProducer(reader);
+  switch (kind) {
+    case "init": {
+      const timeoutMs = reader.u32();
+      const transactionalId = reader.text();
+      const owner = reader.text();
+      const dropped = readRest(reader, () => reader.u64());
+      return { kind, producer, transactionalId, owner, timeoutMs, previous, dropped };
+    }
+    case "add":
+      return { kind, producer, partitions: readRest(reader, () => readPartition(reader)) };
+    case "offsets":
+      // A payload can be a `Buffer`, whose `slice` does not copy.
+      return { kind, producer, offsets: new Uint8Array(reader.rest()) };
+    case "end": {
+      const result = (flags & FLAGS.commit) === 0 ? "abort" : "commit";
+      const next = readProducer(reader);
+      const aborted = readRest(reader, () => {
+        const { topicId, partition } = readPartition(reader);
+        return { topicId, partition, firstOffset: reader.u64() };
+      });
+      return { kind, producer, result, next, previous, aborted };
+    }
+  }
+}
+
+/** The batches of a producer from the offset `from` up to its marker at `to` are aborted. */
+export interface AbortedRange extends PartitionId {
+  readonly producerId: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+const KIND_AT = 4;
+const FLAGS_AT = 5;
+
+/** What an entry of type `transaction` aborts, also after the records of its markers were removed. */
+export function abortedIn(entry: Pick<Entry, "type" | "payload">): AbortedRange[] {
+  const { payload } = entry;
+  const isEnd = KINDS[payload[KIND_AT] ?? 0] === "end";
+  if (!isEnd || ((payload[FLAGS_AT] ?? 0) & FLAGS.commit) !== 0) return [];
+  const { producer, aborted } = decodeTransaction(payload) as TransactionEnd;
+  const ranges: AbortedRange[] = [];
+  for (const { topicId, partition, batch } of partsIn(entry)) {
+    const next = aborted[ranges.length];
+    if (next?.topicId !== topicId || next.partition !== partition) continue;
+    const to = batchBaseOffset(batch);
+    ranges.push({ topicId, partition, producerId: producer.id, from: next.firstOffset, to });
+  }
+  if (ranges.length < aborted.length) throw malformed("lacks a marker");
+  return ranges;
+}
+
+function readRest<T>(reader: FieldReader, read: () => T): T[] {
+  const items: T[] = [];
+  while (!reader.isAtEnd) items.push(read());
+  return items;
+}
+
+/** epoch u16 · producer id u64 */
+export function writeProducer(writer: FieldWriter, { id, epoch }: ProducerIdentity): void {
+  writer.u16(epoch);
+  writer.u64(id);
+}
+
+export function readProducer(reader: FieldReader): ProducerIdentity {
+  const epoch = reader.u16();
+  return { id: reader.u64(), epoch };
+}
+
+/** topic id u64 · partition u32 */
+export function writePartition(writer: FieldWriter, { topicId, partition }: PartitionId): void {
+  writer.u64(topicId);
+  writer.u32(partition);
+}
+
+export function readPartition(reader: FieldReader): PartitionId {
+  return { topicId: reader.u64(), partition: reader.u32() };
+}
+
+function malformed(why: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", `the entry of a transaction ${why}`);
+}

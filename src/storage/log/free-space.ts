@@ -1,0 +1,214 @@
+import { randomBytes } from "node:crypto";
+import { errorText, ProglogError } from "#base";
+import { isDiskFull } from "./disk/disk-errors.ts";
+import type { Disk, DiskFile } from "./disk/disk.ts";
+import { callsOf } from "./disk/disk.ts";
+import * as limits from "./limits.ts";
+import type { ResolvedLogOptions } from "./options.ts";
+
+/**
+ * Monitors the free disk space. Below a reserve, appends are refused before the disk is full. Reads
+ * continue, and appends are accepted again when there is enough space.
+ */
+export class SpaceGuard {
+  readonly #options: ResolvedLogOptions;
+  readonly reserveBytes: number;
+  #freeBytes = Number.POSITIVE_INFINITY;
+  #askedAt = Number.NEGATIVE_INFINITY;
+  /** Bytes written since the free space was last read. */
+  #takenBytes = 0;
+  #asking: Promise<void> | undefined;
+  #isShort = false;
+
+  constructor(options: ResolvedLogOptions) {
+    this.#options = options;
+    this.reserveBytes = Math.max(options.freeBytesMin, options.segmentBytesMax);
+  }
+
+  /** The free space when it was last read, minus the bytes written since. */
+  get freeBytes(): number {
+    return this.#freeBytes;
+  }
+
+  /**
+   * Subtracts bytes that are about to be written. Otherwise a fast writer could use the whole
+   * reserve between two reads of the free space.
+   */
+  take(bytes: number): void {
+    this.#freeBytes = Math.max(0, this.#freeBytes - bytes);
+    this.#takenBytes += bytes;
+    // Other programs also use the disk.
+    if (this.#takenBytes >= limits.freeBytesCheckBytes) void this.refresh();
+  }
+
+  /**
+   * The error for new data while space is short; undefined otherwise. Refreshes the free space in
+   * the background.
+   */
+  admission(): ProglogError | undefined {
+    const now = this.#options.clock.monotonic();
+    if (now - this.#askedAt >= limits.freeBytesCheckIntervalMs) void this.refresh();
+    if (this.#freeBytes >= this.reserveBytes) return undefined;
+    return new ProglogError(
+      "RESOURCE_EXHAUSTED",
+      `the disk is nearly full: ${this.#freeBytes} bytes free, ${this.reserveBytes} are kept in reserve`,
+      { notAppended: true, details: { free_bytes: String(this.#freeBytes) } },
+    );
+  }
+
+  refresh(): Promise<void> {
+    this.#asking ??= this.#ask().finally(() => (this.#asking = undefined));
+    return this.#asking;
+  }
+
+  async #ask(): Promise<void> {
+    this.#askedAt = this.#options.clock.monotonic();
+    this.#takenBytes = 0;
+    try {
+      this.#freeBytes = await this.#options.disk.free(this.#options.directory);
+      this.#tell();
+    } catch (error) {
+      // Accept appends; on a full disk, the write itself fails.
+      this.#freeBytes = Number.POSITIVE_INFINITY;
+      this.#options.observer.log("warn", "log.free-space-unknown", { reason: errorText(error) });
+    }
+    this.#options.observer.gauge("log_free_bytes", this.#freeBytes);
+  }
+
+  /** Logs when space becomes short, and when it is sufficient again. */
+  #tell(): void {
+    const isShort = this.#freeBytes < this.reserveBytes;
+    if (isShort === this.#isShort) return;
+    this.#isShort = isShort;
+    const fields = { free_bytes: this.#freeBytes, reserve_bytes: this.reserveBytes };
+    if (isShort) this.#options.observer.log("warn", "log.disk-nearly-full", fields);
+    else this.#options.observer.log("info", "log.disk-has-room", fields);
+  }
+}
+
+/**
+ * A disk on which existing bytes can be overwritten even if the file system is full.
+ *
+ * The log needs this: it overwrites `raft.state` and the end of the newest segment, also while
+ * appends are refused. But btrfs, ZFS and bcachefs write new bytes to a free place before they free
+ * the old one. XFS and APFS do the same for files that are shared with a snapshot or clone.
+ *
+ * Therefore the file `sparePath` reserves space. If overwriting or truncating a file fails with
+ * `ENOSPC`, a part of the spare file is freed and the call is repeated. The spare file is restored
+ * when there is space for appends again. A write that extends a file fails as on any other disk.
+ */
+export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
+  const spare = new SpareFile(below, sparePath);
+  return {
+    idleFileClosers: below.idleFileClosers,
+    open: async (path, mode) => {
+      const file = await below.open(path, mode);
+      return mode === "read" ? file : overwritableFile(file, spare);
+    },
+    list: (directory) => below.list(directory),
+    makeDirectory: (directory) => below.makeDirectory(directory),
+    rename: (from, to) => below.rename(from, to),
+    unlink: (path) => below.unlink(path),
+    syncDirectory: (directory) => below.syncDirectory(directory),
+    free: async (directory) => {
+      const freeBytes = await below.free(directory);
+      // The log reads the free space when it is opened, and once a second while it is written to.
+      if (freeBytes >= limits.freeBytesMin) await spare.fill();
+      return freeBytes;
+    },
+  };
+}
+
+class SpareFile {
+  readonly #disk: Disk;
+  readonly #path: string;
+  #isFull = false;
+  /** The last call. Calls run one after another. */
+  #turn: Promise<unknown> = Promise.resolve();
+
+  constructor(disk: Disk, path: string) {
+    this.#disk = disk;
+    this.#path = path;
+  }
+
+  /** Extends the file to its full size. After a failure, the next call tries again. */
+  fill(): Promise<void> {
+    if (this.#isFull) return Promise.resolve();
+    return this.#inTurn(async () => {
+      try {
+        await this.#use("grow", async (file) => {
+          for (let at = await file.size(); at < limits.spareBytes; at += limits.sparePieceBytes) {
+            // Random data cannot be compressed. Each piece is fsynced separately, so that it
+            // becomes a separate extent, because btrfs frees only whole extents.
+            await file.write(randomBytes(limits.sparePieceBytes), at);
+            await file.sync();
+          }
+        });
+        this.#isFull = true;
+      } catch {
+        // If the disk is full or fails, the log gets the same error and reports it.
+      }
+    });
+  }
+
+  /** Frees one piece. Returns false if none is left. */
+  free(): Promise<boolean> {
+    return this.#inTurn(async () => {
+      this.#isFull = false;
+      try {
+        return await this.#use("shrink", async (file) => {
+          const bytes = await file.size();
+          if (bytes === 0) return false;
+          await file.truncate(Math.max(0, bytes - limits.sparePieceBytes));
+          await file.sync();
+          return true;
+        });
+      } catch {
+        return false;
+      }
+    });
+  }
+
+  async #use<T>(how: "grow" | "shrink", work: (file: DiskFile) => Promise<T>): Promise<T> {
+    const file = await this.#disk.open(this.#path, "write").catch((error: unknown) => {
+      const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
+      if (!isMissing || how === "shrink") throw error;
+      return this.#disk.open(this.#path, "create");
+    });
+    try {
+      return await work(file);
+    } finally {
+      await file.close();
+    }
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#turn.then(work);
+    this.#turn = done;
+    return done;
+  }
+}
+
+function overwritableFile(file: DiskFile, spare: SpareFile): DiskFile {
+  /** Repeats a call that changes no byte after `end`, as long as spare space can be freed for it. */
+  const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
+    call().catch(async (first: unknown) => {
+      if (!isDiskFull(first) || end > (await file.size())) throw first;
+      let error = first;
+      while (isDiskFull(error) && (await spare.free())) {
+        try {
+          await call();
+          return;
+        } catch (again) {
+          error = again;
+        }
+      }
+      throw error;
+    });
+  return {
+    ...callsOf(file),
+    write: (bytes, position) =>
+      withSpare(position + bytes.length, () => file.write(bytes, position)),
+    truncate: (length) => withSpare(length, () => file.truncate(length)),
+  };
+}

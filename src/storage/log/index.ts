@@ -1,0 +1,149 @@
+/**
+ * # storage/log: the storage engine, a durable append-only log on one disk
+ *
+ * A log consists of *segments*. A segment has four files: the entries, a sparse *offset index*, a
+ * sparse *time index*, and a *side* file with the state before its first entry. An *entry* is
+ * Raft's envelope with a checksum. An entry of records contains a Kafka RecordBatch, which is
+ * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
+ * its records, so no translation table is needed.
+ *
+ * Waiting entries share one write and one fsync (`appender.ts`, `zeros-ahead.ts`). Every
+ * write starts with a *fence* that records what was durable before it. With the fences, recovery
+ * after a crash distinguishes an incomplete write, which was never acknowledged and is truncated,
+ * from damage to durable data, which is never truncated and is reported as `DATA_LOSS`.
+ * `raft.state` also records how far the log was durable, so that a truncated file
+ * is detected.
+ *
+ * Invariants: indexes have no gaps, and neither indexes nor offsets are reused; everything confirmed
+ * by `sync` survives a crash of the process or the machine; recovery never truncates durable data;
+ * after a failed fsync the log accepts no more entries, because a later fsync could succeed without
+ * the lost data.
+ *
+ * Compaction never thins out a segment. The surviving records are appended again to a hidden
+ * partition, the *copy*, and reads below a partition's own lowest offset go there.
+ *
+ * Not implemented: memory-mapped indexes (Node has no maintained way), and a page cache (the kernel's
+ * is better).
+ *
+ * The file formats are described in `docs/format.md`.
+ */
+export { type Entry, ENTRY_TYPE, type EntryType } from "#base";
+export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
+export { nextAppendedAt, SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
+export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
+export type { TotalCut } from "./cleanup/total-retention.ts";
+export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
+export { ReplayedState } from "./copy/replayed-state.ts";
+export {
+  cursorOfMarker,
+  decodeSide,
+  encodeSide,
+  markerOf,
+  type PrefixMarker,
+  type Side,
+} from "./format/side-file.ts";
+export {
+  type DataDirectory,
+  type DataDirectoryOptions,
+  directoryState,
+  openDataDirectory,
+} from "./directory/data-directory.ts";
+export { diskFull } from "./disk/disk-errors.ts";
+export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
+export { overlayDisk } from "./disk/overlay-disk.ts";
+export {
+  giveToOwner,
+  ownersDisk,
+  realDisk,
+  syncDirectory,
+  syncDirectorySync,
+} from "./disk/real-disk.ts";
+export {
+  type CompactionStep,
+  decodeCompaction,
+  encodeCompaction,
+  type Tombstones,
+} from "./format/compaction-entry.ts";
+export type { Control, SideState } from "./format/control-entries.ts";
+export { withoutRemoved } from "./format/emptied-entries.ts";
+export { erasedRangesMax } from "./limits.ts";
+export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
+export { eraseRecords, isErasable, type OffsetRange } from "./format/erased-batch.ts";
+export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";
+export { newClusterId } from "./format/meta-file.ts";
+export type { HardState } from "./format/state-file.ts";
+export {
+  comparePartitions,
+  decodeRemovals,
+  decodeTopicChange,
+  DEFAULT_PARTITION,
+  encodeParts,
+  encodeRemovals,
+  encodeTopicChange,
+  type Erasure,
+  hasParts,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  type PartitionId,
+  partsIn,
+  partsOf,
+  type Removal,
+  type TopicChange,
+  type TopicPart,
+} from "./format/topic-entry.ts";
+export {
+  decodeTransaction,
+  encodeTransaction,
+  NEW_PRODUCER_ID,
+  type TransactionChange,
+} from "./format/transaction-entry.ts";
+export { logWire } from "./format/wire.ts";
+export { Log } from "./log.ts";
+export type { LogOptions } from "./options.ts";
+export type { CommittedPartition, PartitionReads } from "./read/committed-partition.ts";
+export {
+  findPartition,
+  partitionNamed,
+  type PartitionRecords,
+  Partitions,
+  topicNamed,
+  topicWithId,
+} from "./read/partitions.ts";
+export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
+export type { StoredBatch } from "./read/removed-batches.ts";
+export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
+export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
+export type { RecoveryReport } from "./recovery/recovery.ts";
+export type { EntrySource, InTurn } from "./recovery/repair.ts";
+export { Indexes, OffsetIndex } from "./segment/indexes.ts";
+export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
+export { TopicRows } from "./segment/side-search.ts";
+export { CommittedTopics } from "./topics/committed-topics.ts";
+export { checkCompaction } from "./topics/compaction-rules.ts";
+export {
+  checkErasure,
+  checkRoomForErasures,
+  entryWithoutErased,
+  Erasures,
+  type KnownErasure,
+  tryErasure,
+} from "./topics/erasures.ts";
+export { erasuresIn, topicsIn } from "./topics/log-state.ts";
+export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
+export {
+  type Copy,
+  flagsOfTable,
+  type Partition,
+  type Topic,
+  TopicTable,
+} from "./topics/topic-table.ts";
+export { encodeEnd, type EndOptions, successorOf } from "./topics/transaction-end.ts";
+export {
+  OPEN_BYTES,
+  type OpenPartition,
+  type OpenTransaction,
+  type TransactionRow,
+  transactionRowBytes,
+  type TransactionTable,
+} from "./topics/transaction-table.ts";
+export { letHeapGrow } from "./heap-growth.ts";

@@ -1,0 +1,170 @@
+import { topicStateBytesMax } from "../../base/limits.ts";
+
+export * from "../../base/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+const DAY_MS = 24 * 60 * 60 * 1000;
+
+/** Ranges of erased records that a log remembers, until it begins after their erasure. */
+export const erasedRangesMax = 50_000;
+/** Erasures and rounds of compaction that a log compares with a running read. After more, the read is repeated. */
+export const recentChangesMax = 4_096;
+/** Damaged bytes in which the server looks for the topics of lost entries. */
+export const lostBytesSearchedMax: number = 16 * MiB;
+/** More offsets than an entry for topics has. */
+export const lostOffsetsPerEntry: number = 2 ** 24;
+/** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
+export const looksPerTurn = 5_000;
+/** Empty topics that one retention pass deletes, if their settings ask for it. */
+export const topicsEmptiedMax = 100;
+
+/** The initial size of the buffer for a write. */
+export const writeBufferBytesInitial: number = 256 * KiB;
+
+/** Zeros are written ahead after this many groups of at most this size, without an idle fence. */
+export const zerosAfterGroups = 8;
+export const zerosGroupBytesMax: number = 64 * KiB;
+/** The zeros that are written at once. The append that waits for them is slower. */
+export const zerosBytesMin: number = 64 * KiB;
+export const zerosBytesMax: number = 1 * MiB;
+
+/** The offset index also gets a row after this many entries, because thousands of emptied ones fit into 4 KiB. */
+export const indexIntervalEntries = 1_000;
+/** The indexes of sealed segments in memory. */
+export const indexCacheBytesMax: number = 64 * MiB;
+/** Segment files that are open for reading. */
+export const openSegmentsMax = 64;
+/**
+ * Segments that all readers of a log together read ahead, each with one disk call at a time. While
+ * the log is written to, they leave one of libuv's four threads for fsyncs.
+ */
+export const segmentsAheadMax = 12;
+export const segmentsAheadWhileWritingMax = 3;
+/** Bytes per read when a whole segment is scanned. */
+export const scanChunkBytes: number = 1 * MiB;
+/** The entries that a copy of the log reads or decodes in one turn of the event loop. */
+export const copyStepBytes: number = 512 * KiB;
+/** A copy of the log uses the stored frame of an entry with this payload, instead of encoding it again. */
+export const reusedFrameBytesMin: number = 32 * KiB;
+/** A segment's side or index file; larger files are invalid. */
+export const sideFileBytesMax: number = 64 * MiB;
+/** The most recent batches in memory, so that readers at the end of the log need no disk reads. */
+export const tailCacheBytesMax: number = 8 * MiB;
+/** After this time without an append, an idle fence is written and the synced mark is updated. */
+export const idleFenceMs = 20;
+/** The maximum age of the synced mark during appends. */
+export const syncedMarkIntervalMs = 1_000;
+/** The rate of the background check of sealed segments. */
+export const scrubBytesPerSecond: number = 8 * MiB;
+/** The interval of the background check's reads, and its pause after checking the whole log. */
+export const scrubStepMs = 125;
+export const scrubPauseMs: number = 60 * 60 * 1000;
+/** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
+export const overlayBytesMax: number = 256 * MiB;
+/** `meta.json`, which has only a few names and numbers. */
+export const metaBytesMax: number = 64 * KiB;
+/** A process that does not answer within this time is treated as the holder of a data directory. */
+export const lockAnswerTimeoutMs = 250;
+/** The answer of such a process: a pid and a host name. */
+export const lockAnswerBytesMax = 1_024;
+/** Concurrent requests to a lock holder. Further ones are closed, which shows that it is alive. */
+export const lockConnectionsMax = 16;
+/** If two processes request one directory: number and interval of the first one's checks. */
+export const lockRoundsMax = 50;
+export const lockRoundMs = 10;
+/** Free space below which new data is refused; or the size of one segment, if that is larger. */
+export const freeBytesMin: number = 64 * MiB;
+/** The interval for reading the free space. */
+export const freeBytesCheckIntervalMs = 1_000;
+/** The number of written bytes after which the free space is read earlier. */
+export const freeBytesCheckBytes: number = 4 * MiB;
+/** The share of segments that one retention pass may delete; at least one segment. */
+export const retentionShareMax = 0.1;
+/** The emptied entries that a segment stores as one, before their compression. */
+export const emptiedRunBytesMax: number = 128 * KiB;
+/** The size at which such a run ends. Compressing it blocks the event loop. */
+export const emptiedRunBytesWanted: number = 16 * KiB;
+/** A segment is rewritten if it has at least this share of removed records. */
+export const reclaimShareMin = 0.25;
+/**
+ * The rate at which segments are read and written for this, the pause between two of them, and the
+ * pause if there are none.
+ */
+export const reclaimBytesPerSecond: number = 8 * MiB;
+export const reclaimPauseMs = 10_000;
+export const reclaimStepMs = 1_000;
+/** The pause after all segments with erased records were rewritten, until the next ones are. */
+export const erasingPauseMs = 600_000;
+/** Bytes that are read or written at once for the new file of a segment, and until its next fsync. */
+export const replacementStepBytes: number = 32 * KiB;
+export const replacementSyncBytes: number = 4 * MiB;
+/** The part of a deleted segment that is given back to the file system at once. */
+export const freedStepBytes: number = 1 * MiB;
+
+/** The path of a Unix socket: 104 bytes on macOS, 108 on Linux, with a terminating zero. */
+export const socketPathBytesMax = 103;
+
+/**
+ * The spare file in each data directory, which is freed if a full disk has no space to overwrite a
+ * file. It is freed in pieces, because other programs may take the free space. Overwriting
+ * `raft.state` needs 12 KiB.
+ */
+export const spareBytes: number = 1024 * 1024;
+export const sparePieceBytes: number = 128 * 1024;
+
+/**
+ * File descriptors reserved for the log of each data directory. A new segment needs three at a
+ * time, and some of libuv's four threads may be opening files for readers.
+ */
+export const spareDescriptors = 8;
+export const spareDescriptorsIntervalMs = 1_000;
+
+/** Earlier times are certainly wrong. Machines without a battery often start in 1970. */
+export const clockMsMin: number = Date.UTC(2026, 0, 1);
+/**
+ * If two consecutive timestamps in a log differ by more than this, a clock was wrong, and the time
+ * has not really passed. If a segment really took longer to fill, it is deleted later than
+ * necessary, never earlier.
+ */
+export const clockErrorMsMin: number = 365 * DAY_MS;
+/** If the wall clock differs from the monotonic clock by more than this, it was changed. */
+export const clockJumpMsMin = 1_000;
+/** The time without a clock jump after which records may be deleted by the wall clock. */
+export const clockSettledMs: number = 60 * 60 * 1000;
+/** If the clock is behind the log's last entry by more than this, a warning is logged. */
+export const clockBehindMsMin = 60_000;
+
+/** An encoded configuration. It must fit into a slot of `raft.state` next to the header. */
+export const configurationBytesMax: number = 8 * KiB - 56;
+
+/** The page size of disks and of the page cache, which is the unit of read errors. */
+export const diskPageBytes = 4_096;
+
+/** Large batches without their erased records, which are kept for the next read. */
+export const erasedBatchesKeptMax = 8;
+
+/**
+ * Retention looks inside a segment when a partition exceeds its limit by this share, at most by this
+ * time. Busy partitions lose whole segments before that, which needs no read.
+ */
+export const retentionSlackShare = 0.01;
+export const retentionSlackMsMax: number = 10 * 60 * 1000;
+export const retentionSlackBytesShare = 0.1;
+/** What one retention pass reads for this, and the least that it counts for each read. */
+export const retentionReadBytesMax: number = 32 * MiB;
+export const retentionReadBytesMin: number = 16 * 1024;
+/** The passes for which a partition is skipped after a failed read, which can scan a whole segment. */
+export const retentionFailedPasses = 60;
+
+/**
+ * Topics beyond `partitionsMax` and `topicStateBytesMax` that subjects can create on first use, after
+ * another subject has filled the table. They need at most 1 MiB.
+ */
+export const topicsReserved = 2_000;
+/** A larger table gets no further copies, because a full one refuses every change of a topic. */
+export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
+
+/** The points of 16 bytes in which `RecordCounts` remembers hidden offsets: of a partition, and of all. */
+export const hiddenPointsMax = 1_024;
+export const hiddenPointsTotalMax = 1_000_000;

@@ -1,0 +1,85 @@
+import { ProglogError, silentObserver, soleVoter, systemClock, systemRandom } from "#base";
+import type { Clock, Configuration, Observer, Random } from "#base";
+import type { Disk } from "./disk/disk.ts";
+import { realDisk } from "./disk/real-disk.ts";
+import { noSideState } from "./format/control-entries.ts";
+import type { SideState } from "./format/control-entries.ts";
+import * as limits from "./limits.ts";
+
+/** Options for opening a log. Only `directory` is required. */
+export interface LogOptions {
+  /** The existing directory for the segments and `raft.state`. */
+  readonly directory: string;
+  readonly disk?: Disk;
+  readonly clock?: Clock;
+  readonly random?: Random;
+  readonly observer?: Observer;
+  readonly state?: SideState;
+  /** The initial state of a new log. */
+  readonly initial?: { readonly configuration: Configuration; readonly vote: number };
+  /**
+   * - `make`: creates a log if there is none, as at the first start.
+   * - `refuse`: throws `DATA_LOSS`, because an existing log was lost.
+   * - `damaged`: starts an empty log without a configuration, to be restored from other replicas.
+   */
+  readonly ifMissing?: "make" | "refuse" | "damaged";
+  /** The replica that opens the log. Default: its first voter. */
+  readonly replicaId?: number;
+  /** Opens a damaged log also if its state then differs from that of other replicas for good. */
+  readonly salvages?: boolean;
+  /** The approximate maximum size of a segment; at most 2 GiB. */
+  readonly segmentBytesMax?: number;
+  readonly tailCacheBytesMax?: number;
+  /** After this time without an append, a fence is written and the synced mark is updated. */
+  readonly idleFenceMs?: number;
+  /** If false, entries are acknowledged before they are durable; for development only. */
+  readonly fsync?: boolean;
+  /** New data is refused if the free space is below this, or below the size of one segment. */
+  readonly freeBytesMin?: number;
+  /** The rate at which sealed segments are checked in the background; 0 disables the check. */
+  readonly scrubBytesPerSecond?: number;
+  /**
+   * The rate at which sealed segments are rewritten without removed and erased records; 0 disables
+   * this, so that their content stays on the disk.
+   */
+  readonly reclaimBytesPerSecond?: number;
+  /**
+   * Called once after a failed write or fsync. The log then acknowledges nothing more, and the page
+   * cache may differ from the disk, so the process should exit.
+   */
+  readonly onFailure?: (error: ProglogError) => void;
+}
+
+export type ResolvedLogOptions = Required<LogOptions>;
+
+/** Throws `CONFIGURATION` if the segment size is invalid. */
+export function resolveLogOptions(options: LogOptions): ResolvedLogOptions {
+  const { segmentBytesMax = limits.segmentBytesMax } = options;
+  if (!(segmentBytesMax > 0 && segmentBytesMax <= limits.segmentBytesHighest)) {
+    const message = `the segment size must be between 1 and ${limits.segmentBytesHighest} bytes, not ${segmentBytesMax}`;
+    throw new ProglogError("CONFIGURATION", message);
+  }
+  const given = Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  ) as unknown as LogOptions;
+  return {
+    disk: realDisk,
+    clock: systemClock,
+    random: systemRandom,
+    observer: silentObserver,
+    state: noSideState,
+    initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
+    ifMissing: "make",
+    replicaId: 0,
+    salvages: false,
+    segmentBytesMax: limits.segmentBytesMax,
+    tailCacheBytesMax: limits.tailCacheBytesMax,
+    idleFenceMs: limits.idleFenceMs,
+    fsync: true,
+    freeBytesMin: limits.freeBytesMin,
+    scrubBytesPerSecond: limits.scrubBytesPerSecond,
+    reclaimBytesPerSecond: limits.reclaimBytesPerSecond,
+    onFailure: () => undefined,
+    ...given,
+  };
+}

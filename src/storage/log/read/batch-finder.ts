@@ -1,0 +1,490 @@
+import {
+  ENTRY_TYPE,
+  isCompactedAway,
+  isEmptiedBatch,
+  isTransactionalBatch,
+  offsetOutOfRange,
+  ProglogError,
+} from "#base";
+import type { Entry, Isolation } from "#base";
+import { FileWindow } from "../disk/file-window.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  frameIsIntact,
+  frameType,
+  readEntry,
+} from "../format/entry.ts";
+import {
+  formerPartBytes,
+  hasParts,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  partsIn,
+  readPartHead,
+} from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { PartRow } from "../segment/parts-index.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRow, TopicTable } from "../topics/topic-table.ts";
+import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
+import { TransactionFilter } from "./transaction-filter.ts";
+import type { PlacedBatch } from "./transaction-filter.ts";
+
+/** Rows of the index that are read and followed at once. */
+const ROWS_MAX = 128;
+/** Rows that are closer than this are read together. */
+const GAP_BYTES_MAX = 64 * 1024;
+/** A longer run is divided, so that one part is verified while the next one is read. */
+const RUN_BYTES_MAX = 256 * 1024;
+/** Runs of rows that are read concurrently. */
+const RUNS_MAX = 8;
+/** After this many segments without a batch, a binary search for the next one is cheaper. */
+const EMPTY_SEGMENTS_MAX = 8;
+
+export interface FoundBatch extends PlacedBatch {
+  /** In a copy, that of its newest source batch. */
+  readonly appendedAt: number;
+  /** Its size when it was appended. */
+  readonly formerBytes: number;
+  /** In a copy, the partition whose records it has. */
+  readonly origin?: PartitionId | undefined;
+}
+
+interface TopicReadOptions extends ReadBatchesOptions {
+  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
+  readonly onRead?: ((bytes: number) => void) | undefined;
+}
+
+/**
+ * Finds the batches of a partition among those of all topics. The state before each segment shows
+ * which segment has an offset, and the segment's index shows where.
+ *
+ * Neither is verified as a whole, so only consecutive batches count. If the first one is not found
+ * this way, a slower search finds out why.
+ */
+export class BatchFinder {
+  readonly #segments: SegmentList;
+  readonly #aheadBudget: AheadBudget;
+
+  constructor(segments: SegmentList, isWriting: () => boolean) {
+    this.#aheadBudget = new AheadBudget(isWriting);
+    this.#segments = segments;
+  }
+
+  /**
+   * Whole batches from the one with `offset` on: about `maxBytes`, but at least one. Throws
+   * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first
+   * segment.
+   */
+  async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
+    if (offset >= options.limitOffset) return [];
+    const found = new Found(offset, options);
+    // The first batch usually follows the creation of its topic closely, and a search costs several reads.
+    const first =
+      offset === 0
+        ? this.#segments.all[creationAt(this.#segments.all, id)]
+        : await this.segmentWith(id, offset);
+    if (first !== undefined) await this.#readSegment(first, id, found);
+    if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
+    return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
+  }
+
+  /**
+   * The result of `read` as a reader with this isolation gets it; at least the first batch. `table` has
+   * the committed topics.
+   */
+  visible(
+    id: PartitionId,
+    found: readonly FoundBatch[],
+    isolation: Isolation | undefined,
+    table: TopicTable,
+  ): Uint8Array[] | Promise<Uint8Array[]> {
+    if (isolation === "uncommitted" || !found.some(({ batch }) => isTransactionalBatch(batch))) {
+      return found.map(({ batch }) => batch);
+    }
+    const read = this.read.bind(this, id);
+    const filter = new TransactionFilter(id, { segments: this.#segments, table, read });
+    return filter.apply(found, isolation);
+  }
+
+  /** Continues in later segments. While each has only a few batches, several are read at once. */
+  async #readAfter(first: Segment, id: PartitionId, found: Found): Promise<void> {
+    const ahead = new SegmentsAhead(this.#segments, this.#aheadBudget, (segment) =>
+      segment.reading(() => readSparse(segment, id, found)),
+    );
+    const wantsMore = (): boolean => found.wantsMore;
+    try {
+      for (let last = first, emptySegments = 0; wantsMore();) {
+        const isFar = emptySegments >= EMPTY_SEGMENTS_MAX;
+        const segment = isFar ? await this.segmentWith(id, found.next) : this.#segments.after(last);
+        if (segment === undefined || segment.firstIndex <= last.firstIndex) return;
+        const before = found.next;
+        const sparse = await ahead.take(segment);
+        sparse?.batches.every((batch) => found.take(batch));
+        if (sparse?.isComplete === true) ahead.widen();
+        else if (wantsMore()) await this.#readSegment(segment, id, found);
+        emptySegments = found.next > before ? 0 : emptySegments + 1;
+        last = segment;
+      }
+    } finally {
+      await ahead.drop();
+    }
+  }
+
+  async #readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+    await segment.reading(() => readSegment(segment, id, found));
+    this.#segments.markIndexesUsed(segment);
+  }
+
+  /**
+   * The segment with the record at `offset`: the last one before which the partition ended at or
+   * below it.
+   */
+  async segmentWith(id: PartitionId, offset: number): Promise<Segment | undefined> {
+    const hint = {};
+    return lastThat(this.#segments.all, id, async (segment) =>
+      endsBy(await segment.rowBefore(id, hint), offset),
+    );
+  }
+
+  /** Reads a batch that was not found where it should be. Uses only verified data. */
+  async #search(
+    id: PartitionId,
+    offset: number,
+    options: ReadBatchesOptions,
+  ): Promise<FoundBatch[]> {
+    const all = [...this.#segments.all];
+    const removed = (await (all[0] as Segment).topicsBefore())?.find(id)?.nextOffset ?? 0;
+    if (offset < removed) throw offsetOutOfRange(offset, { lowestOffset: removed });
+    const start = await lastThat(all, id, async (segment) =>
+      endsBy((await segment.topicsBefore())?.find(id), offset),
+    );
+    let end = options.limitOffset;
+    let removedTo: number | undefined;
+    let isCompacted = false;
+    for (const segment of all.slice(all.indexOf(start))) {
+      const found = new Found(offset, options);
+      await this.#readSegment(segment, id, found);
+      if (found.hasGap || segment === start)
+        await segment.reading(() => scanWhole(segment, id, found));
+      if (found.batches.length > 0) return found.batches;
+      removedTo = found.removedTo ?? removedTo;
+      isCompacted ||= found.isCompacted;
+      if (found.gapEnd === undefined) continue;
+      end = found.gapEnd;
+      if (removedTo !== undefined) removedTo = end;
+      break;
+    }
+    if (removedTo === undefined) throw lost(offset, end);
+    if (isCompacted) throw missingCopy(offset, removedTo);
+    throw offsetOutOfRange(offset, { lowestOffset: removedTo });
+  }
+}
+
+/**
+ * Whether a partition ended at or below `offset` before a segment. A topic that is missing there was
+ * deleted later, but readers may not know it yet.
+ */
+function endsBy(before: TopicRow | undefined, offset: number): boolean {
+  return before !== undefined && before.nextOffset <= offset;
+}
+
+/** The position of the segment in which a topic was created; 0 if that was deleted. */
+function creationAt(segments: readonly Segment[], { topicId }: PartitionId): number {
+  return Math.max(
+    0,
+    segments.findLastIndex(({ firstIndex }) => firstIndex <= topicId),
+  );
+}
+
+/** The last segment for which `holds` is true, if it is true for all since the topic's creation. */
+async function lastThat(
+  segments: readonly Segment[],
+  id: PartitionId,
+  holds: (segment: Segment) => Promise<boolean>,
+): Promise<Segment> {
+  const all = [...segments];
+  let low = creationAt(all, id);
+  let high = all.length - 1;
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1;
+    if (await holds(all[middle] as Segment)) low = middle;
+    else high = middle - 1;
+  }
+  return all[low] as Segment;
+}
+
+/** Collects consecutive batches. */
+class Found {
+  readonly batches: FoundBatch[] = [];
+  readonly onRead: TopicReadOptions["onRead"];
+  readonly #maxBytes: number;
+  readonly #limitOffset: number;
+  #bytes = 0;
+  #isFull = false;
+  /** The offset of the next record to find. */
+  next: number;
+  /** Whether damaged data was seen, or a batch is missing. */
+  hasGap = false;
+  /** The first offset after the missing ones, if a later batch was seen. */
+  gapEnd: number | undefined;
+  /** The offset after the wanted records, if they are removed. */
+  removedTo: number | undefined;
+  /** Whether some of those were compacted, so that a copy has their survivors. */
+  isCompacted = false;
+
+  constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
+    this.onRead = onRead;
+    this.#maxBytes = maxBytes;
+    this.#limitOffset = limitOffset;
+    this.next = offset;
+  }
+
+  get roomBytes(): number {
+    return this.#maxBytes - this.#bytes;
+  }
+
+  /** The offset at which the room ends, if further records are as large as those that were found. */
+  get expectedEnd(): number {
+    const [first] = this.batches;
+    if (first === undefined) return this.next;
+    return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
+  }
+
+  /** Whether there is room, and the next batch can continue those that were found. */
+  get wantsMore(): boolean {
+    return !this.#isFull && !this.hasGap;
+  }
+
+  /** Returns false if no batch after this one is wanted. */
+  take(batch: FoundBatch): boolean {
+    if (this.#isFull || this.gapEnd !== undefined) return false;
+    if (batch.to <= this.next) return true;
+    // A follower can get it before the entry that removes its records.
+    if (isEmptiedBatch(batch.batch)) {
+      this.removedTo = batch.to;
+      this.isCompacted ||= isCompactedAway(batch.batch);
+      return true;
+    }
+    if (batch.from > this.next) {
+      this.hasGap = true;
+      this.gapEnd = batch.from;
+      return false;
+    }
+    const { length } = batch.batch;
+    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
+    if (isTooMuch || batch.from >= this.#limitOffset) {
+      this.#isFull = true;
+      return false;
+    }
+    this.batches.push(batch);
+    this.#bytes += length;
+    this.next = batch.to;
+    this.#isFull = this.next >= this.#limitOffset || this.#bytes >= this.#maxBytes;
+    return !this.#isFull;
+  }
+
+  /** Forgets what was missing, to look for it again. */
+  retry(): void {
+    this.hasGap = false;
+    this.gapEnd = undefined;
+  }
+}
+
+/** Adds the batches of a segment that its index leads to. */
+async function readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+  for (;;) {
+    const before = found.next;
+    const rows = await segment.partRows(id, before, ROWS_MAX);
+    for (let at = 0; at < rows.length;) {
+      const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
+      const reads = runs.map((run) => readRun(segment, run, id, found.onRead));
+      for (const { batches, isDamaged } of await Promise.all(reads)) {
+        for (const batch of batches) if (!found.take(batch)) return;
+        if (!isDamaged) continue;
+        found.hasGap = true;
+        return;
+      }
+      for (const run of runs) at += run.length;
+    }
+    if (rows.length < ROWS_MAX || found.next === before) return;
+  }
+}
+
+interface SparseRead {
+  readonly batches: readonly FoundBatch[];
+  /** Whether the segment has no further batches of the partition. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
+ * call at a time, and leaves damage and missing indexes to `readSegment`.
+ */
+async function readSparse(segment: Segment, id: PartitionId, found: Found): Promise<SparseRead> {
+  const batches: FoundBatch[] = [];
+  const rows = await segment.indexedPartRows(id, found.next, RUNS_MAX + 1);
+  if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
+  let bytes = 0;
+  for (const run of runsOf(rows)) {
+    if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
+    const read = await readRun(segment, run, id, found.onRead);
+    if (read.isDamaged) return { batches, isComplete: false };
+    for (const each of read.batches) {
+      batches.push(each);
+      bytes += each.batch.length;
+    }
+  }
+  return { batches, isComplete: true };
+}
+
+/**
+ * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
+ * the batches before a row are at most as large as its distance, and usually as large as those before.
+ */
+function wantedOf(rows: readonly PartRow[], { roomBytes, expectedEnd }: Found): readonly PartRow[] {
+  const end = (rows[0] as PartRow).position + roomBytes;
+  const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
+  return count < 0 ? rows : rows.slice(0, Math.max(1, count));
+}
+
+/**
+ * Adds the batches of a segment by reading its frames in order. The first time, it reads all of them
+ * and notes the damage, so that it is repaired.
+ */
+async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+  found.retry();
+  const { life } = segment;
+  const isKnown = segment.damage.length > 0;
+  const { damage } = await segment.scan({
+    onEntry: (entry) => {
+      const isDone = !batchesIn(entry, id).every((batch) => found.take(batch));
+      return isDone && isKnown;
+    },
+  });
+  if (!isKnown && damage.length > 0 && life === segment.life) segment.noteDamage(damage);
+}
+
+function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
+  const { index } = entry;
+  return partsIn(entry)
+    .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
+    .map((part) => {
+      const { from, to } = offsetsOf(part.batch);
+      const { batch, origin } = part;
+      const { appendedAt } = origin ?? entry;
+      return { from, to, index, appendedAt, batch, formerBytes: formerPartBytes(part), origin };
+    });
+}
+
+/** Rows that are read together. */
+function runsOf(rows: readonly PartRow[]): PartRow[][] {
+  const runs: PartRow[][] = [];
+  let run: PartRow[] = [];
+  for (const row of rows) {
+    const start = run[0]?.position ?? row.position;
+    const gap = row.position - (run.at(-1)?.position ?? row.position);
+    if (gap > GAP_BYTES_MAX || row.position - start > RUN_BYTES_MAX) {
+      runs.push(run);
+      run = [];
+    }
+    run.push(row);
+  }
+  if (run.length > 0) runs.push(run);
+  return runs;
+}
+
+const HEAD_BYTES = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
+
+/**
+ * Whether a frame claims to have no batch of this partition. It is then not read as a whole, because
+ * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
+ */
+function isForOthers(bytes: Uint8Array, at: number, total: number, id: PartitionId): boolean {
+  const type = frameType(bytes, at);
+  if (type !== ENTRY_TYPE.topicRecords) return !hasParts(type);
+  const { topicId, partition, batchBytes } = readPartHead(bytes, at + ENTRY_HEADER_BYTES);
+  const isOnly = total === HEAD_BYTES + batchBytes;
+  return isOnly && (topicId !== id.topicId || partition !== id.partition);
+}
+
+export interface RunRead {
+  readonly batches: readonly FoundBatch[];
+  /** Whether there are more batches behind a damaged frame. */
+  readonly isDamaged: boolean;
+}
+
+/** The batches of a partition that belong to these rows, up to the first damaged frame. */
+export function readRun(
+  segment: Segment,
+  run: readonly PartRow[],
+  id: PartitionId,
+  onRead?: (bytes: number) => void,
+): Promise<RunRead> {
+  const first = (run[0] as PartRow).position;
+  const last = (run.at(-1) as PartRow).position;
+  const chunkBytes = 2 * limits.indexIntervalBytes;
+  onRead?.(last - first + chunkBytes);
+  return segment.withFile(async (file) => {
+    const { sizeBytes } = segment;
+    const window = new FileWindow(file, sizeBytes, chunkBytes);
+    await window.load(first, Math.max(0, Math.min(last + chunkBytes, sizeBytes) - first));
+    const batches: FoundBatch[] = [];
+    for (const [i, row] of run.entries()) {
+      const rowEnd = row.position + limits.indexIntervalBytes;
+      const end = Math.min(rowEnd, run[i + 1]?.position ?? sizeBytes, sizeBytes);
+      for (let position = row.position; position < end;) {
+        const total = (await window.load(position, 4))
+          ? claimedFrameBytes(window.bytes, window.at(position))
+          : BAD_FRAME;
+        const hasHead = total !== BAD_FRAME && (await window.load(position, HEAD_BYTES));
+        if (hasHead && isForOthers(window.bytes, window.at(position), total, id)) {
+          position += total;
+          continue;
+        }
+        const isWhole = total !== BAD_FRAME && (await window.load(position, total));
+        const at = window.at(position);
+        if (!isWhole || !frameIsIntact(window.bytes, at, total))
+          return { batches, isDamaged: true };
+        position += total;
+        if (!hasParts(frameType(window.bytes, at))) continue;
+        batches.push(...batchesIn(readEntry(window.bytes, at, total), id));
+      }
+    }
+    return { batches, isDamaged: false };
+  });
+}
+
+const AWAITS = "copy";
+
+/** The error for records that other replicas have compacted, before this one has their copy. */
+export function missingCopy(offset: number, end: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the records at offsets ${offset} to ${end - 1} were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead`,
+    { details: { from_offset: String(offset), to_offset: String(end), awaits: AWAITS } },
+  );
+}
+
+/** `OFFSET_OUT_OF_RANGE` for records that are deleted, unless later entries have a copy of them. */
+export function perhapsCompacted({ code, message, details }: ProglogError): ProglogError {
+  return new ProglogError(code, message, { details: { ...details, awaits: AWAITS } });
+}
+
+/** Whether a read must be repeated when the replica has caught up, before a client gets its error. */
+export function awaitsCopy(error: unknown): boolean {
+  return error instanceof ProglogError && error.details["awaits"] === AWAITS;
+}
+
+function lost(offset: number, end: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the records at offsets ${offset} to ${end - 1} are damaged on this server's disk`,
+    { details: { from_offset: String(offset), to_offset: String(end) } },
+  );
+}

@@ -1,0 +1,204 @@
+import { hasCompactPolicy, ProglogError, unknownTopic } from "#base";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { withoutErased } from "../topics/erasures.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import { readTwice } from "./reader.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
+import type { TailCache } from "./tail-cache.ts";
+import { missingCopy, perhapsCompacted } from "./batch-finder.ts";
+import type { FoundBatch, BatchFinder } from "./batch-finder.ts";
+import { isUntracked } from "./transaction-filter.ts";
+
+/** How often one read begins again because of a switch. Only a replica that catches up has so many. */
+const ROUTES_MAX = 8;
+
+/** The records of one partition. `Log` has the same methods for `default`. */
+export interface PartitionReads {
+  /** The first readable offset. */
+  readonly lowestOffset: number;
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined;
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]>;
+  offsetAtTime(timestampMs: number): Promise<number | undefined>;
+}
+
+/**
+ * The committed records of a partition of a topic: those of its copy, then its own. A read returns
+ * batches of one of the two. Throws `UNKNOWN_LOG` after its deletion.
+ */
+export class CommittedPartition implements PartitionReads, PartitionId {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly #name: string;
+  readonly #topics: CommittedTopics;
+  readonly #tail: TailCache;
+  readonly #finder: BatchFinder;
+
+  constructor(
+    { topicId, partition, topic }: Partition,
+    topics: CommittedTopics,
+    tail: TailCache,
+    finder: BatchFinder,
+  ) {
+    this.topicId = topicId;
+    this.partition = partition;
+    this.#name = topic.name;
+    this.#topics = topics;
+    this.#tail = tail;
+    this.#finder = finder;
+  }
+
+  /** Whether the topic still exists. */
+  get exists(): boolean {
+    return this.#topics.table.partition(this) !== undefined;
+  }
+
+  get isCompacted(): boolean {
+    const state = this.#topics.table.partition(this);
+    if (state === undefined) return false;
+    return state.copy !== undefined || hasCompactPolicy(state.topic.settings);
+  }
+
+  get lowestOffset(): number {
+    return this.#topics.lowestOffsetOf(this.#state);
+  }
+
+  /** The first offset from which reads return batches as they were appended. */
+  get ownLowestOffset(): number {
+    return Math.max(this.#state.ownLowestOffset, this.lowestOffset);
+  }
+
+  /** One past the highest committed offset. */
+  get highWatermark(): number {
+    return this.#state.nextOffset;
+  }
+
+  get stableOffset(): number {
+    return Math.max(this.#state.stableOffset, this.lowestOffset);
+  }
+
+  get visibleEnd(): number {
+    return this.#state.visibleEnd;
+  }
+
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    const { table } = this.#topics;
+    // A partition that is not committed yet has no removed records.
+    if (offset < (table.partition(this)?.ownLowestOffset ?? 0)) return undefined;
+    const { maxBytes, limitOffset, isolation } = this.#belowOpen(options);
+    if (offset >= limitOffset) return [];
+    const batches = this.#tail.read(offset, limitOffset, maxBytes, this, isolation);
+    if (!table.isIncomplete || isolation === "uncommitted") return batches;
+    return batches?.some((batch) => isUntracked(batch, table)) === true ? undefined : batches;
+  }
+
+  /** Throws an error for which `awaitsCopy` is true if only later entries can have the records. */
+  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    if (offset >= options.limitOffset) return [];
+    const cached = this.readCached(offset, options);
+    if (cached !== undefined) return cached;
+    return this.#routed(offset, this.#belowOpen(options), (found, id) =>
+      this.#visible(id, found, options),
+    );
+  }
+
+  /** The same batches with their offsets, times and former sizes. Reads from the disk. */
+  async readFound(offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]> {
+    if (offset >= options.limitOffset) return [];
+    return this.#routed(offset, this.#belowOpen(options), async (found, id) => {
+      const batches = await this.#visible(id, found, options);
+      return batches.map((batch, at) => ({ ...(found[at] as FoundBatch), batch }));
+    });
+  }
+
+  async #visible(
+    id: PartitionId,
+    found: readonly FoundBatch[],
+    { isolation }: ReadBatchesOptions,
+  ): Promise<Uint8Array[]> {
+    const { table } = this.#topics;
+    const batches = await this.#finder.visible(id, found, isolation, table);
+    return withoutErased(this, batches, table.erasures);
+  }
+
+  /** The options with a limit that is not above the first record of an open transaction. */
+  #belowOpen(options: ReadBatchesOptions): ReadBatchesOptions {
+    const { maxBytes, limitOffset, isolation } = options;
+    if (isolation === "uncommitted") return options;
+    const first = this.#topics.table.transactions.firstOpenOffset(this) ?? limitOffset;
+    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation };
+  }
+
+  /**
+   * The first offset of the first batch appended at or after a time. Batches are in the order of
+   * time, so a binary search over the offsets finds it. In a copy, it can be early by one batch.
+   */
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    const limitOffset = this.highWatermark;
+    let low = this.lowestOffset;
+    let high = limitOffset;
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const found = await this.#routed(middle, { maxBytes: 1, limitOffset }, ([first]) => first);
+      if (found === undefined) break;
+      if (found.appendedAt < timestampMs) low = found.to;
+      else high = Math.max(low, Math.min(found.from, middle));
+    }
+    return low < limitOffset ? Math.max(low, this.lowestOffset) : undefined;
+  }
+
+  /** Calls back after each commit that changes the partition, and when it is deleted. */
+  onCommit(listener: () => void): () => void {
+    return this.#topics.watch(this, listener);
+  }
+
+  /**
+   * Reads from the copy or from the partition itself, and passes the batches to `take`. If a switch
+   * moves the offset meanwhile, it begins again, because the batches or their aborts may have left the disk.
+   */
+  async #routed<T>(
+    offset: number,
+    options: ReadBatchesOptions,
+    take: (found: readonly FoundBatch[], id: PartitionId) => T | Promise<T>,
+  ): Promise<T> {
+    for (let routes = 0; routes < ROUTES_MAX; routes++) {
+      const copy = this.#copyWith(offset);
+      const id = copy ?? this;
+      const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
+      const limited = { maxBytes: options.maxBytes, limitOffset };
+      const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
+      const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
+      try {
+        const result = await readTwice(offset, () => this.lowestOffset, read);
+        if (!hasMoved()) return result;
+      } catch (error) {
+        if (!(error instanceof ProglogError)) throw error;
+        if (!hasMoved()) throw this.#markedIfBehind(error, offset);
+      }
+    }
+    const message = `the topic "${this.#name}" was compacted ${ROUTES_MAX} times during one read: try again`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  #copyWith(offset: number): Partition | undefined {
+    const state = this.#topics.table.partition(this);
+    return state?.copy !== undefined && offset < state.ownLowestOffset ? state.copy : undefined;
+  }
+
+  /**
+   * A replica that catches up can lack records that its table still has, because the others have
+   * removed them since. If a round has done that, a reader must not skip them. The policy can have
+   * become `compact` in the entries that are missing too.
+   */
+  #markedIfBehind(error: ProglogError, offset: number): ProglogError {
+    if (error.code !== "OFFSET_OUT_OF_RANGE" || offset < this.lowestOffset) return error;
+    if (!this.isCompacted) return perhapsCompacted(error);
+    return missingCopy(offset, Math.max(offset + 1, Number(error.details["lowest"] ?? 0)));
+  }
+
+  get #state(): Partition {
+    const state = this.#topics.table.partition(this);
+    if (state === undefined) throw unknownTopic(this.#name);
+    return state;
+  }
+}

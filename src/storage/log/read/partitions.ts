@@ -1,0 +1,144 @@
+/**
+ * The partitions of a log, including that of `default`. Its records have entries of their own, and it
+ * has no row in `TopicTable`. This file hides that from readers.
+ */
+import { DEFAULT_TOPIC, DEFAULT_TOPIC_ID, missingPartition } from "#base";
+import type { TopicPartition, TopicState } from "#base";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { Partition } from "../topics/topic-table.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
+import type { PartitionReads } from "./committed-partition.ts";
+
+interface KnownTopic extends TopicState {
+  /** The same objects as long as the topic exists. */
+  readonly partitions: readonly PartitionId[];
+}
+
+/** The retention of `default` is a part of the log start, so it has no settings. */
+const DEFAULT: KnownTopic = {
+  id: DEFAULT_TOPIC_ID,
+  name: DEFAULT_TOPIC,
+  settings: {},
+  partitionCount: 1,
+  partitions: [DEFAULT_PARTITION],
+};
+
+export function topicNamed(table: TopicTable, name: string): KnownTopic | undefined {
+  return name === DEFAULT.name ? DEFAULT : table.named(name);
+}
+
+export function topicWithId(table: TopicTable, id: number): KnownTopic | undefined {
+  return id === DEFAULT.id ? DEFAULT : table.withId(id);
+}
+
+export function partitionNamed(table: TopicTable, of: TopicPartition): PartitionId | undefined {
+  return topicNamed(table, of.topic)?.partitions[of.partition];
+}
+
+/** The same, but throws `UNKNOWN_LOG`. */
+export function findPartition(table: TopicTable, of: TopicPartition): PartitionId {
+  const found = partitionNamed(table, of);
+  if (found !== undefined) return found;
+  throw missingPartition(of, topicNamed(table, of.topic), table.names);
+}
+
+/** The committed records of a partition. The offsets throw `UNKNOWN_LOG` after its deletion. */
+export interface PartitionRecords extends PartitionReads, PartitionId {
+  /** Whether it has a copy, or its policy allows one, so that the batch with an offset can change. */
+  readonly isCompacted: boolean;
+  /** One past the highest committed offset. */
+  readonly highWatermark: number;
+  /** Where the oldest open transaction begins, but at least the lowest offset; else the high watermark. */
+  readonly stableOffset: number;
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  readonly visibleEnd?: number;
+  /** Calls back after each commit that changes the partition. Returns a function that ends this. */
+  onCommit(listener: () => void): () => void;
+}
+
+/** What `Partitions` needs of a `Log`. */
+interface Source extends PartitionReads {
+  readonly syncedOffset: number;
+  readonly committedTopics: CommittedTopics;
+  partition(partition: Partition): PartitionRecords;
+}
+
+/** The committed records of all partitions of a log. */
+export class Partitions {
+  readonly default: DefaultRecords;
+  readonly #log: Source;
+
+  /** `defaultEnd` is the high watermark of `default`. Without replicas, durable means committed. */
+  constructor(log: Source, defaultEnd: () => number = () => log.syncedOffset) {
+    this.#log = log;
+    this.default = new DefaultRecords(log, defaultEnd);
+  }
+
+  /** `id` is a result of `partitionNamed`. */
+  recordsOf(id: PartitionId): PartitionRecords {
+    return id instanceof Partition ? this.#log.partition(id) : this.default;
+  }
+
+  /** As `RecordCounts.count`; 0 for an unknown partition. */
+  countRecords(id: PartitionId, from: number, to: number): number {
+    if (id.topicId !== DEFAULT_TOPIC_ID)
+      return this.#log.committedTopics.records.count(id, from, to);
+    return Math.max(0, Math.min(to, this.default.highWatermark) - from);
+  }
+
+  /** Throws `UNKNOWN_LOG`. */
+  find(of: TopicPartition, table: TopicTable = this.#log.committedTopics.table): PartitionRecords {
+    return this.recordsOf(findPartition(table, of));
+  }
+}
+
+class DefaultRecords implements PartitionRecords {
+  readonly topicId: number = DEFAULT_TOPIC_ID;
+  readonly partition: number = 0;
+  readonly isCompacted: boolean = false;
+  /** The owner of the high watermark calls them when it rises. */
+  readonly listeners: Set<() => void> = new Set<() => void>();
+  readonly #log: PartitionReads;
+  readonly #end: () => number;
+
+  constructor(log: PartitionReads, end: () => number) {
+    this.#log = log;
+    this.#end = end;
+  }
+
+  get lowestOffset(): number {
+    return Math.min(this.#log.lowestOffset, this.#end());
+  }
+
+  get highWatermark(): number {
+    return this.#end();
+  }
+
+  /** Transactions cannot write to `default`. */
+  get stableOffset(): number {
+    return this.#end();
+  }
+
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    return this.#log.readCached(offset, options);
+  }
+
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    return this.#log.readBatches(offset, options);
+  }
+
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    const offset = await this.#log.offsetAtTime(timestampMs);
+    return offset === undefined || offset >= this.#end() ? undefined : offset;
+  }
+
+  onCommit(listener: () => void): () => void {
+    this.listeners.add(listener);
+    return () => {
+      this.listeners.delete(listener);
+    };
+  }
+}

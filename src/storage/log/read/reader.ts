@@ -1,0 +1,281 @@
+import { ENTRY_TYPE, isEmptiedBatch, offsetOutOfRange, ProglogError } from "#base";
+import type { Entry, Isolation } from "#base";
+import { unreadable } from "../disk/disk-errors.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import type { Cursor, DamagedRange } from "../segment/scan.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TailCache } from "./tail-cache.ts";
+
+export interface ReadBatchesOptions {
+  /** The approximate size; at least one batch is returned. */
+  readonly maxBytes: number;
+  /** Records at or above this offset are not read, because they are not committed. */
+  readonly limitOffset: number;
+  /** Without it, a read of a topic has no open or aborted records, and no markers. */
+  readonly isolation?: Isolation | undefined;
+}
+
+export interface ReadEntriesOptions {
+  readonly maxBytes: number;
+  /** The last index to read. */
+  readonly toIndex?: number;
+}
+
+/** The parameters of a search through segments. */
+interface Search {
+  /** The index row from which to start. */
+  readonly from: (segment: Segment) => Promise<IndexRow | undefined>;
+  /** Receives each entry. Returns true to end the search. */
+  readonly take: (entry: Entry) => boolean;
+  readonly hasSome: () => boolean;
+  /** Whether the requested data is in this damaged range. Without it, the search passes over damage. */
+  readonly isLost?: (range: DamagedRange) => boolean;
+  readonly onDamage?: (range: DamagedRange) => void;
+  readonly chunkBytes: number;
+  /** Search all entries, not only records of `default`. */
+  readonly forEntries?: boolean;
+}
+
+/** Reads the log by offset, index or time. Stateless. */
+export class Reader {
+  readonly #segments: SegmentList;
+  readonly #tail: TailCache;
+
+  constructor(segments: SegmentList, tail: TailCache) {
+    this.#segments = segments;
+    this.#tail = tail;
+  }
+
+  cached(offset: number, { maxBytes, limitOffset }: ReadBatchesOptions): Uint8Array[] | undefined {
+    return this.#tail.read(offset, limitOffset, maxBytes);
+  }
+
+  /** Whole batches from the one with `offset`; empty if there is none below the limit. */
+  async batches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    const { maxBytes, limitOffset } = options;
+    if (offset >= limitOffset) return [];
+    const cached = this.cached(offset, options);
+    if (cached !== undefined) return cached;
+    const batches: Uint8Array[] = [];
+    let bytes = 0;
+    // A follower can have an entry without its records before it knows that they are removed.
+    let removedTo: number | undefined;
+    let isBehindRemoved = false;
+    const search: Search = {
+      chunkBytes: maxBytes,
+      hasSome: () => batches.length > 0 || isBehindRemoved,
+      isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
+      from: async (segment) => (await segment.indexes()).offsets.rowForOffset(offset),
+      take: (entry) => {
+        if (entry.type !== ENTRY_TYPE.records) return false;
+        if (entry.baseOffset + entry.recordCount <= offset) return false;
+        if (entry.baseOffset >= limitOffset) return true;
+        if (isEmptiedBatch(entry.payload)) removedTo = entry.baseOffset + entry.recordCount;
+        else isBehindRemoved = removedTo !== undefined;
+        if (removedTo !== undefined) return isBehindRemoved;
+        if (batches.length > 0 && bytes + entry.payload.length > maxBytes) return true;
+        batches.push(entry.payload);
+        bytes += entry.payload.length;
+        return bytes >= maxBytes;
+      },
+    };
+    await this.#searchFrom(this.#segments.forOffset(offset), search);
+    if (removedTo !== undefined) throw offsetOutOfRange(offset, { lowestOffset: removedTo });
+    return batches;
+  }
+
+  /** Entries from `fromIndex`, at least one if it exists. Their payloads are views. */
+  async entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+    const { maxBytes, toIndex = Number.MAX_SAFE_INTEGER } = options;
+    const entries: Entry[] = [];
+    let bytes = 0;
+    await this.#searchFrom(this.#segments.forIndex(fromIndex), {
+      forEntries: true,
+      chunkBytes: maxBytes,
+      hasSome: () => entries.length > 0,
+      isLost: (range) => range.fromIndex <= fromIndex && fromIndex <= range.toIndex,
+      from: async (segment) => (await segment.indexes()).offsets.rowForIndex(fromIndex),
+      take: (entry) => {
+        if (entry.index < fromIndex) return false;
+        if (entry.index > toIndex) return true;
+        if (entries.length > 0 && bytes + entry.payload.length > maxBytes) return true;
+        entries.push(entry);
+        bytes += entry.payload.length;
+        return bytes >= maxBytes;
+      },
+    });
+    return entries;
+  }
+
+  /** The entry with the record at `offset`, which may be removed. */
+  async entryAt(offset: number): Promise<Entry | undefined> {
+    let found: Entry | undefined;
+    await this.#searchFrom(this.#segments.forOffset(offset), {
+      chunkBytes: 4096,
+      hasSome: () => found !== undefined,
+      isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
+      from: async (segment) => (await segment.indexes()).offsets.rowForOffset(offset),
+      take: (entry) => {
+        const end = entry.baseOffset + entry.recordCount;
+        if (entry.type !== ENTRY_TYPE.records || end <= offset) return false;
+        found ??= entry;
+        return true;
+      },
+    });
+    return found;
+  }
+
+  /**
+   * The base offset of the first batch appended at or after a time. Damaged records count unless a later
+   * entry is older than the time, so that a reader gets their error and does not skip them.
+   */
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    let found: number | undefined;
+    let lostFrom: number | undefined;
+    await this.#searchFrom(this.#segments.forTime(timestampMs), {
+      chunkBytes: 4096,
+      hasSome: () => found !== undefined,
+      from: async (segment) => {
+        // A segment is searched again if a wrong index has looked like damage.
+        if ((lostFrom ?? -1) >= segment.start.offset) lostFrom = undefined;
+        const { offsets, times } = await segment.indexes();
+        const before = times.offsetBefore(timestampMs);
+        return before === undefined ? undefined : offsets.rowForOffset(before);
+      },
+      take: (entry) => {
+        if (entry.appendedAt < timestampMs) lostFrom = undefined;
+        else if (entry.type === ENTRY_TYPE.records) found ??= entry.baseOffset;
+        return found !== undefined;
+      },
+      onDamage: ({ fromOffset, toOffset }) => {
+        if (found === undefined && toOffset > fromOffset) lostFrom ??= fromOffset;
+      },
+    });
+    return lostFrom ?? found;
+  }
+
+  /** The term of an entry in the log, or of the entry before the first one. */
+  async termAt(index: number): Promise<number | undefined> {
+    const segment = this.#segments.forIndex(index);
+    if (segment === undefined) {
+      const { first } = this.#segments;
+      return index === first.firstIndex - 1 ? first.head.previousTerm : undefined;
+    }
+    if (index >= segment.end.index) return undefined;
+    return (await segment.indexes()).offsets.rowForIndex(index)?.term;
+  }
+
+  async #searchFrom(start: Segment | undefined, search: Search): Promise<void> {
+    let segment = start ?? this.#segments.first;
+    for (;;) {
+      const isWanted = search.forEntries === true || segment.end.offset > segment.start.offset;
+      if (isWanted) await this.#searchSegment(segment, search);
+      const next = this.#segments.after(segment);
+      if (search.hasSome() || next === undefined) return;
+      segment = next;
+    }
+  }
+
+  #searchSegment(segment: Segment, search: Search): Promise<void> {
+    return segment.reading(() => this.#searchNow(segment, search));
+  }
+
+  async #searchNow(segment: Segment, search: Search): Promise<void> {
+    const { isLost = () => false } = search;
+    const known = segment.damage.find(isLost);
+    if (known !== undefined) throw dataLoss(segment, known);
+    const row = await search.from(segment);
+    // A search that passes over damage must not pass over intact entries because of a wrong row.
+    const isAtRow = (range: DamagedRange): boolean => range.position === row?.position;
+    const lost = await this.#walk(segment, row, search, search.isLost ?? isAtRow);
+    this.#segments.markIndexesUsed(segment);
+    if (lost === undefined) return;
+    // The index may be wrong. Rebuild it from the segment to confirm the loss.
+    await segment.rebuildIndexes();
+    const confirmed = await this.#walk(segment, await search.from(segment), search, isLost);
+    if (confirmed !== undefined) throw dataLoss(segment, confirmed);
+  }
+
+  /** Scans a segment from a row. Returns the damage for which `isLost` holds, if it found nothing. */
+  async #walk(
+    segment: Segment,
+    row: IndexRow | undefined,
+    search: Search,
+    isLost: (range: DamagedRange) => boolean,
+  ): Promise<DamagedRange | undefined> {
+    let lost: DamagedRange | undefined;
+    let gap = false;
+    await segment.scan({
+      position: row?.position ?? 0,
+      cursor: row === undefined ? segment.start : cursorOf(row, segment),
+      chunkBytes: Math.max(search.chunkBytes, 4096),
+      enough: search.hasSome,
+      onEntry: (entry) => {
+        if (gap || search.take(entry)) return true;
+        // The rest of the segment has only records of topics.
+        const end = entry.baseOffset + entry.recordCount;
+        return search.forEntries !== true && end >= segment.end.offset;
+      },
+      onDamage: (range) => {
+        search.onDamage?.(range);
+        if (isLost(range)) lost ??= range;
+        // Returns what was found before the damage. Later entries would not be consecutive.
+        gap ||= lost !== undefined || (search.hasSome() && range.toIndex >= range.fromIndex);
+      },
+    });
+    return search.hasSome() ? undefined : lost;
+  }
+}
+
+function cursorOf(row: IndexRow, segment: Segment): Cursor {
+  const { appendedAt } = segment.start;
+  return { index: row.index, offset: row.baseOffset, term: row.term, appendedAt };
+}
+
+function dataLoss(segment: Segment, range: DamagedRange): ProglogError {
+  const file = segment.path("log");
+  return new ProglogError(
+    "DATA_LOSS",
+    `offsets ${range.fromOffset} to ${range.toOffset - 1} are damaged on this server's disk: ` +
+      `${file}, bytes ${range.position} to ${range.endPosition}`,
+    {
+      details: {
+        from_offset: String(range.fromOffset),
+        to_offset: String(range.toOffset),
+        file,
+        position: String(range.position),
+        end_position: String(range.endPosition),
+      },
+    },
+  );
+}
+
+/**
+ * Reads from an offset, and retries once if the disk returns an error: the file may have been
+ * deleted by retention, or the error may be temporary. Throws `OFFSET_OUT_OF_RANGE` below the
+ * lowest offset. After a second error, throws `UNAVAILABLE` if file descriptors or memory are
+ * missing, otherwise `DATA_LOSS`.
+ */
+export async function readTwice<T>(
+  offset: number,
+  lowestOffset: () => number,
+  read: () => Promise<T>,
+): Promise<T> {
+  refuseBelow(lowestOffset(), offset);
+  try {
+    return await read();
+  } catch (error) {
+    if (error instanceof ProglogError) throw error;
+    refuseBelow(lowestOffset(), offset);
+    try {
+      return await read();
+    } catch (again) {
+      throw again instanceof ProglogError ? again : unreadable(again);
+    }
+  }
+}
+
+function refuseBelow(lowest: number, offset: number): void {
+  if (offset < lowest) throw offsetOutOfRange(offset, { lowestOffset: lowest });
+}

@@ -1,0 +1,196 @@
+import {
+  batchProducerId,
+  DEFAULT_TOPIC_ID,
+  Deque,
+  ENTRY_TYPE,
+  firstIndexWhere,
+  isEmptiedBatch,
+  isMarkerBatch,
+  isTransactionalBatch,
+} from "#base";
+import type { Entry, Isolation } from "#base";
+import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { AbortedRange } from "../format/transaction-entry.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import { visibleBatch } from "./transaction-filter.ts";
+
+interface CachedBatch {
+  /** The index of its entry. */
+  readonly index: number;
+  /** The offset of its first record, and the one after its last. */
+  readonly from: number;
+  readonly to: number;
+  readonly batch: Uint8Array;
+  readonly partition: CachedPartition;
+  /** Undefined outside of a transaction. */
+  readonly transaction: CachedTransaction | undefined;
+}
+
+/** Shared by the batches and the marker of a transaction in a partition, so that an abort needs no search. */
+interface CachedTransaction {
+  /** Set when the abort is committed. */
+  isAborted: boolean;
+}
+
+interface CachedPartition extends PartitionId {
+  /** Consecutive batches, oldest first. */
+  readonly batches: Deque<CachedBatch>;
+  /** The transactions whose markers have not followed yet, by producer id. */
+  open?: Map<number, CachedTransaction>;
+}
+
+/**
+ * The most recent batches of all topics, kept in memory so that readers at the end of a partition
+ * need no disk reads. Limited in bytes; the oldest are removed first. Copies are left out.
+ */
+export class TailCache {
+  readonly #bytesMax: number;
+  /** All batches in the order of their entries. */
+  readonly #all = new Deque<CachedBatch>();
+  readonly #default: CachedPartition = { ...DEFAULT_PARTITION, batches: new Deque() };
+  /** The partitions of topics that have batches here. */
+  readonly #topics = new PartitionMap<CachedPartition>();
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  add(entry: Entry): void {
+    const { type, index, baseOffset: from, recordCount, payload } = entry;
+    if (type === ENTRY_TYPE.records) {
+      const to = from + recordCount;
+      const partition = this.#default;
+      this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
+    } else {
+      for (const part of partsIn(entry)) {
+        // A round would displace all batches that readers at the end of a partition want.
+        if (part.origin !== undefined) continue;
+        const { batch } = part;
+        const { from, to } = offsetsOf(batch);
+        const partition = this.#partitionFor(part);
+        const transaction = transactionOf(batch, partition);
+        this.#add({ index, from, to, batch, partition, transaction });
+      }
+    }
+  }
+
+  /** Its entry must have been added. If its marker is not here, neither are its readable batches. */
+  abort(range: AbortedRange): void {
+    const cached = this.#partition(range)?.batches;
+    const at = cached && find(cached, range.to);
+    const transaction = at === undefined ? undefined : cached?.at(at)?.transaction;
+    if (transaction !== undefined) transaction.isAborted = true;
+  }
+
+  /**
+   * Batches with records in `[offset, limitOffset)`, about `bytesMax` bytes but at least one;
+   * undefined if the first one is not in memory. Unless `isolation` is `uncommitted`, `limitOffset` must
+   * not be above the stable offset.
+   */
+  read(
+    offset: number,
+    limitOffset: number,
+    bytesMax: number,
+    id: PartitionId = DEFAULT_PARTITION,
+    isolation?: Isolation,
+  ): Uint8Array[] | undefined {
+    const cached = this.#partition(id)?.batches;
+    let at = cached && find(cached, offset);
+    if (cached === undefined || at === undefined) return undefined;
+    const batches: Uint8Array[] = [];
+    let bytes = 0;
+    let next = offset;
+    for (; at < cached.length; at++) {
+      const { from, to, batch, transaction } = cached.at(at) as CachedBatch;
+      // Batches whose records are removed are not here.
+      if (from >= limitOffset || from > next) break;
+      next = to;
+      if (batches.length > 0 && bytes + batch.length > bytesMax) break;
+      batches.push(visibleBatch(batch, transaction?.isAborted === true, isolation));
+      bytes += batch.length;
+    }
+    return batches;
+  }
+
+  /** Removes entries from an index. */
+  cut(fromIndex: number): void {
+    for (let last = this.#all.peekLast(); last !== undefined; last = this.#all.peekLast()) {
+      if (last.index < fromIndex) return;
+      this.#all.pop();
+      const { batch, partition, transaction } = last;
+      partition.batches.pop();
+      // Without its marker, a transaction is open again.
+      if (transaction !== undefined) partition.open?.set(batchProducerId(batch), transaction);
+      this.#removed(last);
+    }
+  }
+
+  clear(): void {
+    this.#all.clear();
+    this.#default.batches.clear();
+    this.#topics.clear();
+    this.#bytes = 0;
+  }
+
+  #add(cached: CachedBatch): void {
+    // Its records are removed, so it must not be read. A follower can receive it before the entry
+    // that removes them.
+    if (isEmptiedBatch(cached.batch)) {
+      // `abort` would not find the batches of its transaction, which stay readable until the switch.
+      if (isMarkerBatch(cached.batch)) this.clear();
+      return;
+    }
+    this.#all.push(cached);
+    cached.partition.batches.push(cached);
+    this.#bytes += cached.batch.length;
+    while (this.#bytes > this.#bytesMax) {
+      const oldest = this.#all.shift();
+      if (oldest === undefined) return;
+      oldest.partition.batches.shift();
+      this.#removed(oldest);
+    }
+  }
+
+  #removed({ batch, partition }: CachedBatch): void {
+    this.#bytes -= batch.length;
+    if (partition !== this.#default && partition.batches.length === 0)
+      this.#topics.delete(partition);
+  }
+
+  #partition(id: PartitionId): CachedPartition | undefined {
+    return id.topicId === DEFAULT_TOPIC_ID ? this.#default : this.#topics.get(id);
+  }
+
+  #partitionFor(id: PartitionId): CachedPartition {
+    let cached = this.#topics.get(id);
+    if (cached === undefined) {
+      cached = { topicId: id.topicId, partition: id.partition, batches: new Deque() };
+      this.#topics.set(id, cached);
+    }
+    return cached;
+  }
+}
+
+/** The transaction of a partition's next batch. A marker ends it. */
+function transactionOf(
+  batch: Uint8Array,
+  partition: CachedPartition,
+): CachedTransaction | undefined {
+  if (!isTransactionalBatch(batch)) return undefined;
+  const open = (partition.open ??= new Map<number, CachedTransaction>());
+  const producerId = batchProducerId(batch);
+  const transaction = open.get(producerId) ?? { isAborted: false };
+  if (isMarkerBatch(batch)) open.delete(producerId);
+  else open.set(producerId, transaction);
+  return transaction;
+}
+
+/** The place of the batch with the record at `offset`. */
+function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
+  const isLater = (at: number): boolean => (batches.at(at) as CachedBatch).from > offset;
+  const at = firstIndexWhere(batches.length, isLater) - 1;
+  const found = batches.at(at);
+  return found === undefined || offset >= found.to ? undefined : at;
+}

@@ -1,0 +1,186 @@
+import {
+  batchProducerId,
+  gapInPlaceOf,
+  hasCode,
+  isMarkerBatch,
+  isTransactionalBatch,
+  markerResult,
+  offsetOutOfRange,
+  ProglogError,
+} from "#base";
+import type { Isolation, TransactionResult } from "#base";
+import type { OffsetRange } from "../format/erased-batch.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+
+/** A stored batch with its offsets, and the index of its entry. */
+export interface PlacedBatch extends OffsetRange {
+  readonly index: number;
+  readonly batch: Uint8Array;
+}
+
+/** A batch as a reader gets it. */
+export function visibleBatch(
+  batch: Uint8Array,
+  isAborted: boolean,
+  isolation: Isolation | undefined,
+): Uint8Array {
+  if (!isTransactionalBatch(batch) || isolation === "uncommitted") return batch;
+  const isHidden = isMarkerBatch(batch) ? isolation === undefined : isAborted;
+  return isHidden ? gapInPlaceOf(batch) : batch;
+}
+
+/**
+ * Whether a batch belongs to a transaction that the table cannot follow, because damage has taken the
+ * entry of its producer. The stable offset does not stop at it.
+ */
+export function isUntracked(batch: Uint8Array, table: TopicTable): boolean {
+  if (!table.isIncomplete || !hasTransactionRecords(batch)) return false;
+  return table.transactions.ofProducer(batchProducerId(batch)) === undefined;
+}
+
+function hasTransactionRecords(batch: Uint8Array): boolean {
+  return isTransactionalBatch(batch) && !isMarkerBatch(batch);
+}
+
+export interface FilterDeps {
+  readonly segments: SegmentList;
+  /** The committed topics. */
+  readonly table: TopicTable;
+  /** Consecutive batches of the partition, as they are stored. */
+  readonly read: (
+    offset: number,
+    options: { maxBytes: number; limitOffset: number },
+  ) => Promise<readonly PlacedBatch[]>;
+}
+
+/**
+ * Replaces aborted batches of one read from the disk. All its batches are below the stable offset, so
+ * their transactions have ended, and a batch that no segment lists as aborted is committed.
+ *
+ * That does not hold before a lost entry. There, the marker decides, and without it the batch is lost.
+ */
+export class TransactionFilter {
+  readonly #id: PartitionId;
+  readonly #deps: FilterDeps;
+  /** By producer id, the last one first. */
+  readonly #aborted = new Map<number, OffsetRange[]>();
+  /** The markers that were searched, by producer id. */
+  readonly #markers = new Map<number, { offset: number; result: TransactionResult }>();
+  #lastLostIndex = 0;
+
+  constructor(id: PartitionId, deps: FilterDeps) {
+    this.#id = id;
+    this.#deps = deps;
+  }
+
+  /** At least the first batch. Throws `DATA_LOSS` if damage hides the result of its transaction. */
+  async apply(
+    found: readonly PlacedBatch[],
+    isolation: Isolation | undefined,
+  ): Promise<Uint8Array[]> {
+    await this.#collect(found.filter(({ batch }) => hasTransactionRecords(batch)));
+    const batches: Uint8Array[] = [];
+    for (const each of found) {
+      const { batch, index } = each;
+      let isAborted = false;
+      if (hasTransactionRecords(batch)) {
+        const isSure = index > this.#lastLostIndex && !isUntracked(batch, this.#deps.table);
+        const result = isSure ? this.#resultByRanges(each) : await this.#resultByMarker(each);
+        if (result === undefined && batches.length === 0) throw unknownResult(each);
+        if (result === undefined) break;
+        isAborted = result === "abort";
+      }
+      batches.push(visibleBatch(batch, isAborted, isolation));
+    }
+    return batches;
+  }
+
+  async #collect(batches: readonly PlacedBatch[]): Promise<void> {
+    const [first] = batches;
+    if (first === undefined) return;
+    const wanted = { from: first.from, to: (batches.at(-1) as PlacedBatch).to };
+    const { segments } = this.#deps;
+    for (const segment of await this.#segmentsWithEnds(batches)) {
+      const ranges = await segment.reading(() => segment.abortedRanges());
+      segments.markIndexesUsed(segment);
+      this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
+      for (const range of ranges.within(this.#id, wanted)) {
+        const known = this.#aborted.get(range.producerId);
+        if (known === undefined) this.#aborted.set(range.producerId, [range]);
+        else known.push(range);
+      }
+    }
+    // Retention may have deleted segments meanwhile, with an abort. The first batch is then gone too.
+    if (first.index < segments.first.firstIndex) {
+      const lowestOffset = this.#deps.table.partition(this.#id)?.lowestOffset ?? 0;
+      throw offsetOutOfRange(first.from, { lowestOffset });
+    }
+    for (const ranges of this.#aborted.values()) ranges.reverse();
+  }
+
+  /**
+   * The segments in which the transactions of batches can have ended, in order: that of each batch, and
+   * the following ones as long as a transaction from before the batch was open at their start.
+   */
+  async #segmentsWithEnds(batches: readonly PlacedBatch[]): Promise<Set<Segment>> {
+    const { segments } = this.#deps;
+    const found = new Set<Segment>();
+    let last: Segment | undefined;
+    for (const [at, { index }] of batches.entries()) {
+      if (last === undefined || index >= last.end.index) last = segments.forIndex(index);
+      if (last === undefined) break;
+      found.add(last);
+      // A later batch of these segments needs all that this one needs.
+      if ((batches[at + 1]?.index ?? Infinity) < last.end.index) continue;
+      for (let next = segments.after(last); next !== undefined; next = segments.after(next)) {
+        if ((await next.oldestOpenIndex()) > index) break;
+        found.add((last = next));
+      }
+    }
+    return found;
+  }
+
+  /** Must be called in the order of offsets. */
+  #resultByRanges({ batch, from }: PlacedBatch): TransactionResult {
+    const ranges = this.#aborted.get(batchProducerId(batch)) ?? [];
+    while ((ranges.at(-1)?.to ?? Infinity) <= from) ranges.pop();
+    return (ranges.at(-1)?.from ?? Infinity) <= from ? "abort" : "commit";
+  }
+
+  /** Reads the partition up to the producer's next marker. Undefined if damage comes first. */
+  async #resultByMarker({ batch, to }: PlacedBatch): Promise<TransactionResult | undefined> {
+    const producerId = batchProducerId(batch);
+    const known = this.#markers.get(producerId);
+    if (known !== undefined && known.offset >= to) return known.result;
+    const limitOffset = this.#deps.table.partition(this.#id)?.nextOffset ?? 0;
+    const options = { maxBytes: limits.readChunkBytes, limitOffset };
+    for (let offset = to; offset < limitOffset;) {
+      const later = await this.#deps.read(offset, options).catch((error: unknown) => {
+        if (hasCode(error, "DATA_LOSS")) return [];
+        throw error;
+      });
+      const marker = later.find(
+        (each) => isMarkerBatch(each.batch) && batchProducerId(each.batch) === producerId,
+      );
+      if (marker !== undefined) {
+        const result = markerResult(marker.batch);
+        this.#markers.set(producerId, { offset: marker.from, result });
+        return result;
+      }
+      offset = later.at(-1)?.to ?? limitOffset;
+    }
+    return undefined;
+  }
+}
+
+function unknownResult({ from, to }: OffsetRange): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the records at offsets ${from} to ${to - 1} belong to a transaction whose result is unknown, because entries are damaged on this server's disk`,
+    { details: { from_offset: String(from), to_offset: String(to) } },
+  );
+}

@@ -1,0 +1,156 @@
+import { decodeConfiguration, ENTRY_TYPE } from "#base";
+import type { Configuration, Entry } from "#base";
+import { controlAfter, controlOf } from "../format/control-entries.ts";
+import type { Control, SideState } from "../format/control-entries.ts";
+import { withPayload } from "../format/entry.ts";
+import { decodeLogStart } from "../format/log-start.ts";
+import type { LogStart } from "../format/log-start.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import { changesTopicTable } from "../topics/committed-topics.ts";
+import { topicsIn } from "../topics/log-state.ts";
+import { TopicTable } from "../topics/topic-table.ts";
+import { skipLostTopics } from "./lost-topics.ts";
+
+/**
+ * The side and control state at the end of a segment, computed from its `.side` file and entries.
+ * Undefined if the `.side` file is damaged. Lost entries are noted in the segment.
+ */
+export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
+  const side = await segment.readSide();
+  if (side === undefined) return undefined;
+  let control = controlOf(side);
+  state.restore(side.state);
+  const { damage } = await segment.scan({
+    onEntry: (entry) => {
+      control = controlAfter(control, entry);
+      state.apply(entry);
+      return undefined;
+    },
+  });
+  await skipLostTopics(segment, damage, state);
+  const lost = damage.filter(({ fence }) => fence === undefined);
+  if (lost.length > 0) segment.noteDamage(lost);
+  return control;
+}
+
+export interface ConfigurationAt {
+  readonly index: number;
+  readonly configuration: Configuration;
+}
+
+/**
+ * The last configuration set by an entry in (`afterIndex`, `upToIndex`]. Reads backwards and stops
+ * early, because the `.side` file of a segment has the configuration before it.
+ */
+export async function lastConfiguration(
+  segments: SegmentList,
+  afterIndex: number,
+  upToIndex: number,
+): Promise<ConfigurationAt | undefined> {
+  for (const segment of [...segments.all].reverse()) {
+    if (segment.firstIndex > upToIndex) continue;
+    let found: ConfigurationAt | undefined;
+    await segment.scan({
+      onEntry: ({ index, type, payload }) => {
+        if (index > upToIndex) return true;
+        if (type !== ENTRY_TYPE.configuration || index <= afterIndex) return undefined;
+        found = { index, configuration: decodeConfiguration(payload) };
+        return undefined;
+      },
+    });
+    if (found !== undefined) return found;
+    const side = await segment.readSide();
+    if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
+    if (side.configurationIndex <= upToIndex) {
+      return { index: side.configurationIndex, configuration: side.configuration };
+    }
+  }
+  return undefined;
+}
+
+/**
+ * The log start that is in effect after the entry `upToIndex`. Reads at most one segment, because
+ * its `.side` file has the state before it. Undefined if it cannot be read.
+ */
+export async function lastLogStart(
+  segments: SegmentList,
+  upToIndex: number,
+): Promise<LogStart | undefined> {
+  const before = segments.all.filter(({ firstIndex }) => firstIndex <= upToIndex + 1);
+  const segment = before.at(-1) ?? segments.first;
+  let start = (await segment.readSide())?.logStart;
+  await segment.scan({
+    onEntry: ({ index, type, payload }) => {
+      if (index > upToIndex) return true;
+      if (type === ENTRY_TYPE.logStart) start = decodeLogStart(payload);
+      return undefined;
+    },
+  });
+  return start;
+}
+
+/** Consecutive entries of one term, from `fromIndex` to the next run. */
+export interface TermRun {
+  readonly fromIndex: number;
+  readonly term: number;
+}
+
+/**
+ * The terms of a whole log, oldest first, starting with the term of the entry before the first one.
+ * Segment heads show most changes; only segments with a change inside need their index, so the cost
+ * does not depend on the length of the log.
+ */
+export async function termRunsOf(segments: SegmentList): Promise<TermRun[]> {
+  const { head } = segments.first;
+  const runs: TermRun[] = [{ fromIndex: head.firstIndex - 1, term: head.previousTerm }];
+  let term = head.previousTerm;
+  for (const segment of [...segments.all]) {
+    if (segment.end.term === term) continue;
+    const { offsets } = await segment.indexes();
+    for (let at = 0; at < offsets.rows; at++) {
+      const row = offsets.row(at);
+      if (row === undefined || row.term === term) continue;
+      term = row.term;
+      runs.push({ fromIndex: row.index, term });
+    }
+    segments.markIndexesUsed(segment);
+  }
+  return runs;
+}
+
+/**
+ * The encoded topics after the entry `upToIndex`, and the entries about topics behind it. Reads from
+ * the segment with that entry to the end, or from an earlier one if the state before it is damaged.
+ * Undefined if there is no state to start from.
+ */
+export async function topicsBefore(
+  segments: SegmentList,
+  upToIndex: number,
+): Promise<{ readonly topics: Uint8Array; readonly later: readonly Entry[] } | undefined> {
+  const all = [...segments.all];
+  let first = Math.max(
+    0,
+    all.findLastIndex(({ firstIndex }) => firstIndex <= upToIndex + 1),
+  );
+  let side = await (all[first] as Segment).readSide();
+  while (side === undefined && first > 0) side = await (all[--first] as Segment).readSide();
+  if (side === undefined) return undefined;
+  const table = new TopicTable();
+  table.restore(topicsIn(side.state));
+  const later: Entry[] = [];
+  for (const segment of all.slice(first)) {
+    const { damage } = await segment.scan({
+      onEntry: (entry) => {
+        if (entry.index <= upToIndex) table.apply(entry);
+        // Copied, because the payload is a view of a larger buffer.
+        else if (changesTopicTable(entry))
+          later.push(withPayload(entry, new Uint8Array(entry.payload)));
+        return undefined;
+      },
+    });
+    // The lost entries may have created topics.
+    if (damage.some(({ fence }) => fence === undefined)) table.lost([]);
+  }
+  return { topics: table.encode(), later };
+}

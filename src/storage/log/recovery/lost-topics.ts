@@ -1,0 +1,76 @@
+import { ENTRY_TYPE, ProglogError } from "#base";
+import type { SideState } from "../format/control-entries.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  frameIndex,
+  frameRecordCount,
+  frameType,
+  readFrame,
+} from "../format/entry.ts";
+import { offsetsOf, partsIn } from "../format/topic-entry.ts";
+import type { LostEnd } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { DamagedRange } from "../segment/scan.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/**
+ * Raises the next offsets of topics behind damaged entries, so that no offset is used a second time
+ * and readers learn that records are missing. For `default`, the fences say it.
+ *
+ * The damaged frames usually still show which partitions they were for. If not, all partitions skip
+ * as many offsets as the entries could have had.
+ */
+export async function skipLostTopics(
+  segment: Segment,
+  damage: readonly DamagedRange[],
+  state: SideState,
+): Promise<void> {
+  for (const range of damage) {
+    if (range.toIndex < range.fromIndex) continue;
+    const ends = await endsIn(segment, range).catch(() => undefined);
+    state.lost?.(ends ?? range.toIndex - range.fromIndex + 1);
+  }
+}
+
+const TYPES: ReadonlySet<number> = new Set(Object.values(ENTRY_TYPE));
+
+/** Undefined if the range cannot be read as frames of the lost entries. */
+async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] | undefined> {
+  const length = range.endPosition - range.position;
+  if (length > limits.lostBytesSearchedMax) return undefined;
+  const bytes = Buffer.alloc(length);
+  const read = await segment.withFile((file) => file.read(bytes, range.position));
+  if (read < length) return undefined;
+  const ends: LostEnd[] = [];
+  let at = 0;
+  for (let index = range.fromIndex; index <= range.toIndex;) {
+    const total = at + ENTRY_HEADER_BYTES <= length ? claimedFrameBytes(bytes, at) : BAD_FRAME;
+    if (total === BAD_FRAME || at + total > length) return undefined;
+    const type = frameType(bytes, at);
+    if (!TYPES.has(type)) return undefined;
+    // Their records are removed, and the removal says up to where.
+    if (type === ENTRY_TYPE.emptied) {
+      index += frameRecordCount(bytes, at);
+      if (index > range.toIndex + 1) return undefined;
+    } else if (type !== ENTRY_TYPE.fence) {
+      const hasRecords = frameRecordCount(bytes, at) > 0;
+      const isPossible =
+        frameIndex(bytes, at) === index && hasRecords === (type === ENTRY_TYPE.records);
+      if (!isPossible) return undefined;
+      index += 1;
+    }
+    for (const part of partsIn(readFrame(bytes, at, total))) {
+      ends.push({ ...part, nextOffset: checkedEnd(part.batch) });
+    }
+    at += total;
+  }
+  return ends;
+}
+
+function checkedEnd(batch: Uint8Array): number {
+  const { from, to } = offsetsOf(batch);
+  if (Number.isSafeInteger(to) && to > from && to - from <= limits.lostOffsetsPerEntry) return to;
+  throw new ProglogError("DATA_LOSS", "the offsets of the batch are damaged");
+}

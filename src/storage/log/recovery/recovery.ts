@@ -1,0 +1,270 @@
+import { join } from "node:path";
+import { NO_MEMBERS, ProglogError } from "#base";
+import type { Observer } from "#base";
+import { durably } from "../disk/disk-errors.ts";
+import type { Hole } from "../disk/file-window.ts";
+import type { Control } from "../format/control-entries.ts";
+import { logStartInitial } from "../format/log-start.ts";
+import { StateFile } from "../format/state-file.ts";
+import type { HardState, SyncedMark } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { Active, ChainLink, RecoveryContext } from "../segment/open.ts";
+import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
+import type { Cursor } from "../segment/scan.ts";
+import {
+  findSegment,
+  listFiles,
+  missingSegment,
+  removeSegmentFiles,
+  STATE_FILE,
+  sweep,
+} from "../segment/segment-files.ts";
+import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
+import { createSegment, type Segment } from "../segment/segment.ts";
+import { finishCut, finishInstall } from "./truncation.ts";
+
+/** The result of a recovery. All of it is durable. */
+export interface Recovered extends Omit<Active, "segment"> {
+  readonly stateFile: StateFile;
+  readonly segments: readonly Segment[];
+  readonly end: Cursor;
+  /** `raft.state` was missing or unreadable and was rebuilt from the log. */
+  readonly stateLost: boolean;
+}
+
+/** The findings of a recovery, for the operator. */
+export type RecoveryReport = Pick<
+  Recovered,
+  "tornBytes" | "tailLost" | "damage" | "stateLost" | "clean"
+>;
+
+/**
+ * Opens a log directory: finds its segments and the end of the active one, truncates an incomplete
+ * write, and makes everything that is kept durable before it is used.
+ *
+ * The order is important. First, an interrupted installation or truncation is completed. Then the
+ * chain of segments is checked from the newest one backwards, because each `.side` file names the
+ * previous segment. Then the active segment is read, unless a clean stop has left its indexes and
+ * closing state.
+ */
+export async function recover(context: RecoveryContext): Promise<Recovered> {
+  const found = await listFiles(context.options.disk, context.options.directory);
+  const opened = found.hasState ? await openState(context) : undefined;
+  try {
+    return await recoverFrom(context, found, opened);
+  } catch (error) {
+    await opened?.close();
+    throw error;
+  }
+}
+
+async function recoverFrom(
+  context: RecoveryContext,
+  files: FoundFiles,
+  opened: StateFile | undefined,
+): Promise<Recovered> {
+  const { disk, directory, ifMissing } = context.options;
+  let found = files;
+  const isMissing = opened === undefined && found.firstIndexes.length === 0;
+  if (isMissing && ifMissing === "refuse") throw lostLog(directory);
+  const isLost = isMissing && ifMissing === "damaged";
+  const isFresh = isMissing && !isLost && !found.hasState;
+  if ((opened?.hard.installing ?? 0) > 0) {
+    await finishInstall(context.options, opened as StateFile);
+    found = await listFiles(disk, directory);
+  }
+  if (opened?.mark?.cutting === true) {
+    await finishCut(context.options, opened, opened.mark);
+    found = await listFiles(disk, directory);
+  }
+  const stateFile =
+    isFresh || isLost
+      ? await createState(context, isLost ? emptiedHardState(context) : freshHardState(context))
+      : opened;
+  const chain = await findChain(context, found.firstIndexes, stateFile?.mark);
+  if (chain.length === 0) chain.push(await createFirst(context, stateFile));
+  const { configuration } = stateFile?.hard ?? freshHardState(context);
+  const active = await openActive(context, chain, {
+    mark: stateFile?.mark,
+    configuration,
+    loseTail: (hole) => loseTail(stateFile, hole),
+  });
+  if (isFrontMissing(chain[0] as ChainLink, active)) {
+    await active.file.close();
+    throw missingSegment(directory, (chain[0] as ChainLink).firstIndex);
+  }
+  const hard = lostHardState(active.control, active.segment.end.term);
+  const kept = stateFile ?? (await createState(context, hard));
+  await sweep(disk, directory, {
+    firstIndexes: chain.map((each) => each.firstIndex),
+    closingSide: active.clean ? active.segment.end.index : undefined,
+    scanned: active.clean ? undefined : active.segment.firstIndex,
+  });
+  if (!active.clean) {
+    // The names found here may not be durable yet, but new entries will depend on them.
+    await durably(disk.syncDirectory(directory));
+    // Writes the mark even if it is unchanged: a killed process may have left it only in the page
+    // cache, while the mark on disk still requests a truncation that would delete new entries.
+    await durably(kept.lowerMark(markOf(active.segment)));
+  }
+  return {
+    ...active,
+    stateFile: kept,
+    segments: [...(await sealedSegments(context, chain)), active.segment],
+    end: active.segment.end,
+    stateLost: stateFile === undefined || isLost,
+  };
+}
+
+/**
+ * An unreadable end may contain acknowledged entries. In a cluster it may be truncated, because the
+ * other replicas have them, after this replica is durably marked as damaged. A sole voter keeps it
+ * and refuses to start.
+ */
+async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
+  const hard = stateFile?.hard;
+  if (stateFile === undefined || hard === undefined || hard.configuration.voters.length < 2) {
+    throw error;
+  }
+  await durably(stateFile.saveHard({ ...hard, damaged: true }));
+}
+
+function markOf(segment: Segment): SyncedMark {
+  const { index, term, offset } = segment.end;
+  return {
+    index: index - 1,
+    term,
+    nextOffset: offset,
+    segment: segment.firstIndex,
+    segmentBytes: segment.sizeBytes,
+    clean: false,
+    cutting: false,
+  };
+}
+
+function freshHardState({ options }: RecoveryContext): HardState {
+  const { vote, configuration } = options.initial;
+  return { term: 1, vote, configurationIndex: 0, configuration, installing: 0, damaged: false };
+}
+
+/** The vote is lost, so the replica is marked as damaged. */
+function lostHardState(control: Control, lastTerm: number): HardState {
+  const { configuration, configurationIndex } = control;
+  const term = Math.max(lastTerm, 1);
+  return { term, vote: 0, configurationIndex, configuration, installing: 0, damaged: true };
+}
+
+/** Nothing is left, not even the configuration; the leader will send it. */
+function emptiedHardState(context: RecoveryContext): HardState {
+  return { ...freshHardState(context), vote: 0, configuration: NO_MEMBERS, damaged: true };
+}
+
+function lostLog(directory: string): ProglogError {
+  const message =
+    `${directory} held a log, and nothing of it is left. Restore it from a backup, or, to start ` +
+    `an empty log with a new identity, remove the whole data directory`;
+  return new ProglogError("DATA_LOSS", message, { details: { directory } });
+}
+
+function openState({ options }: RecoveryContext): Promise<StateFile | undefined> {
+  return StateFile.open(options.disk, join(options.directory, STATE_FILE), options.fsync);
+}
+
+function createState({ options }: RecoveryContext, hard: HardState): Promise<StateFile> {
+  return StateFile.create(options.disk, join(options.directory, STATE_FILE), hard, options);
+}
+
+/** The segments of the log, oldest first. Throws if one is missing. */
+async function findChain(
+  { options }: RecoveryContext,
+  firstIndexes: readonly number[],
+  mark: SyncedMark | undefined,
+): Promise<ChainLink[]> {
+  const { disk, directory } = options;
+  const found: FoundSegment[] = [];
+  for (const first of firstIndexes) found.push(await findSegment(disk, directory, first));
+  while (await dropUnbornSegment(options, found));
+  const last = found[found.length - 1];
+  if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
+    throw missingSegment(directory, mark.index + 1);
+  }
+  const chain: ChainLink[] = [];
+  for (const link of found.reverse()) {
+    const { head } = link;
+    if (head === undefined) throw unreadableSide(directory, link.firstIndex);
+    const next = chain[0];
+    if (next !== undefined && !next.guessed && next.head.previousFirstIndex !== link.firstIndex) {
+      if (next.firstIndex <= next.head.logStart.index) break;
+      throw missingSegment(directory, next.firstIndex);
+    }
+    chain.unshift({ ...link, head });
+  }
+  return chain;
+}
+
+/**
+ * Whether the first segment names a previous one that no log start has deleted. If entries of the
+ * active segment are lost, the log start may be among them.
+ */
+function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
+  if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
+  return head.firstIndex > control.logStart.index;
+}
+
+/**
+ * Removes an empty last segment whose creation was interrupted: its head is missing, or the segment
+ * before it continued to grow. Returns true if one was removed.
+ */
+async function dropUnbornSegment(
+  { disk, directory }: ResolvedLogOptions,
+  found: FoundSegment[],
+): Promise<boolean> {
+  const last = found[found.length - 1];
+  if (last === undefined || last.fileBytes > 0) return false;
+  const before = found[found.length - 2];
+  const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
+  if (last.head !== undefined && !outgrown) return false;
+  if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
+  await removeSegmentFiles(disk, directory, last.firstIndex);
+  found.pop();
+  return true;
+}
+
+async function createFirst(
+  { options, files }: RecoveryContext,
+  stateFile: StateFile | undefined,
+): Promise<ChainLink> {
+  const { configuration, configurationIndex } =
+    stateFile?.hard ?? freshHardState({ options, files });
+  const { segment, file } = await createSegment(
+    { ...options, files },
+    {
+      firstIndex: 1,
+      previousTerm: 0,
+      nextOffset: 0,
+      appendedAt: 0,
+      logStart: logStartInitial,
+      featureLevel: 0,
+      previousFirstIndex: 0,
+      previousBytes: 0,
+      commitIndex: 0,
+      topicBytes: 0,
+      configuration,
+      configurationIndex,
+      state: new Uint8Array(0),
+    },
+  );
+  await file.close();
+  return { firstIndex: 1, head: segment.head, guessed: false, fileBytes: 0 };
+}
+
+/** Logs the findings of a recovery. */
+export function reportRecovery(observer: Observer, found: RecoveryReport): void {
+  const { tornBytes: bytes } = found;
+  if (found.tailLost) observer.log("error", "log.tail-unreadable", { bytes });
+  else if (bytes > 0) observer.log("warn", "log.torn-tail-cut", { bytes });
+  if (found.stateLost) observer.log("error", "log.state-lost", {});
+  for (const { position, fromOffset, toOffset } of found.damage) {
+    observer.log("error", "log.damage-found", { position, fromOffset, toOffset });
+  }
+}

@@ -1,0 +1,152 @@
+import { join } from "node:path";
+import { assert } from "#base";
+import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
+import { decodeSide, decodeSideHead } from "../format/side-file.ts";
+import type { Side } from "../format/side-file.ts";
+import type { StateFile, SyncedMark } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import {
+  INSTALL_FILE,
+  listFiles,
+  readWhole,
+  removeSegmentFiles,
+  segmentPath,
+  unlinkIfThere,
+  writeSide,
+} from "../segment/segment-files.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/**
+ * Completes a truncation that was interrupted by a crash. A half-truncated log cannot be checked by
+ * its frames, because its remaining fences would report the missing entries as damage. Nothing was
+ * appended since the truncation began, so everything after the mark is deleted.
+ */
+export async function finishCut(
+  { disk, directory, observer }: ResolvedLogOptions,
+  state: StateFile,
+  mark: SyncedMark,
+): Promise<void> {
+  const { firstIndexes } = await listFiles(disk, directory);
+  const later = firstIndexes.filter((first) => first > mark.segment);
+  for (const first of later.sort((a, b) => b - a)) {
+    await removeSegmentFiles(disk, directory, first);
+    await durably(disk.syncDirectory(directory));
+  }
+  if (firstIndexes.includes(mark.segment)) {
+    const file = await disk.open(segmentPath(directory, mark.segment, "log"), "write");
+    try {
+      if ((await file.size()) > mark.segmentBytes) await file.truncate(mark.segmentBytes);
+      await durably(file.sync());
+    } finally {
+      await file.close();
+    }
+  }
+  await durably(state.lowerMark({ ...mark, cutting: false }));
+  observer.log("info", "log.cut-finished", { index: mark.index });
+}
+
+/**
+ * Run before the end of the log is truncated: records in the first segment that no segment precedes
+ * it. The truncation may remove the log start entry that explains why the earlier segments are
+ * missing.
+ */
+export async function forgetFront(
+  { disk, directory }: ResolvedLogOptions,
+  first: Segment,
+): Promise<void> {
+  const side = await first.readSide();
+  if (side === undefined || side.previousFirstIndex === 0) return;
+  const alone = { ...side, previousFirstIndex: 0, previousBytes: 0 };
+  await writeBeforeCut(disk, directory, first.path("side"), alone);
+}
+
+/**
+ * Writes a `.side` file that a truncation needs. If the disk is full, nothing has changed, and the
+ * error is `RESOURCE_EXHAUSTED`.
+ */
+export async function writeBeforeCut(
+  disk: Disk,
+  directory: string,
+  path: string,
+  side: Side,
+): Promise<void> {
+  try {
+    await writeSide(disk, path, side);
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    await unlinkIfThere(disk, `${path}.tmp`);
+    throw diskFull("cut", error);
+  }
+  await durably(disk.syncDirectory(directory));
+}
+
+/**
+ * Replaces the whole log by a prefix marker; the log continues after it. There are three steps: the
+ * marker is made durable in a separate file, the intent is made durable in `raft.state`, and then
+ * the old segments are deleted and the marker is renamed. After a crash from the second step on,
+ * the next start completes the work.
+ */
+export async function installMarker(
+  options: ResolvedLogOptions,
+  stateFile: StateFile,
+  marker: Side,
+): Promise<void> {
+  const { disk, directory } = options;
+  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);
+  const { firstIndex } = marker;
+  // A marker without members is from before the first change of the configuration.
+  const { configuration, configurationIndex } =
+    marker.configuration.voters.length > 0 ? marker : stateFile.hard;
+  await durably(
+    stateFile.saveHard({
+      ...stateFile.hard,
+      configuration,
+      configurationIndex,
+      installing: firstIndex,
+    }),
+  );
+  await finishInstall(options, stateFile);
+}
+
+/** The third step; it is idempotent. */
+export async function finishInstall(
+  options: ResolvedLogOptions,
+  stateFile: StateFile,
+): Promise<void> {
+  const { disk, directory } = options;
+  const first = stateFile.hard.installing;
+  assert(first > 0, "a marker installation has begun");
+  const marker = await readMarker(options, first);
+  await durably(
+    stateFile.saveMark({
+      index: first - 1,
+      term: marker?.previousTerm ?? 0,
+      nextOffset: marker?.nextOffset ?? 0,
+      segment: first,
+      segmentBytes: 0,
+      clean: false,
+      cutting: false,
+    }),
+  );
+  const isPending = (await readWhole(disk, join(directory, INSTALL_FILE))) !== undefined;
+  const { firstIndexes } = await listFiles(disk, directory);
+  for (const old of [...firstIndexes].reverse()) {
+    if (old !== first || isPending) await removeSegmentFiles(disk, directory, old);
+  }
+  await durably(disk.syncDirectory(directory));
+  const sidePath = segmentPath(directory, first, "side");
+  if (isPending) await disk.rename(join(directory, INSTALL_FILE), sidePath);
+  const log = await disk.open(segmentPath(directory, first, "log"), "replace");
+  await log.close();
+  await durably(disk.syncDirectory(directory));
+  await durably(stateFile.saveHard({ ...stateFile.hard, installing: 0 }));
+}
+
+async function readMarker(options: ResolvedLogOptions, first: number): Promise<Side | undefined> {
+  const { disk, directory } = options;
+  const pending = await readWhole(disk, join(directory, INSTALL_FILE));
+  const bytes = pending ?? (await readWhole(disk, segmentPath(directory, first, "side")));
+  if (bytes === undefined || decodeSideHead(bytes) === undefined) return undefined;
+  return decodeSide(bytes);
+}

@@ -1,0 +1,135 @@
+import { ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
+import type { Entry } from "#base";
+import type { OffsetRange } from "../format/erased-batch.ts";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { abortedIn } from "../format/transaction-entry.ts";
+import type { AbortedRange } from "../format/transaction-entry.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import type { DamagedRange } from "./scan.ts";
+
+/** topic id u64 · partition u32 · position u32 · producer id u64 · first offset u64 · marker's offset u64 */
+export const ABORTED_ROW_BYTES = 40;
+
+/** A row in memory is four numbers. */
+const FIELD = { position: 0, producerId: 1, from: 2, to: 3 } as const;
+const FIELDS = 4;
+const PARTITION_MEMORY_BYTES = 160;
+
+interface PartitionRows extends PartitionId {
+  /** In the order of their entries, and so of their markers. */
+  readonly numbers: number[];
+  /** No range is longer, which ends a search early. */
+  longest: number;
+}
+
+/**
+ * The transactions that the entries of a segment abort. Their batches can be in earlier segments.
+ *
+ * Entries that were damaged when this index was built may have been aborts too. They are rows of
+ * `default`, which has no transactions, with their indexes in place of offsets.
+ */
+export class AbortedRanges {
+  readonly #partitions = new PartitionMap<PartitionRows>();
+  #rows = 0;
+
+  get rows(): number {
+    return this.#rows;
+  }
+
+  get memoryBytes(): number {
+    return this.#rows * FIELDS * 8 + this.#partitions.size * PARTITION_MEMORY_BYTES;
+  }
+
+  /** The index of the last entry that is missing here; 0 if there is none. */
+  get lastLostIndex(): number {
+    return this.#partitions.get(DEFAULT_PARTITION)?.numbers.at(FIELD.to - FIELDS) ?? 0;
+  }
+
+  /** Adds an entry at its position. Entries must be added in order. */
+  note(entry: Entry, position: number): void {
+    if (entry.type !== ENTRY_TYPE.transaction) return;
+    for (const range of abortedIn(entry)) this.#add(range, position);
+  }
+
+  /** Adds the damage that the scan of the segment has found, in order. */
+  noteDamage(damage: readonly DamagedRange[]): void {
+    for (const { fromIndex: from, toIndex: to, position } of damage) {
+      if (to >= from) this.#add({ ...DEFAULT_PARTITION, producerId: 0, from, to }, position);
+    }
+  }
+
+  /** The ranges of a partition that overlap some offsets, in the order of their markers. */
+  within(id: PartitionId, wanted: OffsetRange): AbortedRange[] {
+    const rows = this.#partitions.get(id);
+    if (rows === undefined) return [];
+    const { topicId, partition, numbers, longest } = rows;
+    const found: AbortedRange[] = [];
+    for (let at = firstEndingAfter(numbers, wanted.from); at < numbers.length; at += FIELDS) {
+      const from = numbers[at + FIELD.from] as number;
+      const to = numbers[at + FIELD.to] as number;
+      if (to - longest >= wanted.to) break;
+      const producerId = numbers[at + FIELD.producerId] as number;
+      if (from < wanted.to) found.push({ topicId, partition, producerId, from, to });
+    }
+    return found;
+  }
+
+  /** Removes all rows from a position. */
+  cut(position: number): void {
+    for (const { numbers } of this.#partitions) {
+      while ((numbers.at(FIELD.position - FIELDS) ?? -1) >= position) {
+        numbers.length -= FIELDS;
+        this.#rows -= 1;
+      }
+    }
+  }
+
+  #add(range: AbortedRange, position: number): void {
+    const { topicId, partition, producerId, from, to } = range;
+    let rows = this.#partitions.get(range);
+    if (rows === undefined) {
+      rows = { topicId, partition, numbers: [], longest: 0 };
+      this.#partitions.set(range, rows);
+    }
+    rows.numbers.push(position, producerId, from, to);
+    rows.longest = Math.max(rows.longest, to - from);
+    this.#rows += 1;
+  }
+
+  encode(): Uint8Array {
+    const bytes = new Uint8Array(this.#rows * ABORTED_ROW_BYTES);
+    let end = 0;
+    for (const { topicId, partition, numbers } of this.#partitions) {
+      for (let at = 0; at < numbers.length; at += FIELDS, end += ABORTED_ROW_BYTES) {
+        putU64(bytes, end, topicId);
+        putU32(bytes, end + 8, partition);
+        putU32(bytes, end + 12, numbers[at + FIELD.position] as number);
+        putU64(bytes, end + 16, numbers[at + FIELD.producerId] as number);
+        putU64(bytes, end + 24, numbers[at + FIELD.from] as number);
+        putU64(bytes, end + 32, numbers[at + FIELD.to] as number);
+      }
+    }
+    return bytes;
+  }
+
+  /** Adds whole rows of `encode`, in their order. */
+  addEncoded(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.length; at += ABORTED_ROW_BYTES) {
+      const range = {
+        topicId: getU64(bytes, at),
+        partition: getU32(bytes, at + 8),
+        producerId: getU64(bytes, at + 16),
+        from: getU64(bytes, at + 24),
+        to: getU64(bytes, at + 32),
+      };
+      this.#add(range, getU32(bytes, at + 12));
+    }
+  }
+}
+
+/** The place of the first row whose marker is after an offset. */
+function firstEndingAfter(numbers: readonly number[], offset: number): number {
+  const endsAfter = (row: number): boolean => (numbers[row * FIELDS + FIELD.to] as number) > offset;
+  return firstIndexWhere(numbers.length / FIELDS, endsAfter) * FIELDS;
+}

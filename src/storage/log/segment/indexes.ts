@@ -1,0 +1,320 @@
+import { crc32 } from "node:zlib";
+import { assert, ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
+import type { Entry } from "#base";
+import * as limits from "../limits.ts";
+import { grown, PartsIndex } from "./parts-index.ts";
+
+interface StoredIndexes {
+  readonly index: Uint8Array | undefined;
+  readonly time: Uint8Array | undefined;
+  readonly parts?: PartsIndex | undefined;
+}
+
+/** The indexes of a segment, updated together when its entries are written or scanned. */
+export class Indexes {
+  readonly offsets: OffsetIndex;
+  readonly times: TimeIndex;
+  #parts: PartsIndex | undefined;
+  #lastPosition = Number.NEGATIVE_INFINITY;
+  /** The position of the last entry, with a row or without. */
+  #framePosition = Number.NEGATIVE_INFINITY;
+  #lastIndex = 0;
+  #lastTerm: number;
+
+  constructor(previousTerm: number, loaded?: Pick<Indexes, "offsets" | "times" | "parts">) {
+    this.offsets = loaded?.offsets ?? new OffsetIndex(previousTerm);
+    this.times = loaded?.times ?? new TimeIndex();
+    this.#parts = loaded === undefined ? new PartsIndex() : loaded.parts;
+    this.#lastTerm = previousTerm;
+    this.#rememberLast();
+  }
+
+  /**
+   * Decodes both files. Returns undefined if one is missing, damaged or belongs to another segment.
+   * The active segment also needs its `parts`.
+   */
+  static decode(
+    { index, time, parts }: StoredIndexes,
+    previousTerm: number,
+    segmentBytes: number,
+  ): Indexes | undefined {
+    const offsets = index && OffsetIndex.decode(index, previousTerm, segmentBytes);
+    const times = time && TimeIndex.decode(time, segmentBytes);
+    if (offsets === undefined || times === undefined) return undefined;
+    return new Indexes(previousTerm, { offsets, times, parts });
+  }
+
+  /** The batches of topics; undefined if they are only in the `.parts` file. */
+  get parts(): PartsIndex | undefined {
+    return this.#parts;
+  }
+
+  /** Called when the `.parts` file has them. Usually, only a few of its pages are needed. */
+  dropParts(): void {
+    this.#parts = undefined;
+  }
+
+  /** Called before entries are added to a segment again. */
+  useParts(parts: PartsIndex): void {
+    this.#parts = parts;
+  }
+
+  get memoryBytes(): number {
+    return this.offsets.memoryBytes + this.times.memoryBytes + (this.parts?.memoryBytes ?? 0);
+  }
+
+  /** Adds an entry at its position. Entries must be added in order. */
+  note(entry: Entry, position: number): void {
+    this.parts?.note(entry, position);
+    // A read begins at a frame, so a row cannot name a later entry of a run of emptied ones.
+    if (position === this.#framePosition) return;
+    this.#framePosition = position;
+    // Emptied entries are stored together, thousands in a few KiB.
+    const isNear =
+      position - this.#lastPosition < limits.indexIntervalBytes &&
+      entry.index - this.#lastIndex < limits.indexIntervalEntries;
+    if (isNear && entry.term === this.#lastTerm) return;
+    this.#lastPosition = position;
+    this.#lastIndex = entry.index;
+    this.#lastTerm = entry.term;
+    const { index, baseOffset, term } = entry;
+    this.offsets.add({ index, baseOffset, position, term });
+    if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
+  }
+
+  /** Removes entries from a position and offset. */
+  cut(position: number, offset: number): void {
+    this.offsets.cut(position);
+    this.times.cut(offset);
+    this.parts?.cut(position);
+    this.#rememberLast();
+  }
+
+  #rememberLast(): void {
+    const last = this.offsets.row(this.offsets.rows - 1);
+    this.#lastPosition = last?.position ?? Number.NEGATIVE_INFINITY;
+    this.#framePosition = this.#lastPosition;
+    this.#lastIndex = last?.index ?? 0;
+    this.#lastTerm = last?.term ?? this.#lastTerm;
+  }
+}
+
+/**
+ * The sparse index of entry positions in a segment: one row about every 4 KiB, and one at every
+ * change of term, so that term runs can be read from it. It is a cache: it is rebuilt from the
+ * segment if it is missing or does not match, and the entry header at an indexed position is
+ * verified at each use.
+ *
+ * File format, 24 bytes per row, little-endian: index u64 · base offset u64 · position u32 · term
+ * delta u32 (relative to the term before the segment); then a trailer.
+ */
+const OFFSET_ROW_BYTES = 24;
+const ROWS_INITIAL = 64;
+
+export interface IndexRow {
+  readonly index: number;
+  readonly baseOffset: number;
+  /** The position of the entry's frame in the segment, in bytes. */
+  readonly position: number;
+  readonly term: number;
+}
+
+export class OffsetIndex {
+  readonly #termBase: number;
+  #rows = 0;
+  #index = new Float64Array(ROWS_INITIAL);
+  #offset = new Float64Array(ROWS_INITIAL);
+  #position = new Uint32Array(ROWS_INITIAL);
+  #termDelta = new Uint32Array(ROWS_INITIAL);
+
+  /** `termBase` is the term of the entry before the segment. */
+  constructor(termBase: number) {
+    this.#termBase = termBase;
+  }
+
+  get rows(): number {
+    return this.#rows;
+  }
+
+  get memoryBytes(): number {
+    return this.#index.length * OFFSET_ROW_BYTES;
+  }
+
+  add(row: IndexRow): void {
+    assert(
+      this.#rows === 0 || row.position > (this.#position[this.#rows - 1] as number),
+      "rows are added in order of position",
+    );
+    if (this.#rows === this.#index.length) this.#grow();
+    this.#index[this.#rows] = row.index;
+    this.#offset[this.#rows] = row.baseOffset;
+    this.#position[this.#rows] = row.position;
+    this.#termDelta[this.#rows] = row.term - this.#termBase;
+    this.#rows++;
+  }
+
+  row(at: number): IndexRow | undefined {
+    if (at < 0 || at >= this.#rows) return undefined;
+    return {
+      index: this.#index[at] as number,
+      baseOffset: this.#offset[at] as number,
+      position: this.#position[at] as number,
+      term: this.#termBase + (this.#termDelta[at] as number),
+    };
+  }
+
+  /** The last row whose base offset is at most `offset`. */
+  rowForOffset(offset: number): IndexRow | undefined {
+    return this.row(lastAtMost(this.#offset, this.#rows, offset));
+  }
+
+  /** The last row whose index is at most `index`. */
+  rowForIndex(index: number): IndexRow | undefined {
+    return this.row(lastAtMost(this.#index, this.#rows, index));
+  }
+
+  /** Removes all rows from a position. */
+  cut(position: number): void {
+    while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) this.#rows--;
+  }
+
+  encode(segmentBytes: number): Uint8Array {
+    const bytes = new Uint8Array(this.#rows * OFFSET_ROW_BYTES + TRAILER_BYTES);
+    for (let i = 0, at = 0; i < this.#rows; i++, at += OFFSET_ROW_BYTES) {
+      putU64(bytes, at, this.#index[i] as number);
+      putU64(bytes, at + 8, this.#offset[i] as number);
+      putU32(bytes, at + 16, this.#position[i] as number);
+      putU32(bytes, at + 20, this.#termDelta[i] as number);
+    }
+    return sealed(bytes, segmentBytes);
+  }
+
+  /** Returns undefined if the bytes are damaged or belong to a segment of another length. */
+  static decode(
+    bytes: Uint8Array,
+    termBase: number,
+    segmentBytes: number,
+  ): OffsetIndex | undefined {
+    const end = rowsEnd(bytes, OFFSET_ROW_BYTES, segmentBytes);
+    if (end === undefined) return undefined;
+    const index = new OffsetIndex(termBase);
+    index.#load(bytes, end / OFFSET_ROW_BYTES);
+    return index;
+  }
+
+  /** A log with many rows opens much faster if they are not added one by one. */
+  #load(bytes: Uint8Array, rows: number): void {
+    const length = Math.max(rows, ROWS_INITIAL);
+    const [index, offset] = [new Float64Array(length), new Float64Array(length)];
+    const [position, termDelta] = [new Uint32Array(length), new Uint32Array(length)];
+    for (let row = 0, at = 0; row < rows; row++, at += OFFSET_ROW_BYTES) {
+      index[row] = getU64(bytes, at);
+      offset[row] = getU64(bytes, at + 8);
+      position[row] = getU32(bytes, at + 16);
+      termDelta[row] = getU32(bytes, at + 20);
+    }
+    this.#rows = rows;
+    this.#index = index;
+    this.#offset = offset;
+    this.#position = position;
+    this.#termDelta = termDelta;
+  }
+
+  #grow(): void {
+    const length = this.#index.length * 2;
+    this.#index = grown(this.#index, new Float64Array(length));
+    this.#offset = grown(this.#offset, new Float64Array(length));
+    this.#position = grown(this.#position, new Uint32Array(length));
+    this.#termDelta = grown(this.#termDelta, new Uint32Array(length));
+  }
+}
+
+/**
+ * The position of the last of `count` ascending values that is at most `wanted`; −1 if there is
+ * none.
+ */
+function lastAtMost(values: Float64Array, count: number, wanted: number): number {
+  return firstIndexWhere(count, (at) => (values[at] as number) > wanted) - 1;
+}
+
+/**
+ * The sparse time index of a segment: pairs of timestamp and offset, one for each row of the offset
+ * index that contains records. Timestamps increase, except after the correction of a clock that was
+ * years ahead (`nextAppendedAt`). File format, 16 bytes per row: appended at u64 · offset u64; then
+ * the same trailer as in the offset index.
+ */
+const TIME_ROW_BYTES = 16;
+
+export class TimeIndex {
+  readonly #appendedAt: number[] = [];
+  readonly #offset: number[] = [];
+
+  get rows(): number {
+    return this.#offset.length;
+  }
+
+  get memoryBytes(): number {
+    return this.rows * TIME_ROW_BYTES;
+  }
+
+  add(appendedAt: number, offset: number): void {
+    this.#appendedAt.push(appendedAt);
+    this.#offset.push(offset);
+  }
+
+  /** The offset from which a forward scan finds every entry appended at or after `timestampMs`. */
+  offsetBefore(timestampMs: number): number | undefined {
+    return this.#offset[this.#appendedAt.findLastIndex((each) => each < timestampMs)];
+  }
+
+  /** Removes all rows from an offset. */
+  cut(offset: number): void {
+    while (this.rows > 0 && (this.#offset[this.rows - 1] as number) >= offset) {
+      this.#offset.pop();
+      this.#appendedAt.pop();
+    }
+  }
+
+  encode(segmentBytes: number): Uint8Array {
+    const bytes = new Uint8Array(this.rows * TIME_ROW_BYTES + TRAILER_BYTES);
+    for (let i = 0; i < this.rows; i++) {
+      putU64(bytes, i * TIME_ROW_BYTES, this.#appendedAt[i] as number);
+      putU64(bytes, i * TIME_ROW_BYTES + 8, this.#offset[i] as number);
+    }
+    return sealed(bytes, segmentBytes);
+  }
+
+  /** Returns undefined if the bytes are damaged or belong to a segment of another length. */
+  static decode(bytes: Uint8Array, segmentBytes: number): TimeIndex | undefined {
+    const end = rowsEnd(bytes, TIME_ROW_BYTES, segmentBytes);
+    if (end === undefined) return undefined;
+    const index = new TimeIndex();
+    for (let at = 0; at < end; at += TIME_ROW_BYTES)
+      index.add(getU64(bytes, at), getU64(bytes, at + 8));
+    return index;
+  }
+}
+
+/**
+ * The trailer of both files: the length of the segment, u64, and a CRC-32 of everything before it,
+ * u32.
+ */
+const TRAILER_BYTES = 12;
+
+/** Writes the trailer. */
+function sealed(bytes: Uint8Array, segmentBytes: number): Uint8Array {
+  const end = bytes.length - TRAILER_BYTES;
+  putU64(bytes, end, segmentBytes);
+  putU32(bytes, end + 8, crc32(bytes.subarray(0, end + 8)));
+  return bytes;
+}
+
+/**
+ * The end of the rows; undefined if the file is damaged or belongs to a segment of another length.
+ */
+function rowsEnd(bytes: Uint8Array, rowBytes: number, segmentBytes: number): number | undefined {
+  const end = bytes.length - TRAILER_BYTES;
+  if (end < 0 || end % rowBytes !== 0) return undefined;
+  if (getU32(bytes, end + 8) !== crc32(bytes.subarray(0, end + 8))) return undefined;
+  return getU64(bytes, end) === segmentBytes ? end : undefined;
+}

@@ -1,0 +1,492 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { crc32 } from "node:zlib";
+import {
+  assert,
+  concatBytes,
+  firstIndexWhere,
+  getU32,
+  getU64,
+  isEmptiedBatch,
+  putU32,
+  putU64,
+} from "#base";
+import type { Entry } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import { hasParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { ABORTED_ROW_BYTES, AbortedRanges } from "./aborted-ranges.ts";
+
+/** Where the batches of a partition are in a segment, from an offset on. */
+export interface PartRow {
+  readonly offset: number;
+  /** The position of an entry's frame in the segment, in bytes. */
+  readonly position: number;
+}
+
+/** No earlier row of the same partition. */
+const NONE = 0xffff_ffff;
+/** Memory for one row, and for the last row of a partition in a `Map`. */
+const ROW_MEMORY_BYTES = 32;
+const PARTITION_MEMORY_BYTES = 48;
+const ROWS_INITIAL = 64;
+
+/**
+ * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of
+ * the segment in which it has batches, so a small topic is found without reading the others. All
+ * its batches that begin less than `indexIntervalBytes` behind a row belong to that row.
+ *
+ * Rows are in the order of their positions, and each names the row before it of the same partition.
+ * A segment can have rows of 100,000 partitions, so objects for each would need too much memory.
+ */
+export class PartsIndex {
+  #rows = 0;
+  #topicId = new Float64Array(ROWS_INITIAL);
+  #partition = new Uint32Array(ROWS_INITIAL);
+  #offset = new Float64Array(ROWS_INITIAL);
+  #position = new Uint32Array(ROWS_INITIAL);
+  #before = new Uint32Array(ROWS_INITIAL);
+  /** The last row of partition 0 of each topic, and of the other partitions. */
+  readonly #last = new Map<number, number>();
+  readonly #lastOfOthers = new Map<number, Map<number, number>>();
+  #aborted = new AbortedRanges();
+
+  get aborted(): AbortedRanges {
+    return this.#aborted;
+  }
+
+  get isEmpty(): boolean {
+    return this.#rows === 0;
+  }
+
+  get memoryBytes(): number {
+    const partitions = this.#last.size + this.#lastOfOthers.size;
+    const rowBytes = this.#offset.length * ROW_MEMORY_BYTES;
+    return rowBytes + partitions * PARTITION_MEMORY_BYTES + this.#aborted.memoryBytes;
+  }
+
+  /** Adds an entry at its position. Entries must be added in order. */
+  note(entry: Entry, position: number): void {
+    if (!hasParts(entry.type)) return;
+    this.#aborted.note(entry, position);
+    for (const part of partsIn(entry)) {
+      if (isEmptiedBatch(part.batch)) continue;
+      this.#add(part, offsetsOf(part.batch).from, position);
+    }
+  }
+
+  /** At most `count` rows of a partition, from the one with `offset` on. */
+  rowsFrom(id: PartitionId, offset: number, count: number): PartRow[] {
+    return this.#rowsOf(id, offset)
+      .slice(0, count)
+      .map((row) => ({
+        offset: this.#offset[row] as number,
+        position: this.#position[row] as number,
+      }));
+  }
+
+  /** The topics that have rows in partition 0. */
+  topicIds(): number[] {
+    return [...this.#last.keys()];
+  }
+
+  /** Removes all rows from a position. */
+  cut(position: number): void {
+    this.#aborted.cut(position);
+    while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) {
+      this.#rows -= 1;
+      this.#setLast(this.#idOf(this.#rows), this.#before[this.#rows] as number);
+    }
+  }
+
+  #add(id: PartitionId, offset: number, position: number): void {
+    const before = this.#lastOf(id);
+    const last = before === NONE ? undefined : this.#position[before];
+    if (last !== undefined && position - last < limits.indexIntervalBytes) return;
+    if (this.#rows === this.#offset.length) this.#grow();
+    this.#topicId[this.#rows] = id.topicId;
+    this.#partition[this.#rows] = id.partition;
+    this.#offset[this.#rows] = offset;
+    this.#position[this.#rows] = position;
+    this.#before[this.#rows] = before;
+    this.#setLast(id, this.#rows);
+    this.#rows += 1;
+  }
+
+  #idOf(row: number): PartitionId {
+    return {
+      topicId: this.#topicId[row] as number,
+      partition: this.#partition[row] as number,
+    };
+  }
+
+  #lastOf({ topicId, partition }: PartitionId): number {
+    const last =
+      partition === 0 ? this.#last.get(topicId) : this.#lastOfOthers.get(topicId)?.get(partition);
+    return last ?? NONE;
+  }
+
+  #setLast({ topicId, partition }: PartitionId, row: number): void {
+    let rows = this.#last;
+    let key = topicId;
+    if (partition > 0) {
+      rows = this.#lastOfOthers.get(topicId) ?? new Map<number, number>();
+      this.#lastOfOthers.set(topicId, rows);
+      key = partition;
+    }
+    if (row === NONE) rows.delete(key);
+    else rows.set(key, row);
+    if (rows.size === 0 && partition > 0) this.#lastOfOthers.delete(topicId);
+  }
+
+  /** The rows of a partition from the one with `offset` on, oldest first. */
+  #rowsOf(id: PartitionId, offset = 0): number[] {
+    const rows: number[] = [];
+    for (let row = this.#lastOf(id); row !== NONE; row = this.#before[row] as number) {
+      rows.push(row);
+      if ((this.#offset[row] as number) <= offset) break;
+    }
+    return rows.reverse();
+  }
+
+  #grow(): void {
+    const length = this.#offset.length * 2;
+    this.#topicId = grown(this.#topicId, new Float64Array(length));
+    this.#partition = grown(this.#partition, new Uint32Array(length));
+    this.#offset = grown(this.#offset, new Float64Array(length));
+    this.#position = grown(this.#position, new Uint32Array(length));
+    this.#before = grown(this.#before, new Uint32Array(length));
+  }
+
+  /**
+   * Writes the `.parts` file of a segment with `segmentBytes`, a few pages at a time. It consists of
+   * pages of 4 KiB, the aborted ranges, a directory with the first key of each page, and a trailer:
+   *
+   *     row      topic id u64 · offset u64 · partition u32 · position u32, sorted by topic id,
+   *              partition and offset
+   *     page     170 rows, of which the last page may have fewer · rows u32 · 0 u64 · CRC-32 u32
+   *     trailer  only with aborted ranges: their number u64 · their CRC-32 u32. Then always: length of
+   *              the segment u64 · CRC-32 u32 of the directory and the trailer before it
+   */
+  async write(file: Pick<DiskFile, "write">, segmentBytes: number): Promise<void> {
+    const firstRows: Uint8Array[] = [];
+    let pages: Uint8Array[] = [];
+    let position = 0;
+    const writePages = async (): Promise<void> => {
+      const bytes = concatBytes(pages);
+      pages = [];
+      await file.write(bytes, position);
+      position += bytes.length;
+    };
+    for (const page of this.#pages(await this.#sortedTopicIds())) {
+      firstRows.push(page.slice(0, ROW_BYTES));
+      pages.push(page);
+      if (pages.length === PAGES_PER_WRITE) await writePages();
+    }
+    await writePages();
+    const aborted = this.#aborted.encode();
+    const trailerBytes = TRAILER_BYTES + (aborted.length > 0 ? ABORTED_TRAILER_BYTES : 0);
+    const directory = concatBytes([...firstRows, new Uint8Array(trailerBytes)]);
+    const end = directory.length - TRAILER_BYTES;
+    if (aborted.length > 0) {
+      putU64(directory, end - ABORTED_TRAILER_BYTES, aborted.length / ABORTED_ROW_BYTES);
+      putU32(directory, end - 4, crc32(aborted));
+      await file.write(aborted, position);
+      position += aborted.length;
+    }
+    putU64(directory, end, segmentBytes);
+    putU32(directory, end + 8, crc32(directory.subarray(0, end + 8)));
+    await file.write(directory, position);
+  }
+
+  *#pages(topicIds: Float64Array): Generator<Uint8Array> {
+    let page = new Uint8Array(PAGE_BYTES);
+    let count = 0;
+    for (const row of this.#sortedRows(topicIds)) {
+      const at = count * ROW_BYTES;
+      putU64(page, at, this.#topicId[row] as number);
+      putU64(page, at + 8, this.#offset[row] as number);
+      putU32(page, at + 16, this.#partition[row] as number);
+      putU32(page, at + 20, this.#position[row] as number);
+      count += 1;
+      if (count < PAGE_ROWS) continue;
+      yield sealed(page, count);
+      page = new Uint8Array(PAGE_BYTES);
+      count = 0;
+    }
+    if (count > 0) yield sealed(page, count);
+  }
+
+  *#sortedRows(topicIds: Float64Array): Generator<number> {
+    for (const [at, topicId] of topicIds.entries()) {
+      if (topicId === topicIds[at - 1]) continue;
+      yield* this.#rowsOf({ topicId, partition: 0 });
+      const others = this.#lastOfOthers.get(topicId)?.keys() ?? [];
+      for (const partition of [...others].sort((a, b) => a - b)) {
+        yield* this.#rowsOf({ topicId, partition });
+      }
+    }
+  }
+
+  /** The ids of all topics with rows. Those with rows in partition 0 and others are there twice. */
+  #sortedTopicIds(): Promise<Float64Array> {
+    const ids = new Float64Array(this.#last.size + this.#lastOfOthers.size);
+    let count = 0;
+    for (const topicId of this.#last.keys()) ids[count++] = topicId;
+    for (const topicId of this.#lastOfOthers.keys()) ids[count++] = topicId;
+    return sortedInTurns(ids);
+  }
+
+  /** Reads a whole `.parts` file, to continue it; undefined if it is damaged. */
+  static async load(file: DiskFile, segmentBytes: number): Promise<PartsIndex | undefined> {
+    const parts = await PartsFile.open(file, segmentBytes);
+    const rows = await parts?.allRows(file);
+    const aborted = await parts?.aborted(file);
+    if (rows === undefined || aborted === undefined) return undefined;
+    const index = new PartsIndex();
+    index.#aborted = aborted;
+    for (const [i, row] of rowsByPosition(rows).entries()) {
+      if (i % ROWS_PER_TURN === ROWS_PER_TURN - 1) await nextTurn();
+      const at = row * ROW_BYTES;
+      const id = { topicId: getU64(rows, at), partition: getU32(rows, at + 16) };
+      index.#add(id, getU64(rows, at + 8), getU32(rows, at + 20));
+    }
+    return index;
+  }
+}
+
+/** Sorts numbers in several turns of the event loop: first short runs, then always two into one. */
+async function sortedInTurns(numbers: Float64Array): Promise<Float64Array> {
+  const { length } = numbers;
+  for (let at = 0; at < length; at += ROWS_PER_TURN) {
+    if (at > 0) await nextTurn();
+    numbers.subarray(at, at + ROWS_PER_TURN).sort();
+  }
+  let sorted = numbers;
+  for (let run = ROWS_PER_TURN; run < length; run *= 2) {
+    const merged = new Float64Array(length);
+    for (let at = 0; at < length; at += 2 * run) {
+      merge(sorted.subarray(at, at + run), sorted.subarray(at + run, at + 2 * run), merged, at);
+    }
+    sorted = merged;
+    await nextTurn();
+  }
+  return sorted;
+}
+
+function merge(a: Float64Array, b: Float64Array, into: Float64Array, at: number): void {
+  let nextOfA = 0;
+  let nextOfB = 0;
+  for (let next = at; next < at + a.length + b.length; next++) {
+    const isA = nextOfB === b.length || (a[nextOfA] as number) <= (b[nextOfB] as number);
+    into[next] = (isA ? a[nextOfA++] : b[nextOfB++]) as number;
+  }
+}
+
+/** Row numbers in the order of the rows' positions: a radix sort, because there may be millions. */
+function rowsByPosition(rows: Uint8Array): Uint32Array {
+  const count = rows.length / ROW_BYTES;
+  let order = Uint32Array.from({ length: count }, (_, row) => row);
+  for (const shift of [0, 16]) {
+    const digitOf = (row: number): number =>
+      (getU32(rows, row * ROW_BYTES + 20) >>> shift) & 0xffff;
+    // The place of the next row with each digit.
+    const places = new Uint32Array(0x1_0001);
+    for (const row of order) places[digitOf(row) + 1] = (places[digitOf(row) + 1] as number) + 1;
+    for (let digit = 1; digit < places.length; digit++) {
+      places[digit] = (places[digit] as number) + (places[digit - 1] as number);
+    }
+    const sorted = new Uint32Array(count);
+    for (const row of order) {
+      const place = places[digitOf(row)] as number;
+      sorted[place] = row;
+      places[digitOf(row)] = place + 1;
+    }
+    order = sorted;
+  }
+  return order;
+}
+
+export function grown<T extends Float64Array | Uint32Array>(from: T, to: T): T {
+  to.set(from);
+  return to;
+}
+
+const PAGE_BYTES = 4096;
+const ROW_BYTES = 24;
+const PAGE_ROWS = 170;
+const TRAILER_BYTES = 12;
+const ABORTED_TRAILER_BYTES = 12;
+/** Pages that are encoded in one turn of the event loop, or read at once. */
+const PAGES_PER_WRITE = 16;
+/** Rows that are added to an index in one turn of the event loop. */
+const ROWS_PER_TURN = 10_000;
+const ROWS_AT = PAGE_ROWS * ROW_BYTES;
+
+function sealed(page: Uint8Array, rows: number): Uint8Array {
+  putU32(page, ROWS_AT, rows);
+  putU32(page, PAGE_BYTES - 4, crc32(page.subarray(0, PAGE_BYTES - 4)));
+  return page;
+}
+
+function isIntact(page: Uint8Array): boolean {
+  const checksum = crc32(page.subarray(0, PAGE_BYTES - 4));
+  return getU32(page, PAGE_BYTES - 4) === checksum && rowsIn(page) <= PAGE_ROWS;
+}
+
+function rowsIn(page: Uint8Array): number {
+  return getU32(page, ROWS_AT);
+}
+
+export type Readable = Pick<DiskFile, "read" | "size">;
+
+/** Reads a file of less than `PAGES_PER_WRITE` pages at once. Returns a larger one as it is. */
+export async function inMemoryIfSmall(file: Readable): Promise<Readable> {
+  const bytes = Buffer.allocUnsafeSlow(PAGES_PER_WRITE * PAGE_BYTES);
+  const length = await file.read(bytes, 0);
+  if (length === bytes.length) return file;
+  return {
+    size: () => Promise.resolve(length),
+    read: (into, position) => Promise.resolve(bytes.copy(into, 0, position, length)),
+  };
+}
+
+/** The directory of a `.parts` file, in memory. The rows are read from the file when needed. */
+export class PartsFile {
+  readonly #directory: Uint8Array;
+  readonly pages: number;
+  readonly #abortedRows: number;
+  #aborted: AbortedRanges | undefined;
+
+  private constructor(directory: Uint8Array, pages: number, abortedRows: number) {
+    this.#directory = directory;
+    this.pages = pages;
+    this.#abortedRows = abortedRows;
+  }
+
+  /** Returns undefined if the file is damaged or belongs to a segment of another length. */
+  static async open(file: Readable, segmentBytes: number): Promise<PartsFile | undefined> {
+    const size = await file.size();
+    // All other parts have multiples of 8 bytes, so the size shows which trailer the file has.
+    const hasAborted = size % 8 === 0 && size > TRAILER_BYTES + ABORTED_TRAILER_BYTES;
+    const trailerBytes = TRAILER_BYTES + (hasAborted ? ABORTED_TRAILER_BYTES : 0);
+    const count = new Uint8Array(8);
+    if (hasAborted) await file.read(count, size - trailerBytes);
+    const abortedRows = getU64(count, 0);
+    const pageBytes = size - trailerBytes - abortedRows * ABORTED_ROW_BYTES;
+    const pages = pageBytes / (PAGE_BYTES + ROW_BYTES);
+    if (!Number.isSafeInteger(pages) || pages < 0) return undefined;
+    const bytes = new Uint8Array(pages * ROW_BYTES + trailerBytes);
+    if ((await file.read(bytes, size - bytes.length)) !== bytes.length) return undefined;
+    const end = bytes.length - TRAILER_BYTES;
+    if (getU32(bytes, end + 8) !== crc32(bytes.subarray(0, end + 8))) return undefined;
+    if (getU64(bytes, end) !== segmentBytes) return undefined;
+    return new PartsFile(bytes, pages, abortedRows);
+  }
+
+  get memoryBytes(): number {
+    return this.#directory.length + (this.#aborted?.memoryBytes ?? 0);
+  }
+
+  /** The aborted ranges, if `aborted` has read them. */
+  get loadedAborted(): AbortedRanges | undefined {
+    return this.#aborted;
+  }
+
+  /** Reads the aborted ranges, and keeps them; undefined if they are damaged. */
+  async aborted(file: Readable): Promise<AbortedRanges | undefined> {
+    const ranges = new AbortedRanges();
+    let checksum = 0;
+    for (let row = 0; row < this.#abortedRows; row += ROWS_PER_TURN) {
+      const rows = Math.min(ROWS_PER_TURN, this.#abortedRows - row);
+      const bytes = new Uint8Array(rows * ABORTED_ROW_BYTES);
+      const position = this.pages * PAGE_BYTES + row * ABORTED_ROW_BYTES;
+      if ((await file.read(bytes, position)) !== bytes.length) return undefined;
+      checksum = crc32(bytes, checksum);
+      ranges.addEncoded(bytes);
+    }
+    const checksumAt = this.#directory.length - TRAILER_BYTES - 4;
+    if (ranges.rows > 0 && checksum !== getU32(this.#directory, checksumAt)) return undefined;
+    return (this.#aborted = ranges);
+  }
+
+  /** A page with a verified checksum; undefined if it is damaged. */
+  async page(file: Readable, page: number): Promise<Uint8Array | undefined> {
+    assert(page < this.pages, "the page is in the file");
+    const bytes = new Uint8Array(PAGE_BYTES);
+    const read = await file.read(bytes, page * PAGE_BYTES);
+    return read === PAGE_BYTES && isIntact(bytes) ? bytes : undefined;
+  }
+
+  /** The rows of all pages; undefined if one is damaged. */
+  async allRows(file: DiskFile): Promise<Uint8Array | undefined> {
+    const rows: Uint8Array[] = [];
+    const end = this.pages * PAGE_BYTES;
+    for (let position = 0; position < end; position += PAGES_PER_WRITE * PAGE_BYTES) {
+      const bytes = new Uint8Array(Math.min(PAGES_PER_WRITE * PAGE_BYTES, end - position));
+      if ((await file.read(bytes, position)) !== bytes.length) return undefined;
+      for (let at = 0; at < bytes.length; at += PAGE_BYTES) {
+        const page = bytes.subarray(at, at + PAGE_BYTES);
+        if (!isIntact(page)) return undefined;
+        rows.push(page.subarray(0, rowsIn(page) * ROW_BYTES));
+      }
+    }
+    return concatBytes(rows);
+  }
+
+  /** Like `PartsIndex.topicIds`; undefined if a page is damaged. */
+  async topicIds(file: Readable): Promise<number[] | undefined> {
+    const ids = new Set<number>();
+    const note = (rows: Uint8Array, at: number): void => {
+      if (getU32(rows, at + 16) === 0) ids.add(getU64(rows, at));
+    };
+    const directory = this.#directory;
+    for (let page = 0; page < this.pages; page++) {
+      const at = page * ROW_BYTES;
+      note(directory, at);
+      // The rows are sorted, so the page has no other topic if the next one begins with the same.
+      const isLast = page === this.pages - 1;
+      if (!isLast && getU64(directory, at) === getU64(directory, at + ROW_BYTES)) continue;
+      const bytes = await this.page(file, page);
+      if (bytes === undefined) return undefined;
+      for (let row = 0; row < rowsIn(bytes); row++) note(bytes, row * ROW_BYTES);
+    }
+    return [...ids];
+  }
+
+  /** Like `PartsIndex.rowsFrom`; undefined if a page is damaged. */
+  async rowsFrom(
+    file: Readable,
+    id: PartitionId,
+    offset: number,
+    count: number,
+  ): Promise<PartRow[] | undefined> {
+    const rows: PartRow[] = [];
+    const first = lastRowAtMost(this.#directory, this.pages, id, offset);
+    for (let page = Math.max(0, first); page < this.pages; page++) {
+      const bytes = await this.page(file, page);
+      if (bytes === undefined) return undefined;
+      const last = rowsIn(bytes);
+      let row = rows.length === 0 ? Math.max(0, lastRowAtMost(bytes, last, id, offset)) : 0;
+      // The row before may belong to another partition.
+      if (row < last && compareId(bytes, row * ROW_BYTES, id) < 0) row += 1;
+      for (; row < last; row++) {
+        const at = row * ROW_BYTES;
+        if (compareId(bytes, at, id) !== 0 || rows.length === count) return rows;
+        rows.push({ offset: getU64(bytes, at + 8), position: getU32(bytes, at + 20) });
+      }
+    }
+    return rows;
+  }
+}
+
+/** Whether the row at `at` is before, in or after a partition: below, equal to or above 0. */
+function compareId(rows: Uint8Array, at: number, { topicId, partition }: PartitionId): number {
+  return getU64(rows, at) - topicId || getU32(rows, at + 16) - partition;
+}
+
+/** The last of `count` sorted rows that is at most this key; −1 if there is none. */
+function lastRowAtMost(rows: Uint8Array, count: number, id: PartitionId, offset: number): number {
+  const orderOf = (at: number): number => compareId(rows, at, id) || getU64(rows, at + 8) - offset;
+  return firstIndexWhere(count, (row) => orderOf(row * ROW_BYTES) > 0) - 1;
+}

@@ -1,0 +1,357 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ENTRY_TYPE } from "#base";
+import type { Entry } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import type { Hole } from "../disk/file-window.ts";
+import { unpackRun } from "../format/emptied-entries.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  FENCE_BYTES,
+  FENCE_SALT_AT,
+  frameIsIntact,
+  isFence,
+  isIntactFence,
+  readFence,
+  readFrame,
+  supportedEntry,
+} from "../format/entry.ts";
+import type { Fence } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+
+/** A position between two entries. */
+export interface Cursor {
+  /** The index and base offset of the next entry. */
+  readonly index: number;
+  readonly offset: number;
+  /** The term and timestamp of the previous entry. */
+  readonly term: number;
+  readonly appendedAt: number;
+}
+
+/** The position after an entry. */
+export function cursorAfter(entry: Entry): Cursor {
+  return {
+    index: entry.index + 1,
+    offset: entry.baseOffset + entry.recordCount,
+    term: entry.term,
+    appendedAt: entry.appendedAt,
+  };
+}
+
+/** Whether an entry can be the next one at a position. */
+export function continues(entry: Entry, { index, offset, term }: Cursor): boolean {
+  return entry.index === index && entry.baseOffset === offset && entry.term >= term;
+}
+
+/** The fence that confirms everything before a position as durable. */
+export function fenceAt({ index, term, offset, appendedAt }: Cursor, commitIndex: number): Fence {
+  return { index: index - 1, term, nextOffset: offset, appendedAt, unsynced: 0, commitIndex };
+}
+
+/** Durable entries that are no longer readable. */
+export interface DamagedRange {
+  readonly fromIndex: number;
+  /** The last lost index; `fromIndex − 1` if no entry was lost. */
+  readonly toIndex: number;
+  readonly fromOffset: number;
+  /** The offset after the last lost record. */
+  readonly toOffset: number;
+  /** The range in the segment's file, in bytes. */
+  readonly position: number;
+  readonly endPosition: number;
+  /** Set if only a fence is damaged: its original content. Rewriting it repairs the segment. */
+  readonly fence?: Fence;
+}
+
+export interface ScanOptions {
+  readonly file: DiskFile;
+  /** The size of the segment; the file may be longer. */
+  readonly sizeBytes: number;
+  readonly salt: Uint8Array;
+  /** The position where the scan starts, and the expected state there. */
+  readonly position: number;
+  readonly cursor: Cursor;
+  /** The last entry that is known to have been durable in this segment. The scan must reach it. */
+  readonly durable?: { readonly index: number; readonly term: number; readonly nextOffset: number };
+  /**
+   * Called for each valid entry in order; the payload is a view. Return `true` to end the scan.
+   * Emptied entries that are stored together have the same position.
+   */
+  readonly onEntry?: (entry: Entry, position: number) => boolean | undefined;
+  readonly onDamage?: (range: DamagedRange) => void;
+  /** Called before more of the file is loaded. Return `true` to end the scan. */
+  readonly enough?: () => boolean;
+  /** End the scan after about this many bytes. */
+  readonly bytesMax?: number;
+  /** The number of bytes to load at once. */
+  readonly chunkBytes?: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ScanResult {
+  /** Whether the scan has reached the end of the segment, or of its valid frames. */
+  readonly isDone: boolean;
+  /** The position after the last valid frame, or after damage that reaches the end. */
+  readonly endPosition: number;
+  readonly cursor: Cursor;
+  /** The size of an incomplete write after `endPosition`, which was never confirmed as durable. */
+  readonly tornBytes: number;
+  readonly damage: readonly DamagedRange[];
+  /**
+   * Set if the bytes after the last valid frame are unreadable, so that their content is unknown.
+   */
+  readonly unreadableTail: Hole | undefined;
+  /** The position of the last fence that confirms everything before it as durable. */
+  readonly lastFencePosition: number;
+  readonly commitIndex: number;
+}
+
+/**
+ * Reads the frames of a segment in order. It distinguishes an incomplete write, whose entries were
+ * never acknowledged, from damage to acknowledged entries.
+ *
+ * After an invalid frame, the scan continues only at a fence with the segment's salt: a client's
+ * payload can look like a frame, but cannot contain the secret salt. If a fence names entries that
+ * were not found, they were durable, so they are reported as damaged. Without such a fence, and if
+ * `durable` does not contradict, the rest is an incomplete write.
+ */
+export async function scanSegment(options: ScanOptions): Promise<ScanResult> {
+  return new Scan(options).run();
+}
+
+class Scan {
+  readonly #options: ScanOptions;
+  readonly #window: FileWindow;
+  readonly #salt: Buffer;
+  readonly #damage: DamagedRange[] = [];
+  #position: number;
+  #cursor: Cursor;
+  #lastFencePosition = 0;
+  #commitIndex = 0;
+  #stopped = false;
+  /** The size of the emptied entries that were unpacked, in this turn of the event loop and before. */
+  #unpackedBytes = 0;
+  #unpackedBefore = 0;
+
+  constructor(options: ScanOptions) {
+    this.#options = options;
+    this.#window = new FileWindow(options.file, options.sizeBytes, options.chunkBytes);
+    this.#salt = Buffer.from(options.salt);
+    this.#position = options.position;
+    this.#cursor = options.cursor;
+  }
+
+  async run(): Promise<ScanResult> {
+    const { sizeBytes, signal, bytesMax = Number.POSITIVE_INFINITY } = this.#options;
+    const until = this.#position + bytesMax;
+    while (this.#position < sizeBytes && !this.#stopped) {
+      signal?.throwIfAborted();
+      if (await this.#step()) {
+        const unpacked = this.#unpackedBefore + this.#unpackedBytes;
+        this.#stopped ||= this.#position + unpacked >= until || (this.#options.enough?.() ?? false);
+        if (this.#unpackedBytes >= limits.emptiedRunBytesMax) await this.#letOthersRun();
+      } else if (!(await this.#skipDamagedFence()) && !(await this.#resynchronise())) break;
+    }
+    const { lastHole } = this.#window;
+    const unreadableTail =
+      lastHole !== undefined && lastHole.endPosition > this.#position ? lastHole : undefined;
+    if (!this.#stopped) this.#loseWhatWasDurable();
+    return {
+      isDone: !this.#stopped,
+      unreadableTail,
+      endPosition: this.#position,
+      cursor: this.#cursor,
+      tornBytes: sizeBytes - this.#position,
+      damage: this.#damage,
+      lastFencePosition: this.#lastFencePosition,
+      commitIndex: this.#commitIndex,
+    };
+  }
+
+  /** Reads the valid frames in the window. Returns false at an invalid frame. */
+  async #step(): Promise<boolean> {
+    if (!(await this.#window.load(this.#position, 4))) return false;
+    const claimed = claimedFrameBytes(this.#window.bytes, this.#window.at(this.#position));
+    if (claimed === BAD_FRAME || !(await this.#window.load(this.#position, claimed))) return false;
+    if (!this.#takeFrame(claimed)) return false;
+    while (!this.#mustStop && this.#window.has(this.#position, 4)) {
+      const next = claimedFrameBytes(this.#window.bytes, this.#window.at(this.#position));
+      if (next === BAD_FRAME || !this.#window.has(this.#position, next)) break;
+      if (!this.#takeFrame(next)) break;
+    }
+    return true;
+  }
+
+  /** Packed entries are hundreds of times as many as others of the same size. */
+  get #mustStop(): boolean {
+    return this.#stopped || this.#unpackedBytes >= limits.emptiedRunBytesMax;
+  }
+
+  async #letOthersRun(): Promise<void> {
+    this.#unpackedBefore += this.#unpackedBytes;
+    this.#unpackedBytes = 0;
+    await nextTurn();
+  }
+
+  #takeFrame(total: number): boolean {
+    const { bytes } = this.#window;
+    const at = this.#window.at(this.#position);
+    if (!frameIsIntact(bytes, at, total)) return false;
+    if (isFence(bytes, at, total)) return this.#takeFence(bytes, at);
+    const frame = readFrame(bytes, at, total);
+    if (!continues(frame, this.#cursor)) return false;
+    if (frame.type === ENTRY_TYPE.emptied) {
+      this.#takeEmptied(unpackRun(frame));
+    } else {
+      const entry = supportedEntry(frame, bytes, at);
+      this.#cursor = cursorAfter(entry);
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
+    }
+    this.#position += total;
+    return true;
+  }
+
+  #takeEmptied(entries: Iterable<Entry>): void {
+    for (const entry of entries) {
+      this.#unpackedBytes += entry.payload.length + ENTRY_HEADER_BYTES;
+      this.#cursor = cursorAfter(entry);
+      if (this.#stopped) continue;
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
+    }
+  }
+
+  #takeFence(bytes: Buffer, at: number): boolean {
+    if (bytes.compare(this.#salt, 0, 8, at + FENCE_SALT_AT, at + FENCE_BYTES) !== 0) return false;
+    const fence = readFence(bytes, at);
+    const before = fence.index + fence.unsynced;
+    if (before >= this.#cursor.index) this.#lose(fence, this.#position);
+    else if (before < this.#cursor.index - 1) return false;
+    this.#passFence(fence);
+    return true;
+  }
+
+  #passFence(fence: Fence): void {
+    if (fence.unsynced === 0) this.#lastFencePosition = this.#position;
+    this.#commitIndex = Math.max(this.#commitIndex, fence.commitIndex);
+    this.#position += FENCE_BYTES;
+  }
+
+  /**
+   * Reports everything from the cursor to the fence as lost durable data, and continues at the
+   * fence.
+   */
+  #lose(fence: Fence, endPosition: number): void {
+    this.#report({
+      fromIndex: this.#cursor.index,
+      toIndex: fence.index + fence.unsynced,
+      fromOffset: this.#cursor.offset,
+      toOffset: fence.nextOffset,
+      position: this.#position,
+      endPosition,
+    });
+    this.#cursor = {
+      index: fence.index + fence.unsynced + 1,
+      offset: fence.nextOffset,
+      term: fence.term,
+      appendedAt: fence.appendedAt,
+    };
+    this.#position = endPosition;
+  }
+
+  #report(range: DamagedRange): void {
+    this.#damage.push(range);
+    this.#options.onDamage?.(range);
+  }
+
+  /**
+   * Skips a damaged fence, which contains no entry. It is recognised by its salt, or if only the
+   * salt is wrong.
+   */
+  async #skipDamagedFence(): Promise<boolean> {
+    if (!(await this.#window.load(this.#position, FENCE_BYTES))) return false;
+    const at = this.#window.at(this.#position);
+    const frame = Buffer.from(this.#window.bytes.subarray(at, at + FENCE_BYTES));
+    const hasSalt = frame.compare(this.#salt, 0, 8, FENCE_SALT_AT, FENCE_BYTES) === 0;
+    frame.set(this.#salt, FENCE_SALT_AT);
+    const wholeButForSalt =
+      !hasSalt && isFence(frame, 0, FENCE_BYTES) && frameIsIntact(frame, 0, FENCE_BYTES);
+    if (!hasSalt && !wholeButForSalt) return false;
+    // The start of a valid fence after half a fence can look like a damaged fence too.
+    if (!(await this.#isIntactAt(this.#position + FENCE_BYTES))) return false;
+    this.#report({
+      fromIndex: this.#cursor.index,
+      toIndex: this.#cursor.index - 1,
+      fromOffset: this.#cursor.offset,
+      toOffset: this.#cursor.offset,
+      position: this.#position,
+      endPosition: this.#position + FENCE_BYTES,
+      fence: fenceAt(this.#cursor, this.#commitIndex),
+    });
+    this.#position += FENCE_BYTES;
+    return true;
+  }
+
+  async #isIntactAt(position: number): Promise<boolean> {
+    if (position === this.#options.sizeBytes) return true;
+    if (!(await this.#window.load(position, 4))) return false;
+    const claimed = claimedFrameBytes(this.#window.bytes, this.#window.at(position));
+    if (claimed === BAD_FRAME || !(await this.#window.load(position, claimed))) return false;
+    return frameIsIntact(this.#window.bytes, this.#window.at(position), claimed);
+  }
+
+  /**
+   * Finds the next fence that proves that the bytes before it were durable, and continues there.
+   */
+  async #resynchronise(): Promise<boolean> {
+    let from = this.#position;
+    while (await this.#window.load(from, FENCE_BYTES)) {
+      this.#options.signal?.throwIfAborted();
+      const hit = this.#window.bytes.indexOf(this.#salt, this.#window.at(from) + FENCE_SALT_AT);
+      const here = this.#window.at(from);
+      if (hit < 0) {
+        from = this.#window.end - FENCE_BYTES + 1;
+        continue;
+      }
+      const begin = hit - FENCE_SALT_AT;
+      const fencePosition = from + (begin - here);
+      if (this.#provesDamage(begin)) {
+        this.#lose(readFence(this.#window.bytes, begin), fencePosition);
+        return true;
+      }
+      from = fencePosition + 1;
+    }
+    return false;
+  }
+
+  #provesDamage(at: number): boolean {
+    const { bytes } = this.#window;
+    if (!isIntactFence(bytes, at)) return false;
+    const fence = readFence(bytes, at);
+    const nothingBetween = fence.index + fence.unsynced === this.#cursor.index - 1;
+    return fence.index >= this.#cursor.index || nothingBetween;
+  }
+
+  /** Reports missing entries up to `durable` as damage. */
+  #loseWhatWasDurable(): void {
+    const { durable, sizeBytes } = this.#options;
+    if (durable === undefined || durable.index < this.#cursor.index) return;
+    this.#report({
+      fromIndex: this.#cursor.index,
+      toIndex: durable.index,
+      fromOffset: this.#cursor.offset,
+      toOffset: durable.nextOffset,
+      position: this.#position,
+      endPosition: sizeBytes,
+    });
+    this.#cursor = {
+      index: durable.index + 1,
+      offset: durable.nextOffset,
+      term: durable.term,
+      appendedAt: this.#cursor.appendedAt,
+    };
+    this.#position = sizeBytes;
+  }
+}

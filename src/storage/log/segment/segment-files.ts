@@ -1,0 +1,244 @@
+import { join } from "node:path";
+import { equalBytes, ProglogError } from "#base";
+import { durably, isUnreadable } from "../disk/disk-errors.ts";
+import type { Disk, DiskFile } from "../disk/disk.ts";
+import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
+import type { Fence } from "../format/entry.ts";
+import { logStartInitial } from "../format/log-start.ts";
+import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "../format/side-file.ts";
+import type { Side, SideHead } from "../format/side-file.ts";
+import * as limits from "../limits.ts";
+
+export type SegmentExtension = "log" | "index" | "time" | "parts" | "side";
+
+/** The files that are rebuilt from the entries if they are missing. */
+export const INDEX_FILES = ["index", "time", "parts"] as const;
+
+/** The path of a segment's file. The name is the first index with 20 digits. */
+export function segmentPath(
+  directory: string,
+  firstIndex: number,
+  extension: SegmentExtension,
+): string {
+  return join(directory, `${String(firstIndex).padStart(20, "0")}.${extension}`);
+}
+
+export const STATE_FILE = "raft.state";
+/** A prefix marker during its installation, before it is renamed to a segment's `.side` file. */
+export const INSTALL_FILE = "install.side";
+/** What an embedded log had deleted before its end was truncated. */
+export const DELETIONS_FILE = "deletions.side";
+const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side)$/;
+
+/** A segment as found in the directory, before it is validated. */
+export interface FoundSegment {
+  readonly firstIndex: number;
+  /**
+   * From the `.side` file, or from the first fence if that file is damaged; undefined if both are
+   * damaged.
+   */
+  readonly head: SideHead | undefined;
+  /** Whether the head comes from the fence, which does not name the previous segment. */
+  readonly guessed: boolean;
+  readonly fileBytes: number;
+}
+
+export interface FoundFiles {
+  readonly names: readonly string[];
+  readonly hasState: boolean;
+  readonly firstIndexes: readonly number[];
+}
+
+export async function listFiles(disk: Disk, directory: string): Promise<FoundFiles> {
+  const names = await disk.list(directory);
+  const firstIndexes = names
+    .map((name) => SEGMENT_FILE.exec(name))
+    .filter((match) => match?.[2] === "log")
+    .map((match) => Number(match?.[1]))
+    .sort((a, b) => a - b);
+  return { names, hasState: names.includes(STATE_FILE), firstIndexes };
+}
+
+export async function findSegment(
+  disk: Disk,
+  directory: string,
+  firstIndex: number,
+): Promise<FoundSegment> {
+  const log = await disk.open(segmentPath(directory, firstIndex, "log"), "read");
+  try {
+    const fileBytes = await log.size();
+    const sidePath = segmentPath(directory, firstIndex, "side");
+    const head = await readHead(disk, sidePath).catch((error: unknown) => {
+      // An empty segment has no other source.
+      if (fileBytes === 0 || !isUnreadable(error)) throw error;
+      return undefined;
+    });
+    if (head?.firstIndex === firstIndex) return { firstIndex, head, guessed: false, fileBytes };
+    const fence = new Uint8Array(FENCE_BYTES);
+    const read = await log.read(fence, 0);
+    const guess = read === FENCE_BYTES ? headFromFence(fence, firstIndex) : undefined;
+    return { firstIndex, head: guess, guessed: true, fileBytes };
+  } finally {
+    await log.close();
+  }
+}
+
+async function readHead(disk: Disk, path: string): Promise<SideHead | undefined> {
+  try {
+    const file = await disk.open(path, "read");
+    try {
+      const bytes = new Uint8Array(SIDE_HEAD_BYTES);
+      const read = await file.read(bytes, 0);
+      return decodeSideHead(bytes.subarray(0, read));
+    } finally {
+      await file.close();
+    }
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Reads the head from the segment's first frame, a fence that repeats the start position of the
+ * `.side` file.
+ */
+function headFromFence(bytes: Uint8Array, firstIndex: number): SideHead | undefined {
+  if (!isIntactFence(bytes, 0)) return undefined;
+  const fence = readFence(bytes, 0);
+  if (fence.index + fence.unsynced !== firstIndex - 1) return undefined;
+  return {
+    firstIndex,
+    previousTerm: fence.term,
+    nextOffset: fence.nextOffset,
+    appendedAt: fence.appendedAt,
+    salt: bytes.slice(FENCE_SALT_AT, FENCE_BYTES),
+    logStart: logStartInitial,
+    featureLevel: 0,
+    previousFirstIndex: 0,
+    previousBytes: 0,
+    commitIndex: fence.commitIndex,
+    topicBytes: 0,
+  };
+}
+
+/** The fence at the end of a segment's file; undefined if there is none with its salt. */
+export async function lastFence(
+  disk: Disk,
+  path: string,
+  { fileBytes, salt }: { readonly fileBytes: number; readonly salt: Uint8Array },
+): Promise<Fence | undefined> {
+  if (fileBytes < FENCE_BYTES) return undefined;
+  const bytes = new Uint8Array(FENCE_BYTES);
+  const file = await disk.open(path, "read");
+  try {
+    await file.read(bytes, fileBytes - FENCE_BYTES);
+  } catch (error) {
+    if (isUnreadable(error)) return undefined;
+    throw error;
+  } finally {
+    await file.close();
+  }
+  const isWhole = isIntactFence(bytes, 0) && equalBytes(bytes.subarray(FENCE_SALT_AT), salt);
+  return isWhole ? readFence(bytes, 0) : undefined;
+}
+
+/** Deletes the remains of an interrupted change: files without a segment, and incomplete files. */
+export async function sweep(
+  disk: Disk,
+  directory: string,
+  keep: {
+    readonly firstIndexes: readonly number[];
+    readonly closingSide: number | undefined;
+    /** A segment that was scanned. Its index files may be outdated. */
+    readonly scanned: number | undefined;
+  },
+): Promise<void> {
+  const segments = new Set(keep.firstIndexes);
+  for (const name of await disk.list(directory)) {
+    const match = SEGMENT_FILE.exec(name);
+    const first = Number(match?.[1]);
+    const isClosing = match?.[2] === "side" && first === keep.closingSide;
+    const orphan = match !== null && !segments.has(first) && !isClosing;
+    const isOld = first === keep.scanned && INDEX_FILES.some((index) => index === match?.[2]);
+    if (orphan || isOld || name.endsWith(".tmp")) await unlinkIfThere(disk, join(directory, name));
+  }
+}
+
+/** Deletes the files of a segment that is empty or before the log start. */
+export async function removeSegmentFiles(
+  disk: Disk,
+  directory: string,
+  firstIndex: number,
+): Promise<void> {
+  for (const extension of ["log", ...INDEX_FILES, "side"] as const) {
+    await unlinkIfThere(disk, segmentPath(directory, firstIndex, extension));
+  }
+}
+
+/** `what` follows the path in the message. */
+export function damagedFile(file: string, what: string): ProglogError {
+  return new ProglogError("DATA_LOSS", `${file} ${what}`, { details: { file } });
+}
+
+export function missingSegment(directory: string, before: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
+    { details: { directory, before: String(before) } },
+  );
+}
+
+/** Writes and fsyncs a `.side` file. The caller fsyncs the directory to make its name durable. */
+export async function writeSide(disk: Disk, path: string, side: Side): Promise<void> {
+  const temporary = `${path}.tmp`;
+  const file = await disk.open(temporary, "replace");
+  try {
+    await file.write(encodeSide(side), 0);
+    await durably(file.sync());
+  } finally {
+    await file.close();
+  }
+  await disk.rename(temporary, path);
+}
+
+/** The content of a small file; undefined if it does not exist or is too large to be valid. */
+export async function readWhole(disk: Disk, path: string): Promise<Uint8Array | undefined> {
+  let file: DiskFile;
+  try {
+    file = await disk.open(path, "read");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    throw error;
+  }
+  try {
+    const size = await file.size();
+    if (size > limits.sideFileBytesMax) return undefined;
+    const bytes = new Uint8Array(size);
+    const read = await file.read(bytes, 0);
+    return bytes.subarray(0, read);
+  } finally {
+    await file.close();
+  }
+}
+
+/**
+ * Like `readWhole`, for a file that can be rebuilt: also returns undefined if the disk cannot read
+ * it.
+ */
+export async function readReplaceable(disk: Disk, path: string): Promise<Uint8Array | undefined> {
+  try {
+    return await readWhole(disk, path);
+  } catch (error) {
+    if (isUnreadable(error)) return undefined;
+    throw error;
+  }
+}
+
+export async function unlinkIfThere(disk: Disk, path: string): Promise<void> {
+  try {
+    await disk.unlink(path);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+  }
+}

@@ -1,0 +1,111 @@
+import { assert, firstIndexWhere } from "#base";
+import type { Segment } from "./segment.ts";
+
+/**
+ * The segments of a log in order, and the cache of their indexes. Invariants: there is at least one
+ * segment; each starts where the previous one ends; only the last one, the active segment, is
+ * written to.
+ */
+export class SegmentList {
+  readonly #indexBytesMax: number;
+  #segments: Segment[];
+  /** Segments with indexes in memory, least recently used first. */
+  #indexed = new Set<Segment>();
+
+  constructor(segments: readonly Segment[], indexBytesMax: number) {
+    assert(segments.length > 0, "a log has at least one segment");
+    this.#segments = [...segments];
+    this.#indexBytesMax = indexBytesMax;
+  }
+
+  get all(): readonly Segment[] {
+    return this.#segments;
+  }
+
+  /** All segments except the active one. */
+  get sealed(): readonly Segment[] {
+    return this.#segments.slice(0, -1);
+  }
+
+  get first(): Segment {
+    return this.#segments[0] as Segment;
+  }
+
+  get active(): Segment {
+    return this.#segments[this.#segments.length - 1] as Segment;
+  }
+
+  /** The segment that contains the offset, or would contain it. */
+  forOffset(offset: number): Segment | undefined {
+    return this.#lastWhere((segment) => segment.head.nextOffset <= offset);
+  }
+
+  forIndex(index: number): Segment | undefined {
+    return this.#lastWhere((segment) => segment.firstIndex <= index);
+  }
+
+  /**
+   * The segment from which to search for the first entry appended at or after a time. Not a binary
+   * search, because timestamps decrease after the correction of a clock that was years ahead.
+   */
+  forTime(timestampMs: number): Segment {
+    const isBefore = ({ head }: Segment): boolean => head.appendedAt < timestampMs;
+    return this.#segments.findLast(isBefore) ?? this.first;
+  }
+
+  /** The next segment; the first one if this one was removed. */
+  after(segment: Segment): Segment | undefined {
+    return this.#segments[this.#segments.indexOf(segment) + 1];
+  }
+
+  push(segment: Segment): void {
+    assert(
+      segment.firstIndex === this.active.end.index,
+      "a segment starts where the previous one ends",
+    );
+    this.#segments.push(segment);
+  }
+
+  /** Removes the first `count` segments from the list. */
+  takeFront(count: number): Segment[] {
+    assert(count < this.#segments.length, "the active segment is never removed");
+    return this.#forget(this.#segments.splice(0, count));
+  }
+
+  /** Removes all segments after `segment` from the list. */
+  takeAfter(segment: Segment): Segment[] {
+    return this.#forget(this.#segments.splice(this.#segments.indexOf(segment) + 1));
+  }
+
+  /** Replaces all segments by one. */
+  replaceAll(segment: Segment): Segment[] {
+    const old = this.#segments;
+    this.#segments = [segment];
+    return this.#forget(old);
+  }
+
+  /** Marks a segment's indexes as used, and drops the least recently used ones beyond the limit. */
+  markIndexesUsed(segment: Segment): void {
+    this.#indexed.delete(segment);
+    this.#indexed.add(segment);
+    let bytes = 0;
+    for (const each of this.#indexed) bytes += each.indexMemoryBytes;
+    for (const each of this.#indexed) {
+      if (bytes <= this.#indexBytesMax) return;
+      if (each === this.active || each === segment) continue;
+      bytes -= each.indexMemoryBytes;
+      each.dropIndexes();
+      this.#indexed.delete(each);
+    }
+  }
+
+  #forget(segments: Segment[]): Segment[] {
+    for (const segment of segments) this.#indexed.delete(segment);
+    return segments;
+  }
+
+  #lastWhere(holds: (segment: Segment) => boolean): Segment | undefined {
+    const all = this.#segments;
+    return all[firstIndexWhere(all.length, (at) => !holds(all[at] as Segment)) - 1];
+  }
+}

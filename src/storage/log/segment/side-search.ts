@@ -1,0 +1,119 @@
+import { firstIndexWhere, getU32 } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
+import { comparePartitions } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { hasTopics, STATE_HEAD_BYTES } from "../topics/log-state.ts";
+import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topics/topic-table.ts";
+import type { TopicRow } from "../topics/topic-table.ts";
+import type { TransactionSummary } from "../topics/transaction-table.ts";
+
+/** The bytes that one step of the search reads. */
+const BLOCK_BYTES = 4096;
+const CONFIGURATION_BYTES_AT = 92;
+
+/** A partition that was added to its topic later. */
+const NOT_YET: TopicRow = { nextOffset: 0, appendedBytes: 0 };
+
+/**
+ * The row at which a search begins, and where it has found its partition. A partition has nearly the
+ * same row in all `.side` files, so each further search needs one block.
+ */
+export interface RowHint {
+  row?: number;
+}
+
+/**
+ * Finds a partition in the state that a `.side` file stores, without reading all of it. Undefined if
+ * its topic is not there, or if the head is damaged. Only the head has a checksum here, so callers
+ * must verify what they find with the help of the result.
+ */
+export async function findTopicRow(
+  file: DiskFile,
+  id: PartitionId,
+  hint: RowHint,
+): Promise<TopicRow | undefined> {
+  const found = await findRow(file, id, hint);
+  if (found !== undefined || id.partition === 0) return found;
+  return (await findRow(file, { topicId: id.topicId, partition: 0 }, hint)) && NOT_YET;
+}
+
+async function findRow(
+  file: DiskFile,
+  id: PartitionId,
+  hint: RowHint,
+): Promise<TopicRow | undefined> {
+  const head = await readAt(file, 0, BLOCK_BYTES);
+  if (decodeSideHead(head.subarray(0, SIDE_HEAD_BYTES)) === undefined) return undefined;
+  const stateAt = SIDE_HEAD_BYTES + getU32(head, CONFIGURATION_BYTES_AT);
+  const rowsAt = stateAt + STATE_HEAD_BYTES + TOPIC_ROWS.headBytes;
+  const state =
+    rowsAt <= BLOCK_BYTES
+      ? head.subarray(stateAt, rowsAt)
+      : await readAt(file, stateAt, rowsAt - stateAt);
+  if (!hasTopics(state)) return undefined;
+  const { rowBytes } = TOPIC_ROWS;
+  const blockRows = Math.floor(BLOCK_BYTES / rowBytes);
+  let low = 0;
+  let high = topicRowCount(state.subarray(STATE_HEAD_BYTES));
+  for (let middle = hint.row ?? high >>> 1; low < high; middle = (low + high) >>> 1) {
+    const from = Math.max(low, Math.min(high, middle + (blockRows >>> 1)) - blockRows);
+    const block = await readAt(
+      file,
+      rowsAt + from * rowBytes,
+      Math.min(blockRows, high - from) * rowBytes,
+    );
+    const count = Math.floor(block.length / rowBytes);
+    if (count === 0) return undefined;
+    if (comparePartitions(readTopicRow(block, 0), id) > 0) high = from;
+    else if (comparePartitions(readTopicRow(block, (count - 1) * rowBytes), id) < 0)
+      low = from + count;
+    else {
+      for (let row = 0; row < count; row++) {
+        const found = readTopicRow(block, row * rowBytes);
+        if (comparePartitions(found, id) !== 0) continue;
+        hint.row = from + row;
+        return found;
+      }
+      return undefined;
+    }
+  }
+  return undefined;
+}
+
+async function readAt(file: DiskFile, position: number, length: number): Promise<Uint8Array> {
+  const bytes = new Uint8Array(length);
+  return bytes.subarray(0, await file.read(bytes, position));
+}
+
+/** The rows of an encoded table of topics, read without decoding the others. */
+export class TopicRows {
+  readonly #topics: Uint8Array;
+  readonly count: number;
+
+  constructor(topics: Uint8Array) {
+    this.#topics = topics;
+    this.count = topics.length === 0 ? 0 : topicRowCount(topics);
+  }
+
+  get transactions(): TransactionSummary {
+    return transactionsIn(this.#topics);
+  }
+
+  at(row: number): PartitionId & TopicRow {
+    return readTopicRow(this.#topics, TOPIC_ROWS.headBytes + row * TOPIC_ROWS.rowBytes);
+  }
+
+  /** Undefined if the topic is not there. */
+  find(id: PartitionId): TopicRow | undefined {
+    const found = this.#find(id);
+    if (found !== undefined || id.partition === 0) return found;
+    return this.#find({ topicId: id.topicId, partition: 0 }) && NOT_YET;
+  }
+
+  #find(id: PartitionId): TopicRow | undefined {
+    const at = firstIndexWhere(this.count, (row) => comparePartitions(this.at(row), id) >= 0);
+    const row = at < this.count ? this.at(at) : undefined;
+    return row !== undefined && comparePartitions(row, id) === 0 ? row : undefined;
+  }
+}

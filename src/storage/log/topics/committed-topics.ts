@@ -1,0 +1,246 @@
+import { BATCH_OVERHEAD_BYTES, Deque, ENTRY_TYPE, isCompactedAway, isEmptiedBatch } from "#base";
+import type { Entry } from "#base";
+import { decodeCompaction } from "../format/compaction-entry.ts";
+import {
+  decodeRemovals,
+  decodeTopicChange,
+  FORMER_BYTES,
+  hasParts,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  partsIn,
+  partsStart,
+  readPartHead,
+} from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { abortedIn } from "../format/transaction-entry.ts";
+import type { AbortedRange } from "../format/transaction-entry.ts";
+import { PartitionMap } from "./partition-map.ts";
+import { RecentChanges } from "./recent-changes.ts";
+import { RecordCounts } from "./record-counts.ts";
+import { TopicTable } from "./topic-table.ts";
+import type { Partition } from "./topic-table.ts";
+
+const ABOUT_TOPICS: ReadonlySet<number> = new Set([
+  ENTRY_TYPE.topicRecords,
+  ENTRY_TYPE.topic,
+  ENTRY_TYPE.removal,
+  ENTRY_TYPE.transaction,
+  ENTRY_TYPE.compaction,
+]);
+
+/** Whether an entry needs feature level 1. */
+export function isAboutTopics({ type }: Entry): boolean {
+  return ABOUT_TOPICS.has(type);
+}
+
+/** Whether an entry changes `TopicTable`. A log start removes old erasures. */
+export function changesTopicTable(entry: Entry): boolean {
+  return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;
+}
+
+/** Batches in memory, which must follow what is committed. */
+export interface BatchCache {
+  /** Records are erased, or the table is replaced. */
+  clear(): void;
+  abort(range: AbortedRange): void;
+}
+
+/**
+ * The topics as readers see them: after the last committed entry. Later entries wait here until they
+ * are committed or truncated.
+ */
+export class CommittedTopics {
+  readonly table: TopicTable = new TopicTable();
+  readonly changes: RecentChanges = new RecentChanges();
+  readonly records: RecordCounts = new RecordCounts(this.table);
+  readonly #pending = new Deque<Entry>();
+  readonly #watchers = new Map<number, Map<number, Set<() => void>>>();
+  /** Watchers of partitions that have changed since the last `tell`. */
+  readonly #changed = new Set<() => void>();
+  /** The end of the last batch without records, by partition, until the removal is committed. */
+  readonly #emptied = new PartitionMap<number>();
+  readonly #cache: BatchCache | undefined;
+  /** The last index that the table includes. */
+  #index = 0;
+  /** The state that replaces the table when the entry `index` is committed. */
+  #replacement: { readonly index: number; readonly topics: Uint8Array } | undefined;
+  #removals = 0;
+
+  constructor(cache?: BatchCache) {
+    this.#cache = cache;
+  }
+
+  get index(): number {
+    return this.#index;
+  }
+
+  /**
+   * The first offset of a partition that can be read. Other replicas may have removed records from
+   * their disks, and this one gets the entries without them before it gets their removal. Records
+   * that compaction has emptied do not count: a reader that began behind them would miss keys.
+   */
+  lowestOffsetOf(partition: Partition): number {
+    const { lowestOffset } = partition;
+    if (this.#emptied.size === 0) return lowestOffset;
+    return Math.max(lowestOffset, this.#emptied.get(partition) ?? 0);
+  }
+
+  /** Another number after each removal of records. */
+  get removals(): number {
+    return this.#removals;
+  }
+
+  /** Another number after each erasure of records, and after each switch to a copy. */
+  get erasures(): number {
+    return this.changes.count;
+  }
+
+  /** Takes an entry that was appended and is not committed. */
+  appended(entry: Entry): void {
+    if (changesTopicTable(entry)) this.#pending.push(entry);
+  }
+
+  /**
+   * Takes the appended table after the entry `index`. If only this one lacks damaged entries, a copy
+   * replaces it when that entry is committed.
+   */
+  completeFrom(appended: TopicTable, index: number): void {
+    const isBetter = this.table.isIncomplete && !appended.isIncomplete;
+    this.#replacement = isBetter ? { index, topics: appended.encode() } : undefined;
+  }
+
+  commit(index: number): void {
+    const replacement = this.#replacement;
+    if (replacement !== undefined && replacement.index <= index) {
+      const later = [...this.#pending].filter((entry) => entry.index > replacement.index);
+      this.restore(replacement.topics, replacement.index);
+      for (const entry of later) this.#pending.push(entry);
+    }
+    for (let next = this.#pending.peek(); next !== undefined; next = this.#pending.peek()) {
+      if (next.index > index) break;
+      this.#pending.shift();
+      if (this.#watchers.size > 0) this.#noteChange(next);
+      const mayHaveGaps = next.type === ENTRY_TYPE.transaction || hasBareHeader(next);
+      if (mayHaveGaps) this.#applyWithGaps(next);
+      else this.table.apply(next);
+      if (!hasParts(next.type)) this.#removals += 1;
+      if (next.type === ENTRY_TYPE.transaction)
+        for (const range of abortedIn(next)) this.#cache?.abort(range);
+      if (next.type === ENTRY_TYPE.removal) this.#noteErasures(next);
+      if (next.type === ENTRY_TYPE.compaction) this.#noteSwitch(next);
+    }
+    this.#index = Math.max(this.#index, index);
+  }
+
+  /** Drops the entries from `fromIndex` on. None of them may be in the table. */
+  cut(fromIndex: number): void {
+    while ((this.#pending.peekLast()?.index ?? -1) >= fromIndex) this.#pending.pop();
+  }
+
+  /** Replaces everything by the encoded state after the entry `index`. */
+  restore(topics: Uint8Array, index: number): void {
+    this.#replacement = undefined;
+    this.#pending.clear();
+    this.#emptied.clear();
+    this.#removals += 1;
+    this.table.restore(topics);
+    this.records.clear();
+    this.changes.addUnknown();
+    this.#cache?.clear();
+    this.#index = index;
+    for (const partitions of this.#watchers.values()) {
+      for (const watchers of partitions.values()) this.#note(watchers);
+    }
+  }
+
+  /**
+   * Calls `listener` in `tell` after each change of a partition, also when it is deleted. Returns a
+   * function that ends this.
+   */
+  watch({ topicId, partition }: PartitionId, listener: () => void): () => void {
+    const partitions = this.#watchers.get(topicId) ?? new Map<number, Set<() => void>>();
+    this.#watchers.set(topicId, partitions);
+    const watchers = partitions.get(partition) ?? new Set();
+    partitions.set(partition, watchers);
+    watchers.add(listener);
+    return () => {
+      watchers.delete(listener);
+      if (watchers.size === 0 && partitions.get(partition) === watchers)
+        partitions.delete(partition);
+      if (partitions.size === 0 && this.#watchers.get(topicId) === partitions) {
+        this.#watchers.delete(topicId);
+      }
+    };
+  }
+
+  /** Tells the watchers of all partitions that have changed. */
+  tell(): void {
+    if (this.#changed.size === 0) return;
+    const changed = [...this.#changed];
+    this.#changed.clear();
+    for (const listener of changed) listener();
+  }
+
+  #noteErasures({ payload }: Entry): void {
+    const { erasures } = decodeRemovals(payload);
+    for (const erasure of erasures) this.changes.add(erasure);
+    if (erasures.length > 0) this.#cache?.clear();
+  }
+
+  /** The batches in memory stay: none below a partition's own lowest offset is read. */
+  #noteSwitch({ payload }: Entry): void {
+    const { kind, topicId, partition } = decodeCompaction(payload);
+    if (kind === "switch") this.changes.add({ topicId, partition, from: 0, to: Infinity });
+  }
+
+  /** Applies an entry that can have markers, gap batches or emptied batches. */
+  #applyWithGaps(entry: Entry): void {
+    const parts = partsIn(entry);
+    this.records.before(parts);
+    this.table.apply(entry);
+    this.records.after(parts);
+    for (const part of parts) {
+      const isRemoved = isEmptiedBatch(part.batch) && !isCompactedAway(part.batch);
+      if (isRemoved && this.table.copyWithId(part.topicId) === undefined)
+        this.#emptied.set(part, offsetsOf(part.batch).to);
+    }
+  }
+
+  #noteChange(entry: Entry): void {
+    const { type, payload } = entry;
+    // A stable offset rises only with a batch or a marker in its partition, or with a removal.
+    if (hasParts(type)) this.#noteAll(partsIn(entry));
+    else if (type === ENTRY_TYPE.removal) this.#noteAll(decodeRemovals(payload).removals);
+    else if (type === ENTRY_TYPE.topic) {
+      const change = decodeTopicChange(payload);
+      if (change.kind === "create") return;
+      for (const watchers of this.#watchers.get(change.topicId)?.values() ?? []) {
+        this.#note(watchers);
+      }
+    }
+  }
+
+  #noteAll(ids: readonly PartitionId[]): void {
+    for (const { topicId, partition } of ids) {
+      this.#note(this.#watchers.get(topicId)?.get(partition));
+    }
+  }
+
+  #note(watchers: ReadonlySet<() => void> | undefined): void {
+    for (const listener of watchers ?? []) this.#changed.add(listener);
+  }
+}
+
+/** Whether an entry with parts has a batch whose records are removed. */
+function hasBareHeader(entry: Entry): boolean {
+  if (!hasParts(entry.type)) return false;
+  const { payload } = entry;
+  for (let at = partsStart(entry); at < payload.length;) {
+    const { batchBytes } = readPartHead(payload, at);
+    // A gap batch is followed by its former size.
+    if (batchBytes <= BATCH_OVERHEAD_BYTES + FORMER_BYTES) return true;
+    at += PART_HEAD_BYTES + batchBytes;
+  }
+  return false;
+}

@@ -1,0 +1,56 @@
+import { ProglogError } from "#base";
+import type { CompactionStep, CompactionSwitch } from "../format/compaction-entry.ts";
+import * as limits from "../limits.ts";
+import type { Copy, Partition, TopicTable } from "./topic-table.ts";
+
+/**
+ * Throws unless a step of compaction can be the next entry: `INVALID_ARGUMENT` if it does not fit
+ * the table, `RESOURCE_EXHAUSTED` if the table is full, and `DATA_LOSS` if entries are damaged.
+ */
+export function checkCompaction(step: CompactionStep, topics: TopicTable): void {
+  // A copy would hide the loss. And if the lost entry is a switch, its copy only seems unfinished.
+  if (topics.isIncomplete) {
+    const message = "compaction waits, because entries are damaged on this server's disk";
+    throw new ProglogError("DATA_LOSS", message, { notAppended: true });
+  }
+  const partition = topics.withId(step.topicId)?.partitions[step.partition];
+  if (partition === undefined) throw unfitting(step, "the partition does not exist");
+  if (step.kind === "begin") {
+    const { lowestOffset } = partition;
+    if (step.offset !== lowestOffset) throw unfitting(step, `the lowest offset is ${lowestOffset}`);
+    checkRoom(partition, topics);
+    return;
+  }
+  const copy = topics.unfinishedCopy;
+  if (copy?.topicId !== step.copyId || copy.origin !== partition) {
+    throw unfitting(step, `it has no unfinished copy with the id ${step.copyId}`);
+  }
+  if (step.kind === "switch") checkEnd(step, copy);
+}
+
+function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: Copy): void {
+  const { offset } = step;
+  if (offset !== nextOffset) throw unfitting(step, `the copy ends at ${nextOffset}, not ${offset}`);
+  if (offset === lowestOffset) throw unfitting(step, "the copy has no offsets");
+  if (offset < origin.ownLowestOffset) {
+    throw unfitting(step, `the current copy ends at ${origin.ownLowestOffset}, after ${offset}`);
+  }
+  if (offset > origin.stableOffset) {
+    throw unfitting(step, `the stable offset is ${origin.stableOffset}, below ${offset}`);
+  }
+}
+
+/** A further round replaces the copy of its partition, so only the first one needs room. */
+function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
+  if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
+  throw new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `the table of topics has ${encodedBytes} bytes, and takes further copies only up to ${limits.copyingStateBytesMax}: delete topics that are no longer needed`,
+    { notAppended: true, details: { retryable: "false" } },
+  );
+}
+
+function unfitting({ kind, topicId, partition }: CompactionStep, why: string): ProglogError {
+  const message = `the compaction of partition ${partition} of topic ${topicId} cannot ${kind}: ${why}`;
+  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+}

@@ -1,0 +1,76 @@
+import { FieldReader, FieldWriter, ProglogError } from "#base";
+import { readTombstones, writeTombstones } from "../format/compaction-entry.ts";
+import type { Tombstones } from "../format/compaction-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { readPartition, writePartition } from "../format/transaction-entry.ts";
+
+/** What the table knows about a copy besides its row. */
+export interface CopyState {
+  /** Whether readers get it. Otherwise it is unfinished. */
+  readonly isCurrent: boolean;
+  /** Its lowest offset when it was created. */
+  readonly firstOffset: number;
+  /** The records that were appended to it, and the end of the last batch that has any. */
+  readonly records: number;
+  readonly recordsEnd: number;
+  /** The time of its switch in ms since 1970, and what that has removed; 0 while it is unfinished. */
+  readonly switchedAt: number;
+  readonly removedRecords: number;
+  readonly removedBytes: number;
+  readonly tombstones: Tombstones | undefined;
+}
+
+export function newCopyState(firstOffset: number): CopyState {
+  return {
+    isCurrent: false,
+    firstOffset,
+    records: 0,
+    recordsEnd: firstOffset,
+    switchedAt: 0,
+    removedRecords: 0,
+    removedBytes: 0,
+    tombstones: undefined,
+  };
+}
+
+const COPY_STATE_BYTES = 80;
+
+/** The format is in `docs/format.md`. `origin` is the partition whose records the copy has. */
+export function encodeCopyState(origin: PartitionId, state: CopyState): Uint8Array {
+  const writer = new FieldWriter(COPY_STATE_BYTES);
+  writePartition(writer, origin);
+  writer.u32(state.isCurrent ? 1 : 0);
+  writer.u64(state.firstOffset);
+  writer.u64(state.records);
+  writer.u64(state.recordsEnd);
+  writer.u64(state.switchedAt);
+  writer.u64(state.removedRecords);
+  writer.u64(state.removedBytes);
+  writeTombstones(writer, state.tombstones);
+  return writer.finish();
+}
+
+/** Throws `UNSUPPORTED_FORMAT`. */
+export function decodeCopyState(bytes: Uint8Array): {
+  readonly origin: PartitionId;
+  readonly state: CopyState;
+} {
+  const reader = new FieldReader(bytes, malformed);
+  const origin = readPartition(reader);
+  const state = {
+    isCurrent: reader.u32() === 1,
+    firstOffset: reader.u64(),
+    records: reader.u64(),
+    recordsEnd: reader.u64(),
+    switchedAt: reader.u64(),
+    removedRecords: reader.u64(),
+    removedBytes: reader.u64(),
+    tombstones: readTombstones(reader),
+  };
+  reader.end();
+  return { origin, state };
+}
+
+function malformed(why: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", `a copy in the table of topics ${why}`);
+}

@@ -1,0 +1,323 @@
+import {
+  claimedInflatedBytes,
+  ENTRY_TYPE,
+  firstIndexWhere,
+  getU32,
+  getU64,
+  invalid,
+  isCompressed,
+  limitError,
+  offsetOutOfRange,
+  ProglogError,
+  putU32,
+  putU64,
+} from "#base";
+import type { Entry, Isolation } from "#base";
+import { isUnreadable } from "#storage/compression";
+import { withPayload } from "../format/entry.ts";
+import { eraseRecords, isErasable } from "../format/erased-batch.ts";
+import type { OffsetRange } from "../format/erased-batch.ts";
+import {
+  comparePartitions,
+  DEFAULT_PARTITION,
+  formerPartBytes,
+  offsetsOf,
+  partsIn,
+  payloadWithParts,
+} from "../format/topic-entry.ts";
+import type { Erasure, PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+
+const ROW_BYTES = 40;
+
+/** An erasure in the table, with the index of its entry. */
+export interface KnownErasure extends Erasure {
+  readonly index: number;
+}
+
+/**
+ * The erased records of all partitions, as ranges of offsets. Reads leave out their content, because
+ * it can still be on the disk, or come back with a repair.
+ */
+export class Erasures {
+  /** Sorted by partition and offset. Ranges neither overlap nor touch. */
+  #all: KnownErasure[] = [];
+
+  get count(): number {
+    return this.#all.length;
+  }
+
+  get all(): readonly KnownErasure[] {
+    return this.#all;
+  }
+
+  add({ topicId, partition, ...erasure }: KnownErasure): void {
+    const place = this.#touching({ topicId, partition, ...erasure });
+    const first = this.#all[place.start];
+    const isKnown = place.end > place.start && first !== undefined && covers(first, erasure);
+    // Its records are erased already, and their content may have left the disk.
+    if (isKnown) return;
+    const merged = [...this.#all.slice(place.start, place.end), erasure];
+    this.#all.splice(place.start, place.end - place.start, {
+      topicId,
+      partition,
+      from: Math.min(...merged.map(({ from }) => from)),
+      to: Math.max(...merged.map(({ to }) => to)),
+      index: Math.max(...merged.map(({ index }) => index)),
+    });
+  }
+
+  /** The number of ranges after the erasure. */
+  countWith(erasure: Erasure): number {
+    const { start, end } = this.#touching(erasure);
+    return this.count + 1 - (end - start);
+  }
+
+  /**
+   * Forgets erasures whose entries are before an index, because the log begins there. Their records
+   * are older still. Deleted topics and removed records are no reason: their content can be on the
+   * disk until then.
+   */
+  removeBefore(index: number): void {
+    if (this.#all.some((each) => each.index < index))
+      this.#all = this.#all.filter((each) => each.index >= index);
+  }
+
+  /** The positions in the list of the ranges that overlap or adjoin `erasure`. */
+  #touching(erasure: Erasure): { readonly start: number; readonly end: number } {
+    const start = this.#firstEndingAt(erasure, erasure.from);
+    let end = start;
+    for (; end < this.#all.length; end++) {
+      const next = this.#all[end] as Erasure;
+      if (comparePartitions(next, erasure) !== 0 || next.from > erasure.to) break;
+    }
+    return { start, end };
+  }
+
+  /** The erased offsets of a partition from `from` up to but not including `to`. */
+  within(id: PartitionId, { from, to }: OffsetRange): OffsetRange[] {
+    const found: OffsetRange[] = [];
+    for (let at = this.#firstEndingAt(id, from + 1); at < this.#all.length; at++) {
+      const next = this.#all[at] as Erasure;
+      if (comparePartitions(next, id) !== 0 || next.from >= to) break;
+      found.push({ from: Math.max(from, next.from), to: Math.min(to, next.to) });
+    }
+    return found;
+  }
+
+  /** The index of a partition's latest erasure; 0 if it has none. */
+  lastIndexIn(id: PartitionId): number {
+    let index = 0;
+    for (let at = this.#firstEndingAt(id, 0); at < this.#all.length; at++) {
+      const next = this.#all[at] as KnownErasure;
+      if (comparePartitions(next, id) !== 0) break;
+      index = Math.max(index, next.index);
+    }
+    return index;
+  }
+
+  /** The place of a partition's first range that ends at or after an offset. */
+  #firstEndingAt(id: PartitionId, offset: number): number {
+    return firstIndexWhere(this.#all.length, (at) => {
+      const row = this.#all[at] as Erasure;
+      return (comparePartitions(row, id) || row.to - offset) >= 0;
+    });
+  }
+
+  /** The size of `encode()`. */
+  get encodedBytes(): number {
+    return this.#all.length === 0 ? 0 : this.#all.length * ROW_BYTES + 4;
+  }
+
+  /**
+   * For each range: topic id u64 · partition u32 · 0 u32 · first offset u64 · the one after the last
+   * u64 · index u64. Then their number u32. Nothing if there are none.
+   */
+  encodeInto(bytes: Uint8Array, start: number): void {
+    if (this.#all.length === 0) return;
+    let at = start;
+    for (const { topicId, partition, from, to, index } of this.#all) {
+      putU64(bytes, at, topicId);
+      putU32(bytes, at + 8, partition);
+      putU64(bytes, at + 16, from);
+      putU64(bytes, at + 24, to);
+      putU64(bytes, at + 32, index);
+      at += ROW_BYTES;
+    }
+    putU32(bytes, at, this.#all.length);
+  }
+
+  /** Reads the ranges at the end of `bytes`. Returns where they begin; undefined if malformed. */
+  restoreFromEnd(bytes: Uint8Array): number | undefined {
+    const start = erasuresStart(bytes);
+    if (start < 0) return undefined;
+    const count = getU32(bytes, bytes.length - 4);
+    this.#all = Array.from({ length: count }, (_, row) => {
+      const at = start + row * ROW_BYTES;
+      return {
+        topicId: getU64(bytes, at),
+        partition: getU32(bytes, at + 8),
+        from: getU64(bytes, at + 16),
+        to: getU64(bytes, at + 24),
+        index: getU64(bytes, at + 32),
+      };
+    });
+    return start;
+  }
+
+  clear(): void {
+    this.#all = [];
+  }
+}
+
+/** Where the encoded ranges at the end of `bytes` begin; negative if they are malformed. */
+export function erasuresStart(bytes: Uint8Array): number {
+  return bytes.length < 4 ? -1 : bytes.length - 4 - getU32(bytes, bytes.length - 4) * ROW_BYTES;
+}
+
+function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
+  return range.from <= from && to <= range.to;
+}
+
+/**
+ * Throws `OFFSET_OUT_OF_RANGE` if a range ends behind the last record, and `RESOURCE_EXHAUSTED` if
+ * there are too many ranges already. Deleted records can be erased, because they may still be on the disk.
+ */
+export function checkErasure(
+  records: { readonly lowestOffset: number; readonly highWatermark: number },
+  erasure: Erasure,
+  erasures: Erasures,
+): void {
+  const { from, to } = erasure;
+  const { lowestOffset, highWatermark } = records;
+  for (const offset of [from, to]) {
+    if (Number.isSafeInteger(offset) && offset >= 0) continue;
+    throw invalid(`an offset must be an integer from 0, not ${offset}`);
+  }
+  if (from >= to) {
+    throw invalid(`there are no records from offset ${from} up to but not including ${to}`);
+  }
+  if (to - from > limits.batchRecordsMax) {
+    const message = `at most ${limits.batchRecordsMax} records can be erased at once, not ${to - from}`;
+    throw invalid(message);
+  }
+  if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
+  checkRoomForErasures(erasures, erasures.countWith(erasure) - erasures.count);
+}
+
+/** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges. */
+export function checkRoomForErasures(erasures: Erasures, count: number): void {
+  if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
+  throw limitError(
+    "erased_ranges",
+    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}: delete old records first`,
+  );
+}
+
+/**
+ * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
+ * erasure cannot be taken back, so this is tried before it is appended.
+ */
+export async function tryErasure(
+  records: {
+    readonly lowestOffset: number;
+    readBatches(
+      offset: number,
+      options: { maxBytes: number; limitOffset: number; isolation: Isolation },
+    ): Promise<Uint8Array[]>;
+  },
+  range: OffsetRange,
+): Promise<void> {
+  for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
+    // Open and aborted records can be erased too.
+    const isolation = "uncommitted" as const;
+    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to, isolation };
+    let batches: Uint8Array[];
+    try {
+      batches = await records.readBatches(from, options);
+    } catch (error) {
+      // An earlier version could erase a part of an unreadable batch, and reads of that batch then fail.
+      // Such a batch can be erased only as a whole: for the offsets 10 to 19, the range must include all ten.
+      if (!isUnreadable(error)) throw error;
+      from = Number(error.details["to_offset"]);
+      if (range.from <= Number(error.details["from_offset"]) && from <= range.to) continue;
+      throw error;
+    }
+    for (const batch of batches) {
+      await eraseRecords(batch, [range]);
+      from = offsetsOf(batch).to;
+    }
+  }
+}
+
+/**
+ * Batches of a partition without the content of erased records; at least the first one. Of compressed
+ * batches with such records, it returns one, because they take long. Throws the errors of
+ * `eraseRecords` for the first batch.
+ */
+export async function withoutErased(
+  id: PartitionId,
+  batches: Uint8Array[],
+  erasures: Erasures,
+): Promise<Uint8Array[]> {
+  if (erasures.count === 0) return batches;
+  const left: Uint8Array[] = [];
+  for (const batch of batches) {
+    const erasing = eraseIn(id, batch, erasures);
+    if (!(erasing instanceof Promise)) {
+      left.push(erasing);
+      continue;
+    }
+    // The batches before one that fails are returned. The next read gets the error.
+    const erased = await (left.length === 0 ? erasing : erasing.catch(() => undefined));
+    if (erased === undefined) break;
+    left.push(erased);
+    const isLarge = claimedInflatedBytes(batch) > limits.smallInflatedBytesMax;
+    if (isCompressed(batch) && (erased !== batch || isLarge)) break;
+  }
+  return left;
+}
+
+function eraseIn(
+  id: PartitionId,
+  batch: Uint8Array,
+  erasures: Erasures,
+): Uint8Array | Promise<Uint8Array> {
+  const ranges = isErasable(batch) ? erasures.within(id, offsetsOf(batch)) : [];
+  return ranges.length === 0 ? batch : eraseRecords(batch, ranges);
+}
+
+/**
+ * The entry without the content of erased records; undefined if it has none of them. Copies its
+ * payload before it waits.
+ */
+export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<Entry> | undefined {
+  if (erasures.count === 0) return undefined;
+  const { type, payload } = entry;
+  const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
+    isErasable(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
+  const copy = (): Entry => withPayload(entry, payload.slice());
+  if (type === ENTRY_TYPE.records) {
+    return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
+  }
+  const isWanted = partsIn(entry).some((part) => isConcerned(part.origin ?? part, part.batch));
+  return isWanted ? partsWithout(copy(), erasures) : undefined;
+}
+
+async function recordsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
+  return withPayload(entry, await eraseIn(DEFAULT_PARTITION, entry.payload, erasures));
+}
+
+async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
+  const parts = await Promise.all(
+    partsIn(entry).map(async (part) => {
+      const { topicId, partition, origin } = part;
+      const batch = await eraseIn(origin ?? part, part.batch, erasures);
+      return { topicId, partition, batch, formerBytes: formerPartBytes(part), origin };
+    }),
+  );
+  const payload = payloadWithParts(entry, parts);
+  if (payload.length <= limits.entryPayloadBytesMax) return withPayload(entry, payload);
+  const message = `without its erased records, entry ${entry.index} is too large`;
+  throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
+}

@@ -1,0 +1,86 @@
+import { ENTRY_TYPE, getU32, putU32 } from "#base";
+import type { Entry } from "#base";
+import type { SideState } from "../format/control-entries.ts";
+import type { LostEnd } from "../format/topic-entry.ts";
+import { isAboutTopics } from "./committed-topics.ts";
+import { Erasures } from "./erasures.ts";
+import type { KnownErasure } from "./erasures.ts";
+import { flagsOfTable, TopicTable } from "./topic-table.ts";
+
+/**
+ * The state that every `.side` file stores: the log's topics, and the state of the component above
+ * the log. A log that never had topics has only the latter, as released versions store it, unless it
+ * would be mistaken for a state with topics.
+ *
+ * With topics: version u32 (2) · bytes of the topics u32 · topics · the state above the log.
+ */
+export class LogState implements SideState {
+  readonly topics: TopicTable = new TopicTable();
+  readonly #above: SideState;
+  /** From then on, earlier versions must not take the state for theirs, even without a topic. */
+  #hadTopics = false;
+
+  constructor(above: SideState) {
+    this.#above = above;
+  }
+
+  apply(entry: Entry): void {
+    // Most entries are records of `default`. They change no topic, and a log opens faster without the calls.
+    if (entry.type !== ENTRY_TYPE.records) {
+      if (entry.type === ENTRY_TYPE.featureLevel || isAboutTopics(entry)) this.#hadTopics = true;
+      this.topics.apply(entry);
+    }
+    this.#above.apply(entry);
+  }
+
+  lost(ends: readonly LostEnd[] | number): void {
+    this.topics.lost(ends);
+  }
+
+  encode(): Uint8Array {
+    const topics = this.topics.encode();
+    const above = this.#above.encode();
+    if (!this.#hadTopics && this.topics.size === 0 && !hasTopics(above)) return above;
+    const bytes = new Uint8Array(STATE_HEAD_BYTES + topics.length + above.length);
+    putU32(bytes, 0, VERSION);
+    putU32(bytes, 4, topics.length);
+    bytes.set(topics, STATE_HEAD_BYTES);
+    bytes.set(above, STATE_HEAD_BYTES + topics.length);
+    return bytes;
+  }
+
+  restore(bytes: Uint8Array): void {
+    const { topics, above } = split(bytes);
+    this.#hadTopics = hasTopics(bytes);
+    this.topics.restore(topics);
+    this.#above.restore(above);
+  }
+}
+
+const VERSION = 2;
+/** The size of the state's head, after which the topics begin. */
+export const STATE_HEAD_BYTES = 8;
+
+/** Whether an encoded state contains topics. */
+export function hasTopics(state: Uint8Array): boolean {
+  return state.length >= STATE_HEAD_BYTES && getU32(state, 0) === VERSION;
+}
+
+/** The encoded topics of an encoded state; empty if it has none. */
+export function topicsIn(state: Uint8Array): Uint8Array {
+  return split(state).topics;
+}
+
+function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above: Uint8Array } {
+  if (!hasTopics(bytes)) return { topics: bytes.subarray(0, 0), above: bytes };
+  const end = STATE_HEAD_BYTES + getU32(bytes, 4);
+  return { topics: bytes.subarray(STATE_HEAD_BYTES, end), above: bytes.subarray(end) };
+}
+
+/** The erasures that an encoded state remembers. Does not decode its topics. */
+export function erasuresIn(state: Uint8Array): readonly KnownErasure[] {
+  const topics = topicsIn(state);
+  const erasures = new Erasures();
+  if (flagsOfTable(topics).hasErasures) erasures.restoreFromEnd(topics);
+  return erasures.all;
+}

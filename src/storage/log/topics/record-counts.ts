@@ -1,0 +1,135 @@
+import { isGapBatch, isMarkerBatch } from "#base";
+import { offsetsOf } from "../format/topic-entry.ts";
+import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Copy, Partition, TopicTable } from "./topic-table.ts";
+
+/**
+ * Counts the records in a range of offsets without reading them, for the lag of groups. The table has
+ * only the number of a partition's hidden offsets. This remembers where they are, in memory.
+ *
+ * The count is an estimate for aborted records that lie between other ones, and for offsets from before
+ * the start of the server or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last
+ * record, unless that is behind an open transaction. It is also an estimate for a part of a copy.
+ */
+export class RecordCounts {
+  readonly #table: TopicTable;
+  #curves = new WeakMap<Partition, HiddenCurve>();
+
+  constructor(table: TopicTable) {
+    this.#table = table;
+  }
+
+  /** The records from `from` up to `to` or the stable offset. 0 for an unknown partition. */
+  count(id: PartitionId, from: number, to: number): number {
+    const partition = this.#table.partition(id);
+    if (partition === undefined) return 0;
+    const { copy, ownLowestOffset } = partition;
+    if (copy === undefined) return this.#countOwn(partition, from, to);
+    const own = this.#countOwn(partition, Math.max(from, ownLowestOffset), to);
+    return countCopied(copy, from, to) + own;
+  }
+
+  #countOwn(partition: Partition, from: number, to: number): number {
+    const counts = this.#table.transactions.countsOf(partition);
+    const end = Math.min(to, partition.stableOffset, counts?.visibleEnd ?? Infinity);
+    if (from >= end) return 0;
+    if (counts === undefined) return end - from;
+    const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
+    // Before an open transaction, the table does not tell where the last record is.
+    const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
+    return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
+  }
+
+  /** Call it before the table applies an entry that may have markers or gap batches. */
+  before(parts: readonly TopicPart[]): void {
+    for (const part of parts) {
+      const partition = this.#table.partition(part);
+      const isGap = isGapBatch(part.batch);
+      if (partition === undefined || !(isGap || isMarkerBatch(part.batch))) continue;
+      const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
+      this.#curves.set(partition, curve);
+      const { from, to } = offsetsOf(part.batch);
+      if (isGap) curve.rise(to, curve.total + to - from, this.#pointsMax);
+    }
+  }
+
+  /** Call it afterwards: only then are the aborted records counted. */
+  after(parts: readonly TopicPart[]): void {
+    for (const part of parts) {
+      const partition = isMarkerBatch(part.batch) ? this.#table.partition(part) : undefined;
+      const curve = partition && this.#curves.get(partition);
+      curve?.rise(offsetsOf(part.batch).to, this.#hiddenIn(part), this.#pointsMax);
+    }
+  }
+
+  /** The table was replaced. */
+  clear(): void {
+    this.#curves = new WeakMap();
+  }
+
+  get #pointsMax(): number {
+    const share = Math.floor(limits.hiddenPointsTotalMax / this.#table.partitionCount);
+    return Math.max(POINTS_MIN, Math.min(share, limits.hiddenPointsMax));
+  }
+
+  #hiddenIn(id: PartitionId): number {
+    return this.#table.transactions.countsOf(id)?.hiddenOffsets ?? 0;
+  }
+
+  #newCurve(partition: Partition): HiddenCurve {
+    return new HiddenCurve(partition.stableOffset, this.#hiddenIn(partition));
+  }
+}
+
+/** Takes the records of a copy to be spread evenly over the offsets up to the last one. */
+function countCopied({ state }: Copy, from: number, to: number): number {
+  const { firstOffset, records, recordsEnd } = state;
+  const offsets = Math.min(to, recordsEnd) - Math.max(from, firstOffset);
+  return offsets > 0 ? Math.ceil(records * (offsets / (recordsEnd - firstOffset))) : 0;
+}
+
+/** With fewer points, there would be none to drop. */
+const POINTS_MIN = 8;
+
+/** The number of hidden offsets below an offset: straight lines between points that rise. */
+class HiddenCurve {
+  #offsets: number[];
+  #counts: number[];
+
+  constructor(offset: number, count: number) {
+    this.#offsets = [0, offset];
+    this.#counts = [0, count];
+  }
+
+  get total(): number {
+    return this.#counts.at(-1) as number;
+  }
+
+  at(offset: number): number {
+    const offsets = this.#offsets;
+    const next = offsets.findLastIndex((each) => each <= offset) + 1;
+    if (next === offsets.length) return this.total;
+    const [from, to] = [offsets[next - 1] as number, offsets[next] as number];
+    const [low, high] = [this.#counts[next - 1] as number, this.#counts[next] as number];
+    return low + Math.floor(((offset - from) * (high - low)) / (to - from));
+  }
+
+  /** Adds hidden offsets up to `total`. They are taken to be the last ones before `end`. */
+  rise(end: number, total: number, pointsMax: number): void {
+    const added = total - this.total;
+    // For one offset, rounding down gives the same result without this point.
+    if (added > 1 && end - added > (this.#offsets.at(-1) as number)) {
+      this.#offsets.push(end - added);
+      this.#counts.push(this.total);
+    }
+    this.#offsets.push(end);
+    this.#counts.push(total);
+    if (this.#offsets.length <= pointsMax) return;
+    // Most groups are near the end, so only the older half loses every second point.
+    const half = this.#offsets.length / 2;
+    const stays = (_: number, at: number): boolean => at >= half || at % 2 === 0;
+    this.#offsets = this.#offsets.filter(stays);
+    this.#counts = this.#counts.filter(stays);
+  }
+}

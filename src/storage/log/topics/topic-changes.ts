@@ -1,0 +1,126 @@
+import {
+  checkNewTopicSettings,
+  checkPartitionCount,
+  checkTopicName,
+  checkTopicSettings,
+  DEFAULT_PARTITIONS,
+  DEFAULT_TOPIC,
+  limitError,
+  ProglogError,
+  unknownTopic,
+  withCompactionState,
+} from "#base";
+import type { TopicSettings } from "#base";
+import type { TopicChange } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Topic, TopicTable } from "./topic-table.ts";
+
+/** An operator's change of a topic. It is checked when it is decided. */
+export type TopicRequest = {
+  /** Fail unless the existing topic has this id. */
+  readonly topicId?: number | undefined;
+  /** The server asks for it, and may change its own notes. */
+  readonly isOfServer?: boolean | undefined;
+} & (
+  | {
+      readonly kind: "create" | "set";
+      readonly name: string;
+      /** Undefined: one for a new topic, and no change for others. */
+      readonly partitions?: number | undefined;
+      /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
+      readonly settings?: TopicSettings | undefined;
+      /** The subject to which a topic counts that is created on first use. */
+      readonly creator?: string | undefined;
+    }
+  | {
+      readonly kind: "delete";
+      readonly name: string;
+      /** Do nothing unless this is still the topic's id, and it has no records. */
+      readonly ifEmptyId?: number | undefined;
+    }
+);
+
+/**
+ * The entry for a request; undefined if it would change nothing. Throws `INVALID_ARGUMENT`,
+ * `UNKNOWN_LOG` or `RESOURCE_EXHAUSTED`.
+ */
+export function planChange(request: TopicRequest, topics: TopicTable): TopicChange | undefined {
+  const { name } = request;
+  checkTopicName(name);
+  if (name === DEFAULT_TOPIC) throw aboutDefault();
+  if (request.kind === "create") {
+    if (topics.named(name) !== undefined) throw exists(name);
+    const { partitions = DEFAULT_PARTITIONS } = request;
+    checkPartitionCount(partitions);
+    const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
+    checkNewTopicSettings(settings);
+    checkRoom(topics, partitions);
+    return { kind: "create", name, partitions, settings };
+  }
+  const topic = topics.named(name);
+  if (topic === undefined) throw unknownTopic(name, topics.names);
+  if ((request.topicId ?? topic.id) !== topic.id) throw unknownTopic(name);
+  if (request.kind === "delete") {
+    const { ifEmptyId } = request;
+    const isKept = ifEmptyId !== undefined && (ifEmptyId !== topic.id || hasRecords(topic));
+    return isKept ? undefined : { kind: "delete", topicId: topic.id };
+  }
+  return planSettings(topic, request, topics);
+}
+
+function hasRecords({ partitions }: Topic): boolean {
+  return partitions.some((each) => each.nextOffset > each.lowestOffset);
+}
+
+function planSettings(
+  topic: Topic,
+  request: TopicRequest & { readonly kind: "create" | "set" },
+  topics: TopicTable,
+): TopicChange | undefined {
+  const count = topic.partitions.length;
+  const { partitions = count, settings: changed = {} } = request;
+  checkPartitionCount(partitions);
+  if (partitions < count) {
+    const message = `the topic "${topic.name}" has ${count} partitions, which cannot become fewer`;
+    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  }
+  checkRoom(topics, partitions - count);
+  const all = Object.entries({ ...topic.settings, ...changed });
+  // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
+  const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
+  const wanted = Object.fromEntries(all.filter(([name]) => !isRemoved(name)));
+  const settings = checkTopicSettings(withCompactionState(wanted, topic.settings));
+  checkNewTopicSettings(settings, topic.settings);
+  const isSame =
+    partitions === count &&
+    JSON.stringify(sorted(settings)) === JSON.stringify(sorted(topic.settings));
+  return isSame ? undefined : { kind: "change", topicId: topic.id, partitions, settings };
+}
+
+function sorted(settings: TopicSettings): [string, string][] {
+  return Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
+  const { partitionsMax, topicStateBytesMax } = limits;
+  // Topics of the reserve (`limits.topicsReserved`) must not prevent changes of settings.
+  const fits = more === 0 || partitionCount + more <= partitionsMax;
+  if (fits && encodedBytes <= topicStateBytesMax) return;
+  throw limitError(
+    "partitions",
+    `the topics of this log have ${partitionCount} partitions, and names and settings of ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
+    { notAppended: true, details: { retryable: "false" } },
+  );
+}
+
+function exists(name: string): ProglogError {
+  return new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`, {
+    details: { topic: name },
+    notAppended: true,
+  });
+}
+
+function aboutDefault(): ProglogError {
+  const message = `every log has the topic "${DEFAULT_TOPIC}": it cannot be created, changed or deleted like other topics. \`proglog cluster set\` changes its retention`;
+  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+}

@@ -1,0 +1,750 @@
+import {
+  Arena,
+  batchHasGaps,
+  batchRecordCount,
+  ENTRY_TYPE,
+  getU32,
+  getU64,
+  isInternalTopic,
+  isMarkerBatch,
+  ProglogError,
+  putU32,
+  putU64,
+} from "#base";
+import type { CompactionRound, Entry, Piece, TopicSettings } from "#base";
+import { decodeCompaction } from "../format/compaction-entry.ts";
+import type { CompactionBegin, CompactionSwitch } from "../format/compaction-entry.ts";
+import type { SideState } from "../format/control-entries.ts";
+import { decodeLogStart } from "../format/log-start.ts";
+import {
+  comparePartitions,
+  decodeRemovals,
+  decodeSettings,
+  decodeTopicChange,
+  encodeSettings,
+  formerPartBytes,
+  offsetsOf,
+  hasParts,
+  partsIn,
+} from "../format/topic-entry.ts";
+import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { decodeCopyState, encodeCopyState, newCopyState } from "./copy-state.ts";
+import type { CopyState } from "./copy-state.ts";
+import { Erasures, erasuresStart } from "./erasures.ts";
+import { summaryAtEnd, TransactionTable } from "./transaction-table.ts";
+import type { TransactionSummary } from "./transaction-table.ts";
+
+/** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
+export class Partition implements PartitionId {
+  readonly topic: Topic;
+  readonly partition: number;
+  /** The current copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
+  copy: Copy | undefined = undefined;
+
+  constructor(topic: Topic, partition: number) {
+    this.topic = topic;
+    this.partition = partition;
+  }
+
+  get topicId(): number {
+    return this.topic.id;
+  }
+
+  /** The first offset that is not removed. */
+  get lowestOffset(): number {
+    return (this.copy ?? this).ownLowestOffset;
+  }
+
+  /** The first offset that is neither removed nor compacted. */
+  get ownLowestOffset(): number {
+    return this.#read(ROW.lowestOffset);
+  }
+
+  get nextOffset(): number {
+    return this.#read(ROW.nextOffset);
+  }
+
+  /** The first offset of the oldest open transaction, but at least the lowest; else the next offset. */
+  get stableOffset(): number {
+    const first = this.topic.transactions.firstOpenOffset(this);
+    return first === undefined ? this.nextOffset : Math.max(first, this.lowestOffset);
+  }
+
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  get visibleEnd(): number {
+    return this.topic.transactions.countsOf(this)?.visibleEnd ?? this.nextOffset;
+  }
+
+  /** When the last batch was appended, in ms since 1970, rounded up to seconds; 0: never. */
+  get lastAppendedAt(): number {
+    const { rows, place } = this.topic;
+    return 1_000 * getU32(rows.bytes, place.at + this.partition * ROW_BYTES + ROW.lastAppendedAt);
+  }
+
+  /** The size of all batches that were ever appended. */
+  get appendedBytes(): number {
+    return this.#read(ROW.appendedBytes);
+  }
+
+  /** The size of all batches that are removed or compacted. */
+  get removedBytes(): number {
+    return this.#read(ROW.removedBytes);
+  }
+
+  /** The size of the batches from `ownLowestOffset` on, approximately. */
+  get ownBytes(): number {
+    return Math.max(0, this.appendedBytes - this.removedBytes);
+  }
+
+  /** The same with the copy. */
+  get sizeBytes(): number {
+    return this.ownBytes + (this.copy?.ownBytes ?? 0);
+  }
+
+  /** The round that made the current copy. */
+  get lastRound(): CompactionRound | undefined {
+    if (this.copy === undefined) return undefined;
+    const { switchedAt, records, removedRecords, removedBytes } = this.copy.state;
+    return { timeMs: switchedAt, keptRecords: records, removedRecords, removedBytes };
+  }
+
+  #read(field: number): number {
+    const { rows, place } = this.topic;
+    return getU64(rows.bytes, place.at + this.partition * ROW_BYTES + field);
+  }
+}
+
+/**
+ * The records of a partition that a round of compaction has kept, with their offsets. It is stored as
+ * the only partition of a topic without a name, so it is read, repaired and reclaimed like any other.
+ */
+export class Copy extends Partition {
+  /** The partition whose records it has. */
+  readonly origin: Partition;
+  /** Only the table changes it. */
+  state: CopyState;
+
+  constructor(topic: Topic, origin: Partition, state: CopyState) {
+    super(topic, 0);
+    this.origin = origin;
+    this.state = state;
+  }
+}
+
+const NO_SETTINGS: TopicSettings = {};
+const NO_PARTITIONS: readonly Partition[] = [];
+
+/** A topic. Only the table changes it. */
+export class Topic {
+  /** The index of the entry that created it. */
+  readonly id: number;
+  readonly name: string;
+  settings: TopicSettings;
+  /** The encoded rows of its partitions. */
+  rows: Arena;
+  place: Piece;
+  /** Its encoded name and settings. */
+  text: Piece;
+  /** Those of its table. */
+  readonly transactions: TransactionTable;
+  /** Created when they are first asked for, because there may be 100,000 topics. */
+  #partitions = NO_PARTITIONS;
+
+  constructor(
+    { id, name, settings }: Pick<Topic, "id" | "name" | "settings">,
+    { rows, place, text }: Pick<Topic, "rows" | "place" | "text">,
+    transactions: TransactionTable,
+  ) {
+    this.id = id;
+    this.name = name;
+    this.settings = settings;
+    this.rows = rows;
+    this.place = place;
+    this.text = text;
+    this.transactions = transactions;
+  }
+
+  get partitionCount(): number {
+    return this.place.length / ROW_BYTES;
+  }
+
+  get partitions(): readonly Partition[] {
+    const known = this.#partitions;
+    if (known.length === this.partitionCount) return known;
+    const count = this.partitionCount - known.length;
+    const added = Array.from({ length: count }, (_, n) => new Partition(this, known.length + n));
+    this.#partitions = known.length === 0 ? added : [...known, ...added];
+    return this.#partitions;
+  }
+}
+
+/**
+ * The topics of a log besides `default`, with the offsets of their partitions. A pure function of
+ * the log's entries, so every replica has the same table at the same index.
+ *
+ * Decisions about entries are made before they are appended. If a part or a change does not fit,
+ * earlier entries were lost by damage, and the table takes what it can until they are repaired.
+ *
+ * Offsets, names and settings are kept as `encode` returns them, because each new segment stores
+ * them, and 100,000 topics must not delay it.
+ *
+ * Copies have rows like topics, but no list or count of topics includes them, and no name finds them.
+ */
+export class TopicTable implements SideState {
+  /** By id, which is also the order of creation. */
+  readonly #byId = new Map<number, Topic>();
+  readonly #byName = new Map<string, Topic>();
+  /** By id, which is also the order of creation. */
+  readonly #copies = new Map<number, Copy>();
+  #unfinished: Copy | undefined;
+  #rows = new Arena();
+  #texts = new Arena();
+  /** Another number after each change of a topic's settings. */
+  settingsVersion: number = 0;
+  /** The records that `apply` has added to the topics of clients. Not a part of the encoded table. */
+  appliedRecords: number = 0;
+  /** Undefined until `sorted` is read. `added` has the topics that were created since then. */
+  #order: { sorted: readonly Topic[]; added: Set<Topic>; hasRemoved: boolean } | undefined;
+  #isIncomplete = false;
+  /** Also those of `default`. */
+  readonly erasures: Erasures = new Erasures();
+  readonly transactions: TransactionTable = new TransactionTable();
+
+  /**
+   * Whether entries were lost by damage, perhaps also some that created topics. A topic that is
+   * missing here may then exist.
+   */
+  get isIncomplete(): boolean {
+    return this.#isIncomplete;
+  }
+
+  /** All topics, oldest first. */
+  get all(): Iterable<Topic> {
+    return this.#byId.values();
+  }
+
+  get names(): Iterable<string> {
+    return this.#byName.keys();
+  }
+
+  /** In the order of their names. The same array until a topic is created or deleted. */
+  get sorted(): readonly Topic[] {
+    const order = this.#order;
+    if (order?.added.size === 0 && !order.hasRemoved) return order.sorted;
+    const kept = order?.hasRemoved
+      ? order.sorted.filter((topic) => this.#byId.get(topic.id) === topic)
+      : (order?.sorted ?? []);
+    // Sorting takes linear time for the part that is in order.
+    const sorted = kept.concat([...(order?.added ?? this.all)]);
+    sorted.sort((a, b) => (a.name < b.name ? -1 : 1));
+    this.#order = { sorted, added: new Set(), hasRemoved: false };
+    return sorted;
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get partitionCount(): number {
+    return this.#rows.usedBytes / ROW_BYTES - this.#copies.size;
+  }
+
+  /** The current copies and the unfinished one, oldest first. */
+  get copies(): Iterable<Copy> {
+    return this.#copies.values();
+  }
+
+  /** The copy of the running round. There is one round at a time. */
+  get unfinishedCopy(): Copy | undefined {
+    return this.#unfinished;
+  }
+
+  /** The size of `encode()` without the transactions, which have their own limits. */
+  get encodedBytes(): number {
+    const { encodedBytes } = this.erasures;
+    const isEmpty = this.size === 0 && !this.#isIncomplete && encodedBytes === 0;
+    if (isEmpty) return 0;
+    return HEAD_BYTES + this.#rows.usedBytes + this.#texts.usedBytes + encodedBytes;
+  }
+
+  named(name: string): Topic | undefined {
+    return this.#byName.get(name);
+  }
+
+  withId(id: number): Topic | undefined {
+    return this.#byId.get(id);
+  }
+
+  copyWithId(id: number): Copy | undefined {
+    return this.#copies.get(id);
+  }
+
+  /** A partition of a topic, or a copy. */
+  partition({ topicId, partition }: PartitionId): Partition | undefined {
+    const topic = this.#byId.get(topicId);
+    if (topic !== undefined) return topic.partitions[partition];
+    return partition === 0 ? this.#copies.get(topicId) : undefined;
+  }
+
+  /** Why the batches of an entry do not continue their partitions; undefined if they do. */
+  conflictWith(entry: Entry): string | undefined {
+    if (!hasParts(entry.type)) return undefined;
+    const ends = new Map<Partition, number>();
+    for (const part of partsIn(entry)) {
+      const { from, to } = offsetsOf(part.batch);
+      const partition = this.partition(part);
+      const next = partition && (ends.get(partition) ?? partition.nextOffset);
+      if (partition === undefined || from !== next) {
+        const found = next === undefined ? "does not exist" : `has the next offset ${next}`;
+        return `partition ${part.partition} of topic ${part.topicId} ${found}, not ${from}`;
+      }
+      ends.set(partition, to);
+    }
+    return undefined;
+  }
+
+  apply(entry: Entry): void {
+    const { type, payload, index } = entry;
+    if (hasParts(type)) {
+      this.#applyParts(entry);
+      if (type !== ENTRY_TYPE.transaction) return;
+      const exists = (id: PartitionId): boolean => this.#rowOf(id) !== undefined;
+      this.transactions.apply(entry, exists);
+    } else if (type === ENTRY_TYPE.topic) {
+      this.#change(decodeTopicChange(payload), index);
+    } else if (type === ENTRY_TYPE.removal) {
+      const { removals, erasures } = decodeRemovals(payload);
+      for (const removal of removals) this.#removeBefore(removal);
+      for (const erasure of erasures) {
+        this.erasures.add({ ...erasure, index });
+        this.#cancelRoundOf(erasure);
+      }
+    } else if (type === ENTRY_TYPE.compaction) {
+      this.#applyCompaction(entry);
+    } else if (type === ENTRY_TYPE.logStart) {
+      this.erasures.removeBefore(decodeLogStart(payload).index);
+    }
+  }
+
+  #applyParts(entry: Entry): void {
+    for (const part of partsIn(entry)) {
+      const row = this.#rowOf(part);
+      if (row === undefined) continue;
+      const { bytes } = this.#rows;
+      const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
+      const { from, to } = offsetsOf(part.batch);
+      putU64(bytes, row + ROW.nextOffset, to);
+      putU64(bytes, row + ROW.appendedBytes, appendedBytes);
+      putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(entry.appendedAt / 1_000));
+      const topic = this.#byId.get(part.topicId);
+      if (topic === undefined) {
+        this.#countCopied(this.#copies.get(part.topicId) as Copy, batchRecordCount(part.batch));
+        continue;
+      }
+      const isHidden = isMarkerBatch(part.batch) || batchHasGaps(part.batch);
+      if (!isInternalTopic(topic) && !isHidden) this.appliedRecords += to - from;
+      if (isHidden || !this.transactions.isEmpty) this.transactions.applyPart(part, entry);
+    }
+  }
+
+  /** Below the partition's own lowest offset, `removedBytes` counts the batches of its copy. */
+  #removeBefore({ topicId, partition: number, offset, removedBytes }: Removal): void {
+    const partition = this.#byId.get(topicId)?.partitions[number];
+    if (partition === undefined || offset <= partition.lowestOffset) return;
+    this.#cancelRoundOf(partition);
+    const { copy } = partition;
+    if (copy !== undefined && offset < partition.ownLowestOffset) {
+      // It may have been planned before the switch.
+      this.#raise(copy, offset, Math.min(removedBytes, copy.appendedBytes));
+      return;
+    }
+    if (copy !== undefined) this.#removeCopy(copy);
+    this.#raise(partition, offset, removedBytes);
+  }
+
+  /** Removes a partition's own batches below an offset. */
+  #raise(partition: Partition, offset: number, removedBytes: number): void {
+    if (offset <= partition.ownLowestOffset) return;
+    const row = this.#rowOf(partition) as number;
+    const { bytes } = this.#rows;
+    putU64(bytes, row + ROW.lowestOffset, offset);
+    // The removed records may have been in a damaged entry.
+    putU64(bytes, row + ROW.nextOffset, Math.max(offset, partition.nextOffset));
+    putU64(bytes, row + ROW.removedBytes, removedBytes);
+  }
+
+  #applyCompaction({ payload, index, appendedAt }: Entry): void {
+    const step = decodeCompaction(payload);
+    const copy = this.#unfinished;
+    if (step.kind === "begin") {
+      if (copy !== undefined) this.#removeCopy(copy);
+      this.#begin(step, index);
+    } else if (copy?.topicId === step.copyId) {
+      if (step.kind === "cancel") this.#removeCopy(copy);
+      else this.#switchTo(copy, step, appendedAt);
+    }
+  }
+
+  #begin({ topicId, partition, offset }: CompactionBegin, id: number): void {
+    const origin = this.#byId.get(topicId)?.partitions[partition];
+    if (origin === undefined) return;
+    const state = newCopyState(offset);
+    const text = this.#addText(id, "", encodeCopyState(origin, state));
+    const topic = this.#newTopic(id, "", NO_SETTINGS, { place: this.#addRows(id, 0, 1), text });
+    const copy = new Copy(topic, origin, state);
+    this.#addCopy(copy);
+    this.#raise(copy, offset, 0);
+  }
+
+  #countCopied(copy: Copy, records: number): void {
+    if (records === 0) return;
+    const { state, nextOffset: recordsEnd } = copy;
+    this.#setState(copy, { ...state, records: state.records + records, recordsEnd });
+  }
+
+  #switchTo(copy: Copy, step: CompactionSwitch, switchedAt: number): void {
+    const { offset, removedRecords, tombstones } = step;
+    const { origin } = copy;
+    const { sizeBytes, appendedBytes } = origin;
+    // The last batches of the copy may have been in a damaged entry.
+    putU64(this.#rows.bytes, copy.topic.place.at + ROW.nextOffset, offset);
+    if (origin.copy !== undefined) this.#removeCopy(origin.copy);
+    origin.copy = copy;
+    this.#unfinished = undefined;
+    this.#raise(origin, offset, offset === origin.nextOffset ? appendedBytes : step.removedBytes);
+    const removedBytes = Math.max(0, sizeBytes - origin.sizeBytes);
+    const round = { switchedAt, removedRecords, removedBytes, tombstones };
+    this.#setState(copy, { ...copy.state, ...round, isCurrent: true });
+  }
+
+  /** The copy would bring back records that are removed or erased now. */
+  #cancelRoundOf(id: PartitionId): void {
+    const copy = this.#unfinished;
+    if (copy !== undefined && comparePartitions(copy.origin, id) === 0) this.#removeCopy(copy);
+  }
+
+  #setState(copy: Copy, state: CopyState): void {
+    copy.state = state;
+    this.#texts.bytes.set(encodeCopyState(copy.origin, state), copy.topic.text.at + TOPIC_BYTES);
+  }
+
+  #addCopy(copy: Copy): void {
+    this.#copies.set(copy.topicId, copy);
+    if (copy.state.isCurrent) copy.origin.copy = copy;
+    else this.#unfinished = copy;
+  }
+
+  #removeCopy(copy: Copy): void {
+    this.#copies.delete(copy.topicId);
+    if (copy.state.isCurrent) copy.origin.copy = undefined;
+    else this.#unfinished = undefined;
+    this.#release(copy.topic);
+  }
+
+  /** Leaves out the offsets of damaged entries. See `skipLostTopics`. */
+  lost(ends: readonly LostEnd[] | number): void {
+    this.#isIncomplete = true;
+    const { bytes } = this.#rows;
+    if (typeof ends === "number") {
+      for (const { place } of this.all) {
+        for (let row = place.at; row < place.at + place.length; row += ROW_BYTES) {
+          const next = getU64(bytes, row + ROW.nextOffset) + ends * limits.lostOffsetsPerEntry;
+          putU64(bytes, row + ROW.nextOffset, next);
+        }
+      }
+      return;
+    }
+    for (const end of ends) {
+      const row = this.#rowOf(end);
+      if (row === undefined || end.nextOffset <= getU64(bytes, row + ROW.nextOffset)) continue;
+      putU64(bytes, row + ROW.nextOffset, end.nextOffset);
+    }
+  }
+
+  /** The position of a partition's row. */
+  #rowOf({ topicId, partition }: PartitionId): number | undefined {
+    const topic = this.#byId.get(topicId) ?? this.#copies.get(topicId)?.topic;
+    const exists = topic !== undefined && partition < topic.partitionCount;
+    return exists ? topic.place.at + partition * ROW_BYTES : undefined;
+  }
+
+  #change(change: TopicChange, index: number): void {
+    if (change.kind === "create") {
+      const { name, settings, partitions } = change;
+      const former = this.#byName.get(name);
+      if (former !== undefined) this.#remove(former);
+      const text = this.#addText(index, name, encodeSettings(settings));
+      const place = this.#addRows(index, 0, partitions);
+      this.#add(this.#newTopic(index, name, settings, { place, text }));
+      return;
+    }
+    const topic = this.#byId.get(change.topicId);
+    if (topic === undefined) return;
+    if (change.kind === "delete") {
+      this.#remove(topic);
+      return;
+    }
+    // The new settings may keep records that the round has left out.
+    if (this.#unfinished?.origin.topic === topic) this.#removeCopy(this.#unfinished);
+    topic.settings = change.settings;
+    this.settingsVersion += 1;
+    this.#texts.remove(topic.text);
+    topic.text = this.#addText(topic.id, topic.name, encodeSettings(topic.settings));
+    if (change.partitions > topic.partitionCount) this.#grow(topic, change.partitions);
+  }
+
+  #newTopic(
+    id: number,
+    name: string,
+    settings: TopicSettings,
+    { place, text }: Pick<Topic, "place" | "text">,
+  ): Topic {
+    return new Topic({ id, name, settings }, { rows: this.#rows, place, text }, this.transactions);
+  }
+
+  #add(topic: Topic): void {
+    this.#byId.set(topic.id, topic);
+    this.#byName.set(topic.name, topic);
+    this.#order?.added.add(topic);
+  }
+
+  #grow(topic: Topic, partitions: number): void {
+    const { place, partitionCount } = topic;
+    const grown = this.#addRows(topic.id, partitionCount, partitions);
+    this.#rows.bytes.copyWithin(grown.at, place.at, place.at + place.length);
+    this.#rows.remove(place);
+    topic.place = grown;
+  }
+
+  #remove(topic: Topic): void {
+    for (const partition of this.#copies.size === 0 ? NO_PARTITIONS : topic.partitions) {
+      this.#cancelRoundOf(partition);
+      if (partition.copy !== undefined) this.#removeCopy(partition.copy);
+    }
+    this.#byId.delete(topic.id);
+    this.#byName.delete(topic.name);
+    this.transactions.deleteTopic(topic.id);
+    if (this.#order?.added.delete(topic) === false) this.#order.hasRemoved = true;
+    this.#release(topic);
+  }
+
+  #release(topic: Topic): void {
+    const { place } = topic;
+    this.#texts.remove(topic.text);
+    this.#rows.remove(place);
+    // Readers may still have it, and its place will be used by others.
+    topic.rows = new Arena(this.#rows.bytes.slice(place.at, place.at + place.length));
+    topic.place = { at: 0, length: place.length };
+  }
+
+  /** Adds rows for `count` partitions. Those before `from` are left to the caller. */
+  #addRows(topicId: number, from: number, count: number): Piece {
+    const place = this.#rows.add(count * ROW_BYTES);
+    const { bytes } = this.#rows;
+    for (let partition = from; partition < count; partition++) {
+      putU64(bytes, place.at + partition * ROW_BYTES, topicId);
+      putU32(bytes, place.at + partition * ROW_BYTES + ROW.partition, partition);
+    }
+    return place;
+  }
+
+  #addText(topicId: number, name: string, encodedSettings: Uint8Array): Piece {
+    const text = this.#texts.add(TOPIC_BYTES + name.length + encodedSettings.length);
+    const { bytes } = this.#texts;
+    putU64(bytes, text.at, topicId);
+    putU32(bytes, text.at + 8, name.length);
+    putU32(bytes, text.at + 12, encodedSettings.length);
+    const nameAt = text.at + TOPIC_BYTES;
+    // Names consist of ASCII characters.
+    for (let i = 0; i < name.length; i++) bytes[nameAt + i] = name.charCodeAt(i);
+    bytes.set(encodedSettings, nameAt + name.length);
+    return text;
+  }
+
+  /**
+   * Head: version u32 (1) · topics u32 · partitions u32 · flags u32. Then one row for each partition,
+   * sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) · lowest offset u64 ·
+   * next offset u64 · appended bytes u64 · removed bytes u64. Then each topic: id u64 · bytes of
+   * the name u32 · bytes of the settings u32 · name · settings. A copy is a topic without a name, with
+   * its state in place of settings. Then the transactions and the erased records, if there are any.
+   * Equal tables have equal bytes; the empty table has none.
+   */
+  encode(): Uint8Array {
+    const transactions = this.transactions.encode();
+    const ownBytes = Math.max(this.encodedBytes, transactions.length > 0 ? HEAD_BYTES : 0);
+    const bytes = new Uint8Array(ownBytes + transactions.length);
+    if (bytes.length === 0) return bytes;
+    putU32(bytes, 0, VERSION);
+    putU32(bytes, 4, this.size + this.#copies.size);
+    putU32(bytes, 8, this.partitionCount + this.#copies.size);
+    const flags =
+      (this.#isIncomplete ? FLAGS.incomplete : 0) +
+      (this.erasures.count > 0 ? FLAGS.erasures : 0) +
+      (transactions.length > 0 ? FLAGS.transactions : 0);
+    putU32(bytes, 12, flags);
+    const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#pieces("place"));
+    bytes.set(transactions, this.#texts.copyTo(bytes, end, this.#pieces("text")));
+    this.erasures.encodeInto(bytes, bytes.length - this.erasures.encodedBytes);
+    return bytes;
+  }
+
+  /** Those of topics and copies, in the order of their ids. */
+  *#pieces(kind: "place" | "text"): Generator<Piece> {
+    const copies = [...this.copies].reverse();
+    for (const topic of this.all) {
+      while ((copies.at(-1)?.topicId ?? Infinity) < topic.id) {
+        yield (copies.pop() as Copy).topic[kind];
+      }
+      yield topic[kind];
+    }
+    for (const { topic } of copies.reverse()) yield topic[kind];
+  }
+
+  /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
+  restore(bytes: Uint8Array): void {
+    this.settingsVersion += 1;
+    this.#byId.clear();
+    this.#byName.clear();
+    this.#copies.clear();
+    this.#unfinished = undefined;
+    this.#order = undefined;
+    this.#rows = new Arena();
+    this.#texts = new Arena();
+    this.#isIncomplete = false;
+    this.erasures.clear();
+    this.transactions.clear();
+    if (bytes.length === 0) return;
+    if (bytes.length < HEAD_BYTES || getU32(bytes, 0) !== VERSION) {
+      throw malformed("has an unknown version");
+    }
+    const topics = getU32(bytes, 4);
+    const { isIncomplete, hasErasures, hasTransactions } = flagsOfTable(bytes);
+    this.#isIncomplete = isIncomplete;
+    const end = hasErasures ? this.erasures.restoreFromEnd(bytes) : bytes.length;
+    if (end === undefined) throw malformed("is truncated");
+    const textsEnd = hasTransactions
+      ? this.transactions.restoreFromEnd(bytes.subarray(0, end))
+      : end;
+    const rowsEnd = HEAD_BYTES + getU32(bytes, 8) * ROW_BYTES;
+    if (rowsEnd > textsEnd) throw malformed("is truncated");
+    this.#rows = new Arena(bytes.slice(HEAD_BYTES, rowsEnd));
+    this.#texts = new Arena(bytes.slice(rowsEnd, textsEnd));
+    const texts = Buffer.from(this.#texts.bytes.buffer);
+    let row = 0;
+    let at = 0;
+    for (let read = 0; read < topics; read++) {
+      const topic = this.#restoreTopic(texts, row, at);
+      if (topic.name === "") this.#restoreCopy(topic, texts);
+      else this.#add(topic);
+      row += topic.place.length;
+      at += topic.text.length;
+    }
+    if (row !== this.#rows.usedBytes) throw malformed("is out of order");
+    if (at !== this.#texts.usedBytes) throw malformed("has extra bytes");
+  }
+
+  /** The topic whose rows begin at `row`, and whose text begins at `at`. */
+  #restoreTopic(texts: Buffer, row: number, at: number): Topic {
+    const nameAt = at + TOPIC_BYTES;
+    if (nameAt > texts.length) throw malformed("is truncated");
+    const id = getU64(texts, at);
+    const settingsAt = nameAt + getU32(texts, at + 8);
+    const end = settingsAt + getU32(texts, at + 12);
+    if (end > texts.length) throw malformed("is truncated");
+    // Names consist of ASCII characters, and a decoder for UTF-8 takes ten times as long.
+    const name = texts.toString("latin1", nameAt, settingsAt);
+    const hasSettings = settingsAt < end && name !== "";
+    const settings = hasSettings ? decodeSettings(texts.subarray(settingsAt, end)) : NO_SETTINGS;
+    const place = { at: row, length: this.#rowsOfTopic(id, row) };
+    return this.#newTopic(id, name, settings, { place, text: { at, length: end - at } });
+  }
+
+  /** Its origin has a lower id, so it is restored already. */
+  #restoreCopy(topic: Topic, texts: Buffer): void {
+    const { at, length } = topic.text;
+    const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
+    const origin = this.#byId.get(id.topicId)?.partitions[id.partition];
+    if (origin === undefined || topic.partitionCount !== 1) throw malformed("has an invalid copy");
+    this.#addCopy(new Copy(topic, origin, state));
+  }
+
+  /** The size of all rows of a topic from `from` on. */
+  #rowsOfTopic(topicId: number, from: number): number {
+    const { bytes } = this.#rows;
+    let at = from;
+    for (let partition = 0; at < bytes.length && getU64(bytes, at) === topicId; partition++) {
+      if (getU32(bytes, at + ROW.partition) !== partition) throw malformed("is out of order");
+      at += ROW_BYTES;
+    }
+    return at - from;
+  }
+}
+
+const VERSION = 1;
+const HEAD_BYTES = 16;
+const FLAGS = { incomplete: 1, erasures: 2, transactions: 4 } as const;
+const ROW_BYTES = 48;
+/** The positions of fields in a row. It begins with the topic's id. */
+const ROW = {
+  partition: 8,
+  lastAppendedAt: 12,
+  lowestOffset: 16,
+  nextOffset: 24,
+  appendedBytes: 32,
+  removedBytes: 40,
+} as const;
+const TOPIC_BYTES = 16;
+
+/** The layout of the rows, for searches in a file that is not read as a whole. */
+export const TOPIC_ROWS: { readonly headBytes: number; readonly rowBytes: number } = {
+  headBytes: HEAD_BYTES,
+  rowBytes: ROW_BYTES,
+};
+
+/** The offsets in the row at `at`. */
+export function readTopicRow(bytes: Uint8Array, at: number): PartitionId & TopicRow {
+  return {
+    topicId: getU64(bytes, at),
+    partition: getU32(bytes, at + ROW.partition),
+    nextOffset: getU64(bytes, at + ROW.nextOffset),
+    appendedBytes: getU64(bytes, at + ROW.appendedBytes),
+  };
+}
+
+/** The state of a partition before a segment. */
+export interface TopicRow {
+  readonly nextOffset: number;
+  readonly appendedBytes: number;
+}
+
+/** The flags of an encoded table. */
+export function flagsOfTable(bytes: Uint8Array): {
+  readonly isIncomplete: boolean;
+  readonly hasErasures: boolean;
+  readonly hasTransactions: boolean;
+} {
+  const flags = bytes.length < HEAD_BYTES ? 0 : getU32(bytes, 12);
+  return {
+    isIncomplete: (flags & FLAGS.incomplete) !== 0,
+    hasErasures: (flags & FLAGS.erasures) !== 0,
+    hasTransactions: (flags & FLAGS.transactions) !== 0,
+  };
+}
+
+/** The summary of the transactions in an encoded table. */
+export function transactionsIn(bytes: Uint8Array): TransactionSummary {
+  const { hasErasures, hasTransactions } = flagsOfTable(bytes);
+  if (!hasTransactions) return { headBytes: 0, oldestOpenIndex: undefined };
+  const end = hasErasures ? erasuresStart(bytes) : bytes.length;
+  return summaryAtEnd(bytes.subarray(0, end));
+}
+
+/** The number of partitions in an encoded table. */
+export function topicRowCount(head: Uint8Array): number {
+  return getU32(head, 8);
+}
+
+function malformed(what: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", `the table of topics ${what}`);
+}

@@ -1,0 +1,50 @@
+import { markerBatch } from "#base";
+import type { ProducerIdentity, TransactionResult } from "#base";
+import * as limits from "../limits.ts";
+import type { TopicPart } from "../format/topic-entry.ts";
+import { encodeTransaction, NEW_PRODUCER_ID } from "../format/transaction-entry.ts";
+import type { FirstOffset } from "../format/transaction-entry.ts";
+import type { Partition, TopicTable } from "./topic-table.ts";
+import type { TransactionRow } from "./transaction-table.ts";
+
+export interface EndOptions {
+  readonly result: TransactionResult;
+  /** The producer from now on, and `previous` of the row. */
+  readonly next: ProducerIdentity;
+  readonly previous?: ProducerIdentity | undefined;
+  /** Of the entry. */
+  readonly term: number;
+  readonly appendedAt: number;
+  /** For a commit: the offsets of groups, as a batch with its own offsets. */
+  readonly parts?: readonly TopicPart[] | undefined;
+}
+
+/**
+ * The payload that ends the transaction of a row, with a marker for each of its partitions. It must be
+ * the next entry that `topics` gets.
+ */
+export function encodeEnd(
+  topics: TopicTable,
+  row: TransactionRow,
+  options: EndOptions,
+): Uint8Array {
+  const { result, next, previous, term: leaderEpoch, appendedAt: timestampMs } = options;
+  const { producer } = row;
+  const parts: TopicPart[] = [];
+  const aborted: FirstOffset[] = [];
+  for (const each of row.open?.partitions ?? []) {
+    const { topicId, partition, firstOffset } = each;
+    const offset = (topics.partition(each) as Partition).nextOffset;
+    const batch = markerBatch({ result, producer, offset, leaderEpoch, timestampMs });
+    parts.push({ topicId, partition, batch });
+    if (result === "abort" && each.records > 0) aborted.push({ topicId, partition, firstOffset });
+  }
+  parts.push(...(options.parts ?? []));
+  return encodeTransaction({ kind: "end", producer, result, next, previous, aborted }, parts);
+}
+
+/** The producer that fences this one: with the next epoch, or with a new id after the last epoch. */
+export function successorOf({ id, epoch }: ProducerIdentity): ProducerIdentity {
+  if (epoch < limits.transactionEpochMax) return { id, epoch: epoch + 1 };
+  return { id: NEW_PRODUCER_ID, epoch: 0 };
+}
