@@ -11,7 +11,7 @@
  *     cli/main.js                the command line
  *
  * The entry points read no file of the package, so an application can put them into its own bundle.
- * docs/architecture.md gives the reasons.
+ * docs/internals/architecture.md gives the reasons.
  */
 import * as fs from "node:fs";
 import { createRequire, isBuiltin } from "node:module";

@@ -1,4 +1,4 @@
-/** Writes the tables of `docs/configuration.md`: `node --import tsx scripts/configuration.ts`. */
+/** Writes the tables of `docs/reference/configuration.md`: `node --import tsx scripts/configuration.ts`. */
 import { readFileSync, writeFileSync } from "node:fs";
 
 import { PAGE, withTables } from "../test/repository/configuration-page.ts";

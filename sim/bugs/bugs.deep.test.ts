@@ -35,8 +35,8 @@ describe("planted bugs", () => {
     );
   });
 
-  test("docs/planted-bugs.md contains the table of bugs and finders", async () => {
-    const path = join(import.meta.dirname, "../../docs/planted-bugs.md");
+  test("docs/internals/planted-bugs.md contains the table of bugs and finders", async () => {
+    const path = join(import.meta.dirname, "../../docs/internals/planted-bugs.md");
     const options = { ...(await resolveConfig(path)), filepath: path };
     const table = await format(bugTable(BUGS), options);
     assert.ok(

@@ -5,7 +5,7 @@
  *     npx tsx sim/bugs/record.ts --seconds 60   processor time for each search; the default is 20
  *     npx tsx sim/bugs/record.ts double-vote    only these bugs; the others keep their finders
  *
- * Writes `found-by.ts` and the table in `docs/planted-bugs.md`. Exits with 1 if a bug was not found.
+ * Writes `found-by.ts` and the table in `docs/internals/planted-bugs.md`. Exits with 1 if a bug was not found.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ import { sweep } from "./sweep.ts";
 import { bugTable } from "./table.ts";
 import { findAgain, plant } from "./workshop.ts";
 
-const PAGE = join(import.meta.dirname, "../../docs/planted-bugs.md");
+const PAGE = join(import.meta.dirname, "../../docs/internals/planted-bugs.md");
 const TABLE = /\| bugs in [^]*?\n(?=\n|$)/;
 
 async function finderOf(mistake: Mistake, cpuSecondsMax: number): Promise<Finder | undefined> {

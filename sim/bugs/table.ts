@@ -1,6 +1,6 @@
 import type { Bug, Finder } from "./bug.ts";
 
-/** The table of `docs/planted-bugs.md`: a row for each folder of `src/`, with its first bug. */
+/** The table of `docs/internals/planted-bugs.md`: a row for each folder of `src/`, with its first bug. */
 export function bugTable(bugs: readonly Bug[]): string {
   const folderOf = ({ file }: Bug): string => file.split("/", 2).join("/");
   const rows = [...new Set(bugs.map(folderOf))].sort().map((folder) => {

@@ -74,7 +74,7 @@ export class Host extends DiskMachine {
     return super.isWhole && this.clusterId !== "";
   }
 
-  /** The cluster that the disk names after a power failure; parsed from `docs/format.md`. */
+  /** The cluster that the disk names after a power failure; parsed from `docs/internals/format.md`. */
   durableMeta(): { readonly clusterName: string; readonly clusterId: string } | undefined {
     const { medium } = this.disk;
     if (!medium.has(META_FILE, "durable")) return undefined;

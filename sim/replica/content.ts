@@ -18,7 +18,7 @@ interface Entry {
 /**
  * Digests of the entries in messages. A replica may have removed or erased the records of an entry. It must
  * then still have everything else, and the digest is that of the whole entry, as it was sent first.
- * Parsed from `docs/format.md`, without the code of the log.
+ * Parsed from `docs/internals/format.md`, without the code of the log.
  */
 export class ContentDigests {
   /** By index and term: the digests of a whole entry, and of what a removal leaves. */

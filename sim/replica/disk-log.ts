@@ -85,7 +85,7 @@ export function lastFenceAt(bytes: Uint8Array): number {
 }
 
 /**
- * The entries of a segment up to the first frame with a wrong checksum. Parsed from `docs/format.md`,
+ * The entries of a segment up to the first frame with a wrong checksum. Parsed from `docs/internals/format.md`,
  * without the code of the log.
  */
 function parseSegment(bytes: Uint8Array): DiskEntry[] {
@@ -127,7 +127,7 @@ function viewOf(bytes: Uint8Array): DataView {
 
 /**
  * The term and vote that certainly survive a power failure: the older of the two copies, since a
- * vote must be in both before it is sent. Parsed from `docs/format.md`, without the code of the
+ * vote must be in both before it is sent. Parsed from `docs/internals/format.md`, without the code of the
  * log.
  */
 export function durableVote(disk: FaultDisk, directory: string): VoteFacts {

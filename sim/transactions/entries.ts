@@ -1,4 +1,4 @@
-/** Entries as `docs/format.md` describes them, parsed without the code of the log. */
+/** Entries as `docs/internals/format.md` describes them, parsed without the code of the log. */
 import { decodeBatch, readBatchHeader } from "../../src/base/index.ts";
 import type { TopicFacts } from "../checkers/index.ts";
 import { partsOf } from "../replica/content.ts";

@@ -11,7 +11,7 @@
  *     npm run chaos -- --list                                  list the kinds of faults and the planted bugs
  *
  * Ends with status 1 when a promise was broken or too little happened, and prints the command that does
- * the same again. `docs/testing.md` describes the faults.
+ * the same again. `docs/internals/testing.md` describes the faults.
  */
 import { mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

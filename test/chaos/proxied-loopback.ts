@@ -5,7 +5,7 @@ import { freePort } from "../system/support/ports.ts";
 import type { Slowness } from "../system/support/netns.ts";
 import type { Host, Wires } from "./wires.ts";
 
-/** The first four bytes of a connection between replicas (docs/format.md). */
+/** The first four bytes of a connection between replicas (docs/internals/format.md). */
 const REPLICA_MAGIC = Buffer.from("b1504c52", "hex");
 /**
  * The position of the name: magic, frame head and three numbers, then the identity with replica id,

@@ -1,5 +1,5 @@
 /**
- * Reads the segments of a data directory according to `docs/format.md`. It shares no code with the
+ * Reads the segments of a data directory according to `docs/internals/format.md`. It shares no code with the
  * log, so it detects mistakes that the log makes both in writing and in reading.
  */
 import { createHash } from "node:crypto";

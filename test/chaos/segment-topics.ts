@@ -1,6 +1,6 @@
 /**
  * Finds the records of each partition in the files of a data directory. Like `segment-reader.ts`, it
- * follows `docs/format.md` and shares no code with the log.
+ * follows `docs/internals/format.md` and shares no code with the log.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

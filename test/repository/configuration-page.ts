@@ -1,4 +1,4 @@
-/** Makes the tables of `docs/configuration.md` from the code. */
+/** Makes the tables of `docs/reference/configuration.md` from the code. */
 import { join } from "node:path";
 
 import { Command } from "commander";
@@ -13,7 +13,7 @@ import { EXIT } from "../../src/cli/exit-codes.ts";
 import * as limits from "../support/limits.ts";
 import { root } from "../support/root.ts";
 
-export const PAGE = "docs/configuration.md";
+export const PAGE = "docs/reference/configuration.md";
 
 /** The sections of the page with settings, in their order. */
 const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {

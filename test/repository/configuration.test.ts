@@ -1,4 +1,4 @@
-/** `docs/configuration.md` has the settings, options, exit codes and limits of the code. */
+/** `docs/reference/configuration.md` has the settings, options, exit codes and limits of the code. */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -86,7 +86,7 @@ describe("documents", () => {
   });
 
   test("the page on architecture lists the imports that each layer may have", () => {
-    const page = readFileSync(join(root, "docs", "architecture.md"), "utf8");
+    const page = readFileSync(join(root, "docs", "internals", "architecture.md"), "utf8");
     const listed = new Map<string, readonly string[]>();
     for (const [, layer = "", cell = ""] of page.matchAll(/^\| `([\w/-]+)` .*\|([^|\n]*)\|$/gm)) {
       if (!Object.hasOwn(LAYERS, layer)) continue;

@@ -17,7 +17,7 @@ const DOCUMENTS = [
   "docs/consumers.md",
   "docs/api.md",
 
-  "docs/command-line.md",
+  "docs/reference/command-line.md",
 ];
 
 const TSCONFIG = {

@@ -119,7 +119,7 @@ function admits({ host, port }: Place): boolean {
 function fail(what: string): void {
   if (reported.has(what)) return;
   reported.add(what);
-  const error = new Error(`the test ${what}: see "Ports and files" in docs/testing.md`);
+  const error = new Error(`the test ${what}: see "Ports and files" in docs/internals/testing.md`);
   process.nextTick(() => {
     throw error;
   });

@@ -25,7 +25,7 @@
  * Not implemented: memory-mapped indexes (Node has no maintained way), and a page cache (the kernel's
  * is better).
  *
- * The file formats are described in `docs/format.md`.
+ * The file formats are described in `docs/internals/format.md`.
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "#base";
 export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";

@@ -464,7 +464,7 @@ export class Consensus {
     this.#handler?.logFailed(error);
   }
 
-  /** Its disk went back in time, whole, so that only the leader could tell: it is damaged (`docs/replication.md`). */
+  /** Its disk went back in time, whole, so that only the leader could tell: it is damaged (`docs/internals/replication.md`). */
   #stateLost(): void {
     if (this.#isStopped || this.isAlone) return;
     this.#isStopped = true;

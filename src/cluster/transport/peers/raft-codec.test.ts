@@ -116,7 +116,10 @@ describe("the format of messages between replicas", () => {
   });
 
   test("the fields of each kind are in the documented order", () => {
-    const page = readFileSync(new URL("../../../../docs/format.md", import.meta.url), "utf8");
+    const page = readFileSync(
+      new URL("../../../../docs/internals/format.md", import.meta.url),
+      "utf8",
+    );
     for (const [kind, { code, numbers, flag = "", tail }] of Object.entries(RAFT_LAYOUTS)) {
       const row = page.split("\n").find((line) => line.includes(`| \`${kind}\` `));
       const cells = row?.split("|").map((cell) => cell.trim().replaceAll("`", "")) ?? [];

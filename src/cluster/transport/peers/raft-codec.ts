@@ -1,5 +1,5 @@
 /**
- * The format of messages between replicas, little-endian, as described in `docs/format.md`:
+ * The format of messages between replicas, little-endian, as described in `docs/internals/format.md`:
  *
  *     0 code u8   1 flags u8   2 small u16   4 count u32 (of entries)   8 term u64   16 free bytes u64
  *     24 the numbers of this kind, u64 each, then entries, a marker, or a payload up to the end

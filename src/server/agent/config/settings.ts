@@ -145,7 +145,7 @@ export interface Setting<T> {
 
 /**
  * All settings. The flag, the key in a file and the variable follow from the name: `dataDir` is
- * `--data-dir`, `data-dir` and `PROGLOG_DATA_DIR`. `docs/configuration.md` is generated from this table.
+ * `--data-dir`, `data-dir` and `PROGLOG_DATA_DIR`. `docs/reference/configuration.md` is generated from this table.
  */
 export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Name]> } = {
   dataDir: {

@@ -1,4 +1,4 @@
-/** The object `head`: the only one that is ever replaced. `docs/format.md` describes its bytes. */
+/** The object `head`: the only one that is ever replaced. `docs/internals/format.md` describes its bytes. */
 import { crc32 } from "node:zlib";
 import {
   assert,

@@ -35,7 +35,7 @@ export function newCopyState(firstOffset: number): CopyState {
 
 const COPY_STATE_BYTES = 80;
 
-/** The format is in `docs/format.md`. `origin` is the partition whose records the copy has. */
+/** The format is in `docs/internals/format.md`. `origin` is the partition whose records the copy has. */
 export function encodeCopyState(origin: PartitionId, state: CopyState): Uint8Array {
   const writer = new FieldWriter(COPY_STATE_BYTES);
   writePartition(writer, origin);

@@ -318,7 +318,7 @@ export class TransactionTable {
     return counts;
   }
 
-  /** The format is in `docs/format.md`. Equal tables have equal bytes; the empty table has none. */
+  /** The format is in `docs/internals/format.md`. Equal tables have equal bytes; the empty table has none. */
   encode(): Uint8Array {
     if (this.isEmpty) return new Uint8Array(0);
     const rowBytes = this.#idBytes.total + this.#openBytes.total + 8 * this.#open.size;
