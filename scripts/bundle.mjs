@@ -16,7 +16,7 @@
 import * as fs from "node:fs";
 import { createRequire, isBuiltin } from "node:module";
 import * as path from "node:path";
-import { build } from "esbuild";
+import { build, transform } from "esbuild";
 import { buildConsole } from "./console.mjs";
 import { bundledPackages, licences, sbom } from "./contents.mjs";
 import { ENTRIES, root, write } from "./layout.mjs";
@@ -251,16 +251,18 @@ function linking(up) {
 async function buildCommonJs(options) {
   const result = await build({ ...options, format: "cjs", write: false });
   for (const { path: file, text } of result.outputFiles) {
-    // `lineLimit` can break a line after the parenthesis, and within a string.
-    const replaced = text.replace(/(?<![\w$.])require\(\s*"([^"]+)"\)/g, (call, quoted) => {
-      const name = quoted.replaceAll("\\\n", "");
-      return isBuiltin(name)
-        ? `(globalThis.process.getBuiltinModule?.("${name}") ?? ${call})`
-        : call;
-    });
-    write(file, replaced);
+    const replaced = text.replace(/(?<![\w$.])require\("([^"]+)"\)/g, (call, name) =>
+      isBuiltin(name) ? `(globalThis.process.getBuiltinModule?.("${name}") ?? ${call})` : call,
+    );
+    write(file, await withoutWhitespace(replaced));
   }
   return result;
+}
+
+/** Names stay, for stack traces, and so do the comments that name the file behind each part. */
+async function withoutWhitespace(text) {
+  const marked = text.replace(/^\/\/ (\S+\.[cm]?[jt]s)$/gm, "//! $1");
+  return (await transform(marked, { minifyWhitespace: true, lineLimit: 200 })).code;
 }
 
 /** Leaves one import in the output, with the path that it has there. */
@@ -324,9 +326,6 @@ const results = await Promise.all([
     plugins: [linking("../..")],
     // Libraries use it only for the paths of `PROTO_FILES`, and an ES module has none.
     define: { __dirname: '"/"' },
-    // Names stay as they are, for stack traces.
-    minifyWhitespace: true,
-    lineLimit: 200,
   }),
   build({
     ...forNode,

@@ -138,7 +138,7 @@ test("the installed package", needsCurl, async (t) => {
     const code = files.filter((name) => name.endsWith(".js")).map(read);
     const marks = code
       .join("\n")
-      .matchAll(/(?:"|\/\/ )[^"\n]*?node_modules\/((?:@[\w-]+\/)?[\w.-]+)\/[^"\n]*\.[cm]?js\b/g);
+      .matchAll(/(?:"|\/\/!? )[^"\n]*?node_modules\/((?:@[\w-]+\/)?[\w.-]+)\/[^"\n]*\.[cm]?js\b/g);
     const copied = new Set([...marks].map(([, name]) => name));
     assert.ok(copied.has("@grpc/grpc-js") && copied.has("@bufbuild/protobuf"));
     for (const { name } of components) copied.delete(name);
