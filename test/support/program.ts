@@ -1,6 +1,6 @@
 import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { mkdtempSync, realpathSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { setPriority, tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 
@@ -150,4 +150,13 @@ export function runProgram(
   if (status === 0) return stdout;
   const how = error?.message ?? `exit ${status ?? "by a signal"}`;
   throw new Error(`${command} ${args.join(" ")}: ${how}\n${stdout}${stderr}`);
+}
+
+/** Lets this process, and those that it starts from now on, run before the other tests. */
+export function raisePriority(): void {
+  try {
+    setPriority(-10);
+  } catch {
+    // Only root may raise its priority. Other users need a machine that is not busy.
+  }
 }

@@ -7,7 +7,6 @@ import assert from "node:assert/strict";
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { setPriority } from "node:os";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { silentObserver, systemClock } from "../../../src/base/index.ts";
@@ -19,7 +18,7 @@ import { encodeStream, StreamReader } from "../../../src/cluster/transport/gossi
 import { IpcLog, IpcServer, Keyring, serfCodec } from "../../../src/cluster/transport/index.ts";
 import { startMember, statuses, until } from "../../support/memberships.ts";
 import type { MemberSettings, RunningMember } from "../../support/memberships.ts";
-import { makeFolder } from "../../support/program.ts";
+import { makeFolder, raisePriority } from "../../support/program.ts";
 import { commandExists, skipUnless } from "../../support/require.ts";
 import { startCli } from "../../support/server.ts";
 import { freePort } from "../support/ports.ts";
@@ -67,11 +66,7 @@ async function answerPings(t: TestContext): Promise<number> {
 }
 
 // Serf agents have time limits of one second, so this process must not delay them.
-try {
-  setPriority(-10);
-} catch {
-  // Only root may raise its priority. Other users need a machine that is not busy.
-}
+raisePriority();
 
 const needs = skipUnless(commandExists("serf"), "the program serf");
 

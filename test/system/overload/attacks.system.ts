@@ -23,7 +23,7 @@ import {
   PADDED,
   PREFACE,
 } from "../../support/http2-frames.ts";
-import { makeFolder } from "../../support/program.ts";
+import { makeFolder, raisePriority } from "../../support/program.ts";
 import { AgentProcess } from "../support/agent.ts";
 
 const PRODUCE = "/log.v1.Log/Produce";
@@ -217,6 +217,9 @@ async function serve(t: TestContext): Promise<AgentProcess> {
 
 describe("attacks on the port", () => {
   test("each connection is closed, and a regular client is not affected", async (t) => {
+    // The client drops its connection if a ping takes five seconds. A flood of resets costs the server
+    // about half a second of processor time, which other tests must not stretch to that.
+    raisePriority();
     await using agent = await serve(t);
     const address = await agent.ready;
     const port = Number(address.split(":")[1]);
@@ -231,7 +234,13 @@ describe("attacks on the port", () => {
       const wellBehaved = (async () => {
         while (!state.over) {
           const startedMs = performance.now();
-          await client.produce({ value: Buffer.from("as ever") });
+          await client.produce({ value: Buffer.from("as ever") }).catch((cause: unknown) => {
+            const ms = Math.round(performance.now() - startedMs);
+            throw new Error(
+              `${attack.name}: a regular call failed after ${ms} ms\n${agent.stderr.slice(-2_000)}`,
+              { cause },
+            );
+          });
           state.slowestMs = Math.max(state.slowestMs, performance.now() - startedMs);
           state.calls += 1;
           await sleep(2);
