@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
-import { connect } from "../../src/clients/node/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";
@@ -30,7 +30,8 @@ test("a worker at a follower continues while the leadership moves", async (t) =>
   };
   const lead = async (agent: typeof first): Promise<void> => {
     const leader = await cluster.untilLed();
-    leader.replica.transferLeadership(agent.replica.replicaId);
+    await using operator = new ClusterClient(leader.rpcAddress);
+    await operator.ask("TransferLeadership", { to: agent.membership.name });
     await until(() => agent.replica.isLeading, "the leadership did not move");
   };
 

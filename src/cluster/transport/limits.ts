@@ -82,6 +82,8 @@ export const peerPingsMissedMax = 5;
 /** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
+/** The time that a stopping server waits until the others have the replies to their calls. */
+export const peerStoppingMsMax = 3_000;
 /**
  * The delay after a failed connection attempt. It doubles, with jitter, up to the second value,
  * which also applies after a refusal.

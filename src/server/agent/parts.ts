@@ -280,6 +280,7 @@ export async function openListeners(
     for (const [name, value] of Object.entries(gauges)) observer.gauge(name, value);
   });
   stops.started(() => listeners.close());
+  stops.started(() => cluster.drainPeers());
   await listeners.open();
   options.signal?.throwIfAborted();
   return listeners;

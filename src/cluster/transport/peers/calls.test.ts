@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
-import { ProglogError, silentObserver } from "#base";
+import { Deferred, ProglogError, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 import { ManualClock, PeerServer, until } from "../testing/peer-server.ts";
 import type { PeerServerOptions } from "../testing/peer-server.ts";
@@ -88,6 +88,31 @@ describe("calls between servers", () => {
       const refused = { code: "PERMISSION_DENIED", notAppended: true };
       await assert.rejects(a.calls.call(b.member, method, bytes(""), PATIENT), refused, method);
     }
+  });
+
+  test("a stopping server waits for the calls to it, and gets no further ones", async (t) => {
+    const [a, b] = await pair(t);
+    const answer = new Deferred<Uint8Array>();
+    b.calls.handle("forwardAppends", () => answer.promise);
+    a.calls.handle("control", (payload) => payload);
+    const forward = () => a.calls.call(b.member, "forwardAppends", bytes(""), PATIENT);
+    const running = forward();
+    const stopped = b.calls.announceStop([a.member]).then(() => b.calls.close());
+    // Calls arrive in order, so `a` has the announcement after this one.
+    await b.calls.call(a.member, "control", bytes(""), PATIENT);
+    await assert.rejects(forward(), { code: "UNAVAILABLE", notAppended: true });
+    answer.resolve(bytes("appended"));
+    await stopped;
+    assert.equal(text(await running), "appended");
+  });
+
+  test("a server that announces its stop and stays gets calls again", async (t) => {
+    const clock = new ManualClock();
+    const [a, b] = await pair(t, { calls: { clock } });
+    b.calls.handle("control", (payload) => payload);
+    await b.calls.announceStop([a.member]);
+    clock.advance(limits.peerStoppingMsMax);
+    assert.equal(text(await a.calls.call(b.member, "control", bytes("x"), PATIENT)), "x");
   });
 
   test("concurrent calls get their own answers, in any order", async (t) => {

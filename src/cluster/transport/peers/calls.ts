@@ -3,6 +3,7 @@ import {
   AssertionError,
   below,
   decodeError,
+  Deferred,
   encodeError,
   onAbort,
   PendingMap,
@@ -37,6 +38,8 @@ export const PEER_METHODS = {
   workPiece: 19,
   /** The leader asks which deleted and compacted records on a disk an erasure must cover. */
   findRemoved: 20,
+  /** The caller is about to close its connections. The reply follows the last call to it. */
+  stopping: 21,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 
@@ -90,6 +93,15 @@ interface Pending {
   readonly reject: (error: ProglogError) => void;
 }
 
+/** A server that has announced its stop. */
+interface Stopping {
+  /** New calls to it are refused until this time, or until its connection ends. */
+  readonly untilMs: number;
+  /** Resolves when no call to it is pending. */
+  readonly idle: Deferred<Uint8Array>;
+}
+
+const EMPTY = new Uint8Array();
 const DONE = 0;
 const FAILED = 1;
 
@@ -106,6 +118,7 @@ export class PeerCalls {
   readonly #pending = new PendingMap<Pending>();
   /** The running calls by caller and method, so that slow commands leave room for appends. */
   readonly #served = new Shares();
+  readonly #stopping = new Map<ReplicaId, Stopping>();
   readonly #unsubscribe: () => void;
   #next: number;
   #isClosed = false;
@@ -117,6 +130,13 @@ export class PeerCalls {
     // Starts at a random number, so that replies to calls from before a restart do not match.
     this.#next = below(options.random ?? systemRandom, 2 ** 31) * 2 ** 16;
     this.#unsubscribe = options.links.onEnded((replicaId) => this.#ended(replicaId));
+    this.handle("stopping", (_payload, { replicaId }) => {
+      const idle = new Deferred<Uint8Array>();
+      const untilMs = this.#clock.monotonic() + limits.peerStoppingMsMax;
+      this.#stopping.set(replicaId, { untilMs, idle });
+      this.#confirmStop(replicaId);
+      return idle.promise;
+    });
   }
 
   /** Sets the handler for a method. */
@@ -139,6 +159,10 @@ export class PeerCalls {
     const { signal, timeoutMs } = options;
     if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
     if (this.#isClosed) return refused("UNAVAILABLE", "the server is shutting down");
+    const stopping = this.#stopping.get(to.replicaId);
+    if (stopping !== undefined && this.#clock.monotonic() < stopping.untilMs) {
+      return refused("UNAVAILABLE", `${to.name} is shutting down`);
+    }
     if (this.#pending.size >= limits.peerCallsMax) {
       reportLimit(this.#observer, "peer_calls", `node:${this.#options.identity().name}`);
       return refused(
@@ -155,6 +179,7 @@ export class PeerCalls {
       const end = (): void => {
         cancelTimer();
         release();
+        this.#confirmStop(to.replicaId);
       };
       const release = onAbort(signal, cancelled);
       this.#pending.set(call, {
@@ -170,6 +195,16 @@ export class PeerCalls {
       });
       this.#send(to, { call, method: PEER_METHODS[method], payload });
     });
+  }
+
+  /**
+   * Resolves when these servers have the replies to all their calls and send no further ones, or
+   * after `limits.peerStoppingMsMax`. A call that the end of a connection cuts has an unknown outcome.
+   * Servers before 0.4.0 reject the announcement.
+   */
+  async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
+    const options = { timeoutMs: limits.peerStoppingMsMax };
+    await Promise.allSettled(peers.map((peer) => this.call(peer, "stopping", EMPTY, options)));
   }
 
   /** Handles a received call or reply, without waiting. `hello` identifies the sender. */
@@ -223,6 +258,15 @@ export class PeerCalls {
     for (const [call, { to }] of [...this.#pending]) {
       if (to.replicaId === replicaId) this.#fail(call, "UNAVAILABLE", "the connection was lost");
     }
+    this.#stopping.delete(replicaId);
+  }
+
+  /** Replies to the announcement of a stop, if there was one and no call to that server is pending. */
+  #confirmStop(replicaId: ReplicaId): void {
+    const stopping = this.#stopping.get(replicaId);
+    if (stopping === undefined) return;
+    const isIdle = [...this.#pending].every(([, { to }]) => to.replicaId !== replicaId);
+    if (isIdle) stopping.idle.resolve(EMPTY);
   }
 
   #replied({ call, from, status, payload }: Reply, hello: Hello): void {

@@ -1,5 +1,12 @@
 import { systemClock } from "#base";
-import type { ArchiveStatus, ClusterStatus, Observer, ProglogError, StatusWarning } from "#base";
+import type {
+  ArchiveStatus,
+  ClusterStatus,
+  ConfigurationMember,
+  Observer,
+  ProglogError,
+  StatusWarning,
+} from "#base";
 import type { GroupAdmin } from "#groups/admin";
 import type { DataDirectory, EntrySource } from "#storage/log";
 import { initialConfiguration } from "#cluster/replica";
@@ -23,7 +30,7 @@ import type { AutopilotOptions } from "./autopilot.ts";
 import { Bootstrapper } from "./bootstrapper.ts";
 import { AgentControl } from "./control.ts";
 import { replicasSeen } from "./gossip-tags.ts";
-import { handOver } from "./leadership-transfer.ts";
+import { answeringFollowers, handOver } from "./leadership-transfer.ts";
 import { Links } from "./links.ts";
 import { ClusterMetrics } from "./metrics.ts";
 import { PeerAddresses } from "./peer-addresses.ts";
@@ -101,6 +108,7 @@ export class Cluster {
   #bootstrapper: Bootstrapper | undefined;
   #reconciler: Reconciler | undefined;
   readonly #autopilotOptions: AutopilotOptions | undefined;
+  #formerFollowers: readonly ConfigurationMember[] = [];
   #autopilot: Autopilot | undefined;
 
   private constructor(
@@ -294,7 +302,16 @@ export class Cluster {
     await this.#bootstrapper?.close();
     await this.#reconciler?.close();
     this.readiness.close();
+    if (this.replica.isLeading) this.#formerFollowers = answeringFollowers(this.replica);
     await handOver(this.replica, this.#replicaId, this.#ports.clock);
+  }
+
+  /**
+   * Completes the calls of the other servers before the port closes. A follower that has not yet heard of the new
+   * leader still forwards its appends to this server.
+   */
+  drainPeers(): Promise<void> {
+    return this.links.calls.announceStop(this.#formerFollowers);
   }
 
   /** Completes running appends, then closes all connections. */

@@ -1,4 +1,4 @@
-import { ProglogError, systemClock } from "#base";
+import { membersOf, ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
@@ -60,6 +60,18 @@ export async function transferTo(
     await changeOrTimeout(replica, () => another() !== undefined, clock, waitMs);
   }
   return another();
+}
+
+/** The voters and learners that the leader has heard from recently. */
+export function answeringFollowers({
+  members,
+  status,
+  replicaId: ownId,
+}: Replica): readonly ConfigurationMember[] {
+  return membersOf(status.configuration).filter(
+    ({ replicaId }) =>
+      replicaId !== ownId && members.silentMs(replicaId) < limits.peerStoppingMsMax,
+  );
 }
 
 /** The other voters that answer. Those that have caught up are first. */
