@@ -79,7 +79,7 @@ interface Stuck extends GroupLane {
 /** By the id of a record; null if it has no key, or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
-/** A lane does not name its key, so its record is read, once. */
+/** The server names only the record of a stuck key, so that record is read, once. */
 async function loadKeys(
   rows: readonly Stuck[],
   signal: AbortSignal,
@@ -184,7 +184,7 @@ export function StuckKeys({ group, topic, may, suffix }: FailuresProps): VNode {
           <p>
             <strong>{placeOf(skipped)}</strong> becomes a dead letter, and the later records of{" "}
             {skippedKey ? <code class="literal">{skippedKey}</code> : "its key"} continue. You can
-            send it again later.
+            redrive it later.
           </p>
         </FormDialog>
       )}
@@ -203,7 +203,7 @@ interface Letter {
 interface Letters {
   /** The range that was read, as a text to compare. */
   readonly range: string;
-  /** The older ones may have been sent again already. */
+  /** The older ones may have been redriven already. */
   readonly newestFirst: readonly Letter[];
 }
 
@@ -251,7 +251,7 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
   const close = (): void => open(undefined);
   const redrive = async (signal: AbortSignal): Promise<void> => {
     const { records } = await log.redriveGroup(group, { topic: topic.topic, signal });
-    toast(`The group gets ${plural(records, "dead letter")} again.`);
+    toast(`Redriving ${plural(records, "dead letter")}.`);
   };
   const remove = async (signal: AbortSignal): Promise<void> => {
     await log.deleteTopic(deadTopic, { signal });
@@ -266,13 +266,13 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
       )}
       {mayRedrive && (
         <Button icon="redo" onClick={() => open("redrive")}>
-          Send all again
+          Redrive all
         </Button>
       )}
     </>
   );
   const note = mayRead
-    ? "The group has continued without these records. Correct the cause, and send them again."
+    ? "The group has continued without these records. Correct the cause, and redrive them: the group then handles them again."
     : `Reading them needs the permission “consume” for ${deadTopic}.`;
   return (
     <>
@@ -310,14 +310,14 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
       )}
       {dialog === "redrive" && (
         <FormDialog
-          title={`Send ${plural(deadRecords, "dead letter")} again?`}
-          action="Send again"
+          title={`Redrive ${plural(deadRecords, "dead letter")}?`}
+          action="Redrive"
           onSubmit={redrive}
           onClose={close}
         >
           <p>
-            The group handles them after the newer records of their keys. One that fails again
-            becomes a new dead letter.
+            The group handles them again, in no fixed order with the newer records of their keys.
+            One that fails again becomes a new dead letter.
           </p>
         </FormDialog>
       )}
@@ -329,7 +329,7 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
           onSubmit={remove}
           onClose={close}
         >
-          The group will not handle them, nor those that were sent again and are not finished. Their
+          The group will not handle them, nor those that were redriven and are not finished. Their
           topic is deleted, which cannot be undone. The original records in{" "}
           <strong>{topic.topic}</strong> are not changed.
         </ConfirmDialog>

@@ -8,12 +8,12 @@ export const KIND_NAMES: Readonly<Record<GroupKind, string>> = {
   kafka: "Kafka",
 };
 
-/** By Kafka's names of the states. */
-const STATES: ReadonlyMap<string, readonly [string, Tone?]> = new Map([
-  ["Stable", ["Active", "good"]],
-  ["Empty", ["Idle"]],
-  ["PreparingRebalance", ["Rebalancing", "warning"]],
-  ["CompletingRebalance", ["Rebalancing", "warning"]],
+/** The states have Kafka's names, as on the command line. */
+const STATES: ReadonlyMap<string, readonly [meaning: string, tone?: Tone]> = new Map([
+  ["Stable", ["The group has members", "good"]],
+  ["Empty", ["The group has no members"]],
+  ["PreparingRebalance", ["The group waits for its members to join", "warning"]],
+  ["CompletingRebalance", ["The members wait for their partitions", "warning"]],
 ]);
 
 export function GroupState({
@@ -23,10 +23,10 @@ export function GroupState({
   readonly state: string;
   readonly isBadge?: boolean;
 }): VNode {
-  const [text, tone] = STATES.get(state) ?? [state];
+  const [meaning, tone] = STATES.get(state) ?? [];
   return (
-    <span class={`${isBadge ? "badge" : "row"} with-dot ${tone ?? "muted"}`} title={state}>
-      {text}
+    <span class={`${isBadge ? "badge" : "row"} with-dot ${tone ?? "muted"}`} title={meaning}>
+      {state}
     </span>
   );
 }

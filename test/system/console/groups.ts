@@ -10,7 +10,7 @@ import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./r
 const HOUR_MS = 3_600_000;
 
 export function groupTests(): void {
-  test("a person skips a stuck record, sends its dead letter again, and deletes another", async () => {
+  test("a person skips a stuck record, redrives its dead letter, and deletes another", async () => {
     await using server = await startTestServer({ topics: ["orders"] });
     await using visitor = await visit(`${server.httpUrl}/console/groups`);
     const { page } = visitor;
@@ -51,8 +51,8 @@ export function groupTests(): void {
     await until(() => handled.includes("behind"), "the key does not continue");
 
     isRepaired = true;
-    await dead.getByRole("button", { name: "Send all again" }).click();
-    await dialog.getByRole("button", { name: "Send again" }).click();
+    await dead.getByRole("button", { name: "Redrive all" }).click();
+    await dialog.getByRole("button", { name: "Redrive" }).click();
     await untilFigure(page, "Dead letters", "0");
     await until(() => handled.includes("poison"), "the dead letter is not handled");
     assert.deepEqual(handled, ["behind", "poison"]);
@@ -87,7 +87,7 @@ export function groupTests(): void {
     await page.getByRole("link", { name: "a/b?c=1&d" }).click();
     await untilCommitted(1);
     await page.goBack();
-    await page.getByRole("row", { name: `${MARKUP} Kafka Active 1 0` }).waitFor();
+    await page.getByRole("row", { name: `${MARKUP} Kafka Stable 1 0` }).waitFor();
     await expectAccessible(page);
     await page.getByRole("link", { name: MARKUP }).click();
     await page.getByRole("heading", { name: MARKUP }).waitFor();
