@@ -62,6 +62,21 @@ describe("warnings", () => {
     });
   }
 
+  test("typed() warns of a record that it stores as a value", async () => {
+    const record = { key: "ada", value: 1 };
+    const intended = await warningsOf(async (client) => {
+      await client.typed().produce(record, { key: null });
+      await client.typed().produce({ ...record, unit: "kg" });
+      await client.typed({ encode: () => Buffer.of(1), decode: () => record }).produce(record);
+    });
+    assert.deepEqual(intended, []);
+    const mistaken = await warningsOf(async (client) => {
+      const { offset } = await client.typed().produce(record);
+      assert.deepEqual((await client.read(offset)).json(), record);
+    });
+    assert.match(mistaken.join(), /use produce\(value, \{ key \}\)/);
+  });
+
   test("the topic of connect has two names, and warns too", async () => {
     for (const option of ["topic", "log"]) {
       const name = `option-${option}`;

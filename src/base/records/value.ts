@@ -1,4 +1,4 @@
-/** Methods that return the value of a record as text or JSON. */
+/** Methods that return the parts of a record as text or JSON. */
 import { ProglogError } from "../errors.ts";
 import { readError } from "../read-error.ts";
 import type { TopicPartition } from "../topic.ts";
@@ -7,6 +7,11 @@ import { getUtf8 } from "../utf8.ts";
 interface Data {
   readonly offset: number;
   readonly value: Uint8Array | null;
+}
+
+interface Labels {
+  readonly key: Uint8Array | null;
+  readonly headers: readonly { readonly key: string; readonly value: Uint8Array | null }[];
 }
 
 /** The methods of a record that was read. Call them on the record: `record.text()`. */
@@ -19,10 +24,27 @@ export interface ValueReader {
    */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller's type
   json<T = unknown>(this: Data): T;
+  /** The key, decoded like `text()`. Without a key, it is the empty string. */
+  keyText(this: Labels): string;
+  /** The last header with this name, decoded like `text()`. Undefined if there is none. */
+  headerText(this: Labels, name: string): string | undefined;
+}
+
+function textOf(bytes: Uint8Array | null): string {
+  return bytes === null ? "" : getUtf8(bytes, 0, bytes.length);
 }
 
 function readText(this: Data): string {
-  return this.value === null ? "" : getUtf8(this.value, 0, this.value.length);
+  return textOf(this.value);
+}
+
+function readKey(this: Labels): string {
+  return textOf(this.key);
+}
+
+function readHeader(this: Labels, name: string): string | undefined {
+  const header = this.headers.findLast(({ key }) => key === name);
+  return header && textOf(header.value);
 }
 
 function readJson(this: Data): unknown {
@@ -42,9 +64,15 @@ function readJson(this: Data): unknown {
  * object literal with the same data, because strict comparisons consider only enumerable properties
  * and the prototype.
  */
-export function readable<R extends Data>(record: R): R & ValueReader {
+export function readable<R extends Data & Labels>(record: R): R & ValueReader {
   Object.defineProperty(record, "text", { value: readText, writable: true, configurable: true });
   Object.defineProperty(record, "json", { value: readJson, writable: true, configurable: true });
+  Object.defineProperty(record, "keyText", { value: readKey, writable: true, configurable: true });
+  Object.defineProperty(record, "headerText", {
+    value: readHeader,
+    writable: true,
+    configurable: true,
+  });
   return record as R & ValueReader;
 }
 

@@ -77,7 +77,7 @@ export class Admin {
     name: string,
     options: CreateTopicOptions = {},
   ): Promise<{ readonly created: boolean }> {
-    checkOptions("createTopic()", options, { ...OF_CHANGE, ifMissing: true });
+    checkOptions("createTopic()", options, { ...OF_CHANGE, ifMissing: true, compact: true });
     const { ifMissing = false, signal } = options;
     const request = topicChangeOf(name, options);
     if (ifMissing && name === DEFAULT_TOPIC) return { created: false };
@@ -177,7 +177,7 @@ export class Admin {
     return this.#ports.call("ListGroups", { prefix, after, limit }, signal);
   }
 
-  /** The members, offsets and lanes of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
+  /** The members, offsets and stuck keys of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
   async describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
     this.#ports.warnings.ofOptions("describeGroup()", options, OF_CALL);
     return this.#ports.call("DescribeGroup", { group: name }, options.signal);
@@ -204,7 +204,7 @@ export class Admin {
     return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
   }
 
-  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
+  /** Makes the first record of a stuck key a dead letter now, so that the records behind it continue. */
   async skipRecord(group: string, options: SkipRecordOptions): Promise<SkipRecordResponse> {
     const known = { ...OF_GROUP, partition: true, offset: true, redriven: true } as const;
     checkOptions("skipRecord()", options, known);

@@ -2,11 +2,14 @@
 import {
   checkPartitionCount,
   checkTopicName,
+  COMPACTION_ENABLED,
   type ConsumerOrder,
   type GroupPosition,
+  hasCompactPolicy,
   isUnlimited,
   rejected,
   type RetentionLimit,
+  retentionOf,
   type TopicSettings,
   unknownOptions,
   withNumericRetention,
@@ -45,6 +48,8 @@ export interface ChangeTopicOptions extends SignalOptions {
 
 /** By default, a topic has one partition and keeps all records. */
 export interface CreateTopicOptions extends ChangeTopicOptions {
+  /** Remove each record that has a later one with the same key. A `retention` applies too. */
+  readonly compact?: boolean | undefined;
   /** If the topic exists, leave it as it is. */
   readonly ifMissing?: boolean | undefined;
 }
@@ -107,12 +112,32 @@ export function checkName(topic: string): void {
 /** The request of `CreateTopic` and `SetTopic`. */
 export function topicChangeOf(
   name: string,
-  options: ChangeTopicOptions,
+  options: CreateTopicOptions,
 ): { name: string; partitions: number | undefined; settings: TopicSettings } {
   checkName(name);
   const partitions = digitsAsNumber(options.partitions);
   if (partitions !== undefined) checkPartitionCount(partitions);
-  return { name, partitions, settings: settingsOf(options) };
+  return { name, partitions, settings: withCompaction(settingsOf(options), options.compact) };
+}
+
+/** Adds the settings that the option `compact` stands for. */
+function withCompaction(settings: TopicSettings, compact: unknown): TopicSettings {
+  if (compact === undefined) return settings;
+  if (typeof compact !== "boolean") throw rejected('"compact" must be true or false');
+  const policy = settings["cleanup.policy"];
+  if (policy !== undefined && hasCompactPolicy(settings) !== compact) {
+    throw rejected(
+      `compact: ${compact} contradicts cleanup.policy=${policy}: leave one of them out`,
+    );
+  }
+  if (!compact) return settings;
+  // With the policy `compact` alone, retention would have no effect.
+  const deletes = Object.values(retentionOf(settings)).some((limit) => limit >= 0);
+  return {
+    "cleanup.policy": deletes ? "compact,delete" : "compact",
+    [COMPACTION_ENABLED]: "true",
+    ...settings,
+  };
 }
 
 /** `retention` is a shorter way to write two settings. */

@@ -105,6 +105,8 @@ export class KeptRecord implements TableRecord {
   readonly headers: readonly RecordHeader[];
   declare readonly text: TableRecord["text"];
   declare readonly json: TableRecord["json"];
+  declare readonly keyText: TableRecord["keyText"];
+  declare readonly headerText: TableRecord["headerText"];
 
   constructor(record: SourceRecord, key: Uint8Array, value: Uint8Array) {
     this.partition = record.partition;

@@ -79,6 +79,8 @@ class DeliveredRecord implements Delivery {
   readonly #handling: Handling;
   declare readonly text: Delivery["text"];
   declare readonly json: Delivery["json"];
+  declare readonly keyText: Delivery["keyText"];
+  declare readonly headerText: Delivery["headerText"];
 
   constructor(handling: Handling, lease: Lease, index: number) {
     const record = lease.records[index] as LeasedRecord;

@@ -76,6 +76,8 @@ class SharedRecord implements ReadRecord {
   readonly #of: TopicPartition;
   declare readonly text: ReadRecord["text"];
   declare readonly json: ReadRecord["json"];
+  declare readonly keyText: ReadRecord["keyText"];
+  declare readonly headerText: ReadRecord["headerText"];
 
   constructor(cursor: RecordCursor, term: number, of: TopicPartition) {
     this.offset = cursor.offset;
@@ -125,6 +127,8 @@ class SharedTopicRecord implements ReadRecord {
   readonly headers: readonly RecordHeader[];
   declare readonly text: ReadRecord["text"];
   declare readonly json: ReadRecord["json"];
+  declare readonly keyText: ReadRecord["keyText"];
+  declare readonly headerText: ReadRecord["headerText"];
 
   constructor(cursor: RecordCursor, term: number, of: TopicPartition) {
     this.topic = of.topic;

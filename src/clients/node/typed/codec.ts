@@ -59,6 +59,11 @@ export function json(schema?: StandardSchema): Codec<unknown> {
   };
 }
 
+/** Whether the codec is JSON without a schema. */
+export function acceptsAnyValue(codec: Codec<never, unknown>): boolean {
+  return codec.encode === stringify;
+}
+
 /** Synchronous if the value is no promise: most schemas are synchronous. */
 function after<T, R>(value: T | Promise<T>, then: (value: T) => R): R | Promise<R> {
   return value instanceof Promise ? value.then(then) : then(value);

@@ -94,6 +94,14 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     return this.#record.signal;
   }
 
+  keyText(): string {
+    return this.#record.keyText();
+  }
+
+  headerText(name: string): string | undefined {
+    return this.#record.headerText(name);
+  }
+
   postpone(delayMs: number): void {
     this.#record.postpone(delayMs);
   }

@@ -24,8 +24,8 @@ import type { RecordStream } from "../consume/record-stream.ts";
 import type { ProduceAnswer, ProduceOptions, ReadOptions, RecordsOptions } from "../options.ts";
 import type { Ack, Sent } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
-import { warnOfUnknown } from "../warnings.ts";
-import type { Codec } from "./codec.ts";
+import { warnOfUnknown, warnOnce } from "../warnings.ts";
+import { acceptsAnyValue, type Codec } from "./codec.ts";
 import { type Consumable, TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 
 /** The log of bytes below a typed log. */
@@ -96,7 +96,7 @@ export class TypedLog<Input, Output = Input> {
     options: RecordMeta<string | Uint8Array> & ProduceOptions = {},
   ): Promise<ProduceAnswer> {
     const { key, headers, timestampMs, ...rest } = options;
-    const bytes = await encode(this.#codec, value);
+    const bytes = await encode(this.#codec, value, key);
     return this.#log.produce(inBytes({ value: bytes, key, headers, timestampMs }), rest);
   }
 
@@ -209,7 +209,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   ): Promise<Sent<A>> {
     warnOfUnknown("send() of values", options, SEND_OPTIONS);
     const { key, headers, timestampMs, signal } = options;
-    const bytes = encode(this.#codec, value);
+    const bytes = encode(this.#codec, value, key);
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
     bytes.catch(() => undefined);
     return this.#inOrder(async () =>
@@ -247,11 +247,26 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
 export async function encode<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
+  key: ProducerRecord["key"],
 ): Promise<Uint8Array> {
+  if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
+    warnOnce(
+      "typed() stores { key, value } whole, as the value of a record without a key. " +
+        "To set the key, use produce(value, { key }) or send(value, { key }); with { key: null } there is no warning.",
+    );
+  }
   try {
     return await codec.encode(value);
   } catch (cause) {
     const message = `not sent: ${ProglogError.from(cause).message}`;
     throw new ProglogError("INVALID_ARGUMENT", message, { cause, notAppended: true });
   }
+}
+
+const RECORD_FIELDS: readonly string[] = ["key", "value", "headers", "timestampMs"];
+
+function looksLikeRecord(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  if (!("key" in value && "value" in value)) return false;
+  return Object.keys(value).every((name) => RECORD_FIELDS.includes(name));
 }

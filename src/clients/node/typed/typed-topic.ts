@@ -46,7 +46,7 @@ export class TypedTopic<Input, Output = Input> {
     options: RecordMeta<string | Uint8Array> & CallOptions = {},
   ): Promise<TopicProduceAnswer> {
     const { key, headers, timestampMs, ...rest } = options;
-    const bytes = await encode(this.#codec, value);
+    const bytes = await encode(this.#codec, value, key);
     return this.#topic.produce({ value: bytes, key, headers, timestampMs }, rest);
   }
 
