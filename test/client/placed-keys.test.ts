@@ -4,7 +4,8 @@ import { after, before, describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
-import type { Client } from "../../src/clients/node/index.ts";
+import { type Client, ProglogError } from "../../src/clients/node/index.ts";
+import { PartitionCounts } from "../../src/clients/node/topics/partition-counts.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { assertPlaced, keyed, placeOf } from "./placed-keys.ts";
@@ -62,6 +63,79 @@ describe("keys after a change of the partitions", () => {
     await recreate(name, 3);
     await client.produceAll([{ topic: name, partition: "all", records }]);
     await assertPlaced(admin, name, 3, records);
+  });
+
+  test("one producer places the keys of several topics, also after their partitions have changed", async () => {
+    const [grown, kept, late] = [await created(2), await created(3), await created(4)];
+    await using client = server.client();
+    await using producer = client.producer({ batchBytesMax: 300 });
+    for (const topic of [grown, kept]) {
+      await producer.send({ value: "before" }, { topic, partition: 1 });
+      await producer.send({ value: "before" }, { topic, partition: "all" });
+    }
+    await producer.flush();
+    await admin.changeTopic(grown, { partitions: 5 });
+    const records = keyed(100, "after");
+    const chosen = await producer.send({ value: "chosen" }, { topic: grown, partition: 1 });
+    for (const [at, record] of records.entries()) {
+      for (const topic of at < 20 ? [kept, grown] : [kept, grown, late]) {
+        void producer.send(record, { topic, partition: "all" });
+      }
+    }
+    await producer.close();
+    await assertPlaced(admin, grown, 5, records);
+    await assertPlaced(admin, kept, 3, records);
+    await assertPlaced(admin, late, 4, records.slice(20));
+    const { offset } = await chosen.ack;
+    assert.equal((await admin.topic(grown, { partition: 1 }).read(offset)).text(), "chosen");
+  });
+
+  test("send() creates a missing whole topic on request, and otherwise fails after the earlier records", async () => {
+    await using client = server.client({ partition: "all" });
+    const producer = client.producer();
+    assert.ok(producer.trySend({ value: "x" }, { topic: "made", create: true }));
+    await producer.send({ value: "x" }, { topic: "default" });
+    await producer.flush();
+    const earlier = await producer.send({ value: "x" }, { topic: "made", partition: "all" });
+    await producer.send({ value: "x" }, { topic: "missing" });
+    await assert.rejects(producer.close(), { code: "UNKNOWN_LOG", notAppended: true });
+    const { partition, offset } = await earlier.ack;
+    assert.deepEqual([partition, offset], [0, 1]);
+  });
+
+  test("send() asks again for the partitions after a temporary failure", async (t) => {
+    const topic = await created(3);
+    const { mock } = t.mock.method(PartitionCounts.prototype, "forAppend");
+    mock.mockImplementationOnce(() => Promise.reject(new ProglogError("UNAVAILABLE", "no leader")));
+    const records = keyed(10, "after");
+    await using producer = admin.producer();
+    for (const record of records) await producer.send(record, { topic, partition: "all" });
+    await producer.flush();
+    await assertPlaced(admin, topic, 3, records);
+  });
+
+  test('with partition: "all" of connect(), every call that names only the topic places by key', async () => {
+    const topic = await created(3);
+    await using client = server.client({ partition: "all" });
+    const log = connectOverHttp(server.httpUrl, { partition: "all" });
+    await using producer = client.producer();
+    const records = keyed(6, "after");
+    for (const record of records) {
+      const partition = placeOf(record.key, 3);
+      assert.equal((await client.topic(topic).produce(record)).partition, partition);
+      assert.equal((await log.topic(topic).produce(record)).partition, partition);
+      await client.produceAll([{ topic, records: [record] }]);
+      await producer.send(record, { topic });
+      await producer.flush();
+      assert.equal((await client.topic(topic, { partition }).read(0)).partition, partition);
+      assert.equal((await log.topic(topic, { partition }).read(0)).partition, partition);
+    }
+    await assertPlaced(
+      admin,
+      topic,
+      3,
+      records.flatMap((each) => [each, each, each, each]),
+    );
   });
 
   test("the browser client places by the present number", async () => {

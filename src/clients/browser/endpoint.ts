@@ -1,5 +1,12 @@
-import { limits, ProglogError, reading, type TopicPartition, Warnings } from "#base";
-import { laterEnd, type OwnEnd } from "#clients/core";
+import {
+  ALL_PARTITIONS,
+  limits,
+  ProglogError,
+  reading,
+  type TopicPartition,
+  Warnings,
+} from "#base";
+import { laterEnd, type OwnEnd, type WholeTopicsDefault } from "#clients/core";
 import { readEvents } from "./event-stream.ts";
 import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
@@ -16,6 +23,8 @@ export interface BrowserOptions {
   readonly credentials?: "omit" | "same-origin" | "include" | undefined;
 }
 
+export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
+
 export type { SignalOptions } from "#clients/core";
 
 /** The log changes all the time, so responses must not be cached. */
@@ -31,6 +40,7 @@ export function warn(text: string): void {
 /** The requests to one server, and what all topics of a `connect()` share. */
 export class Endpoint {
   readonly attemptsMax: number;
+  readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly warnings: Warnings = new Warnings(warn);
   readonly #base: string;
   readonly #fetch: typeof globalThis.fetch;
@@ -38,10 +48,11 @@ export class Endpoint {
   /** How far the page has written, by topic and partition. The server of a later request may be behind. */
   readonly #ownEnds = new Map<string, Map<number, OwnEnd>>();
 
-  constructor(url: string, options: BrowserOptions) {
+  constructor(url: string, options: AnyBrowserOptions) {
     this.#base = checkedUrl(url);
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
     this.attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
+    this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.#credentials = options.credentials;
   }
 

@@ -13,7 +13,6 @@ import {
   type ServerInfo,
   type TopicInfo,
   type TopicPartition,
-  unknownOptions,
 } from "#base";
 import {
   Admin,
@@ -29,11 +28,20 @@ import {
   type Table,
   type TableOptions,
   type TopicOptions,
+  unusableOption,
   type WholeTopicOptions,
+  type WholeTopicsDefault,
 } from "#clients/core";
 import { adminPorts, describeTopic } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
-import { bodyOf, type BrowserOptions, Endpoint, type SignalOptions, warn } from "./endpoint.ts";
+import {
+  type AnyBrowserOptions,
+  bodyOf,
+  type BrowserOptions,
+  Endpoint,
+  type SignalOptions,
+  warn,
+} from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import { Reconnects } from "./reconnects.ts";
@@ -89,14 +97,27 @@ interface Range {
 }
 
 const DEFAULT_URL = "http://127.0.0.1:8080";
-const OPTIONS: Readonly<Record<keyof BrowserOptions, true>> = {
+const OPTIONS: Readonly<Record<keyof AnyBrowserOptions, true>> = {
   fetch: true,
   attemptsMax: true,
   credentials: true,
+  partition: true,
 };
 
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
 
+/** A log that `connect` has made with `partition: "all"`. */
+export interface WholeTopicLog extends Omit<HttpLog, "topic"> {
+  /** One partition of a topic. */
+  topic(name: string, options: TopicOptions & { readonly partition: number }): WholeTopicLog;
+  /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
+  topic(name: string, options?: Partial<WholeTopicOptions>): WholeTopic;
+}
+
+/** Like `connect()`, and `topic(name)` means all partitions of the topic. */
+export function connect(options: BrowserOptions & WholeTopicsDefault): WholeTopicLog;
+/** Like `connect(url)`, and `topic(name)` means all partitions of the topic. */
+export function connect(url: string, options: BrowserOptions & WholeTopicsDefault): WholeTopicLog;
 /** Connects to the log of the server at `http://127.0.0.1:8080`. */
 export function connect(options?: BrowserOptions): HttpLog;
 /**
@@ -105,20 +126,22 @@ export function connect(options?: BrowserOptions): HttpLog;
  * call. Throws `INVALID_ARGUMENT` for an invalid URL.
  */
 export function connect(url: string, options?: BrowserOptions): HttpLog;
-export function connect(...given: [(BrowserOptions | string)?, BrowserOptions?]): HttpLog {
+export function connect(
+  ...given: [(AnyBrowserOptions | string)?, AnyBrowserOptions?]
+): HttpLog | WholeTopicLog {
   const [first, options = {}] = given;
   // An explicit undefined is rejected: if a setting is missing, the page must not connect to the
   // default log.
   if (given.length > 0 && (typeof first !== "object" || (first as object | null) === null)) {
-    const problem = unknownOptions("connect()", options, OPTIONS);
+    const problem = unusableOption(options, OPTIONS);
     // Not an error: version 0.1.0 ignored unknown options, and pages that have some must keep
     // working.
     const endpoint = new Endpoint(first as string, options);
     if (problem !== undefined) endpoint.warnings.once(`${problem}. The option is ignored.`);
     return new HttpLog(endpoint, options);
   }
-  const own = (first ?? {}) as BrowserOptions;
-  const problem = unknownOptions("connect()", own, OPTIONS);
+  const own = (first ?? {}) as AnyBrowserOptions;
+  const problem = unusableOption(own, OPTIONS);
   if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
   return new HttpLog(DEFAULT_URL, own);
 }
@@ -157,7 +180,7 @@ export class HttpLog extends Admin {
   topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | WholeTopic {
     checkTopicName(name);
     this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
-    const { partition, create = false } = options;
+    const { partition = this.#endpoint.defaultPartition, create = false } = options;
     return partition === ALL_PARTITIONS
       ? new WholeTopic(this.#endpoint, name, create)
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });

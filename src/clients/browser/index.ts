@@ -103,6 +103,7 @@ export {
   type RecordsOptions,
   type ServerListing,
   type ServerListings,
+  type WholeTopicLog,
 } from "./http-log.ts";
 export type { Offsets } from "./offsets.ts";
 export {

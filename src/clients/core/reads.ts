@@ -1,16 +1,17 @@
 /** What both clients need to select a partition and to read it. */
 import {
-  type ALL_PARTITIONS,
+  ALL_PARTITIONS,
   closable,
   type ClosableStream,
   type IncompleteOptions,
   onAbort,
   readError,
+  unknownOptions,
 } from "#base";
 import type { SignalOptions } from "./admin/options.ts";
 
 export interface TopicOptions {
-  /** Default: 0, with a warning if the topic has more. */
+  /** Default: that of `connect`; otherwise 0, with a warning if the topic has more. */
   readonly partition?: number | undefined;
   /** Appends create the topic if it does not exist, with one partition. */
   readonly create?: boolean | undefined;
@@ -18,6 +19,22 @@ export interface TopicOptions {
 
 export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition: typeof ALL_PARTITIONS;
+}
+
+/** An option of `connect`. */
+export interface WholeTopicsDefault {
+  /** A call that names a topic and no partition uses all partitions, instead of partition 0. */
+  readonly partition: typeof ALL_PARTITIONS;
+}
+
+/** What `connect` cannot use among its options; undefined: nothing. */
+export function unusableOption(
+  options: { readonly partition?: unknown },
+  known: Readonly<Record<string, true>>,
+): string | undefined {
+  const { partition = ALL_PARTITIONS } = options;
+  if (partition === ALL_PARTITIONS) return unknownOptions("connect()", options, known);
+  return '"partition" of connect() can only be "all": select one with topic(name, { partition })';
 }
 
 /**

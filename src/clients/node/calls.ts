@@ -4,13 +4,13 @@ import {
   partitionKey,
   type RequestedTopic,
 } from "#protocols/api";
-import { checkSignal, ProglogError, Semaphore } from "#base";
+import { ALL_PARTITIONS, checkSignal, ProglogError, Semaphore } from "#base";
 import { laterEnd, type OwnEnd } from "#clients/core";
 import { timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
-import type { ConnectOptions } from "./options.ts";
+import type { AnyConnectOptions } from "./options.ts";
 import { ProduceGroups } from "./produce/produce-groups.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
@@ -27,6 +27,8 @@ interface AttemptOptions extends CallOptions {
 /** What all topics of a client share. */
 export class Calls {
   readonly connection: Connection;
+  /** For calls that name a topic and no partition. Undefined: 0, with a warning if there are more. */
+  readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly timeoutMs: number;
   /** For a call that can read a whole topic. */
   readonly slowTimeoutMs: number;
@@ -45,8 +47,9 @@ export class Calls {
   /** The last of them. */
   #newest: (RequestedTopic & { readonly key: string }) | undefined;
 
-  constructor(address: string, options: ConnectOptions) {
+  constructor(address: string, options: AnyConnectOptions) {
     checkTimeout(options.timeoutMs);
+    this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
     this.consumers = new Consumers(this.connection);
     this.groups = new ProduceGroups(this);

@@ -8,7 +8,7 @@ import { Admin, type TopicOptions, type WholeTopicOptions } from "#clients/core"
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
-import type { ConnectOptions } from "./options.ts";
+import type { AnyConnectOptions } from "./options.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
 import { Topic } from "./topic.ts";
 import { adminPorts, describeTopic, listTopics } from "./topics/administration.ts";
@@ -20,6 +20,16 @@ const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: t
 
 interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
+}
+
+/** A client that `connect` has made with `partition: "all"`. */
+export interface WholeTopicClient extends Omit<Client, "topic"> {
+  /** One partition of a topic. */
+  topic(name: string, options: TopicOptions & { readonly partition: number }): Topic;
+  /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
+  topic(name: string, options?: Partial<WholeTopicOptions>): WholeTopic;
+  /** One partition or all of them, as decided at run time. */
+  topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
 }
 
 /** A class has only one base class, so `Client` passes the methods of `Admin` on to one. */
@@ -47,7 +57,7 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   /** @private Use `connect`. */
-  constructor(address: string, options: ConnectOptions) {
+  constructor(address: string, options: AnyConnectOptions) {
     const log = ownTopic(options);
     const calls = new Calls(address, options);
     super(calls, { log });
@@ -66,7 +76,7 @@ export class Client extends Topic implements AsyncDisposable {
   topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
   topic(name: string, options: AnyTopicOptions = {}): Topic | WholeTopic {
     warnOfUnknown("topic()", options, TOPIC_OPTIONS);
-    const { partition, create } = options;
+    const { partition = this.#calls.defaultPartition, create } = options;
     if (partition === ALL_PARTITIONS) {
       return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
     }

@@ -1,22 +1,30 @@
-import { invalid, unknownOptions, withFields } from "#base";
-import { Client } from "./client.ts";
-import { defaultAddress, defaultTls } from "./environment.ts";
-import type { ConnectOptions } from "./options.ts";
-import { warnOfUnknown } from "./warnings.ts";
+import { ALL_PARTITIONS, invalid, withFields } from "#base";
+import { unusableOption } from "#clients/core";
+import { ownTopic } from "./arguments.ts";
+import { Client, type WholeTopicClient } from "./client.ts";
+import { defaultAddress, defaultPartition, defaultTls } from "./environment.ts";
+import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
+import { warnOfUnknown, warnOnce } from "./warnings.ts";
 
-const OPTIONS: Readonly<Record<keyof ConnectOptions, true>> = {
+const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   timeoutMs: true,
   tls: true,
   credentials: true,
   topic: true,
   log: true,
   retry: true,
+  partition: true,
 };
 
+/** Like `connect()`, and `topic(name)` means all partitions of the topic. */
+export function connect(options: WholeTopicConnectOptions): WholeTopicClient;
+/** Like `connect(address)`, and `topic(name)` means all partitions of the topic. */
+export function connect(address: string, options: WholeTopicConnectOptions): WholeTopicClient;
 /**
  * Connects to the log at `PROGLOG_ADDRESS`, by default `127.0.0.1:8400`. The TLS files are those in
  * `PROGLOG_TLS_CA_FILE`, `PROGLOG_TLS_CERT_FILE` and `PROGLOG_TLS_KEY_FILE`, as for the command
- * line. The options `tls` and `credentials` replace them.
+ * line. The options `tls` and `credentials` replace them. `PROGLOG_PARTITION=all` sets the option
+ * `partition`.
  */
 export function connect(options?: ConnectOptions): Client;
 /**
@@ -25,22 +33,39 @@ export function connect(options?: ConnectOptions): Client;
  * `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS files that cannot be used.
  */
 export function connect(address: string, options?: ConnectOptions): Client;
-export function connect(...given: [(ConnectOptions | string)?, ConnectOptions?]): Client {
+export function connect(
+  ...given: [(AnyConnectOptions | string)?, AnyConnectOptions?]
+): Client | WholeTopicClient {
   const [first, options = {}] = given;
   // An explicit undefined is rejected: with an unset variable, the client must not connect to the
   // default log.
   if (given.length > 0 && !isObject(first)) {
     warnOfUnknown("connect()", options, OPTIONS);
+    const ignored = unusableOption({ partition: options.partition }, OPTIONS);
+    if (ignored !== undefined) warnOnce(`${ignored}. The option is ignored.`);
+    checkOwnTopic(options);
     return new Client(first as string, options);
   }
-  const own = (first ?? {}) as ConnectOptions;
+  const own = (first ?? {}) as AnyConnectOptions;
   if (own instanceof URL) {
     throw invalid(`the address must be a string such as "127.0.0.1:8400", not a URL object`);
   }
-  const problem = unknownOptions("connect()", own, OPTIONS);
+  const problem = unusableOption(own, OPTIONS);
   if (problem !== undefined) throw invalid(problem);
+  checkOwnTopic(own);
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
-  return new Client(defaultAddress(), hasSecurity ? own : withFields(own, { tls: defaultTls() }));
+  const address = defaultAddress();
+  const secured = hasSecurity ? own : withFields(own, { tls: defaultTls() });
+  const partition = own.partition ?? defaultPartition();
+  return new Client(address, partition ? withFields(secured, { partition }) : secured);
+}
+
+function checkOwnTopic(options: AnyConnectOptions): void {
+  const topic = ownTopic(options);
+  if (topic === "" || options.partition !== ALL_PARTITIONS) return;
+  throw invalid(
+    `the client's own methods use one partition, not "all": remove the option "topic", and use client.topic("${topic}")`,
+  );
 }
 
 function isObject(value: unknown): value is object {

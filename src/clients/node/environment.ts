@@ -1,8 +1,9 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, pathAsMeant, ProglogError, withFields } from "#base";
+import { ALL_PARTITIONS, asMeant, pathAsMeant, ProglogError, withFields } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { ClientTls } from "./connection/credentials.ts";
+import { warnOnce } from "./warnings.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
@@ -36,6 +37,16 @@ export function defaultTls(): ClientTls | undefined {
   };
   if (Object.values(files).every((path) => path === undefined)) return undefined;
   return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
+}
+
+/** `PROGLOG_PARTITION`. Another value is no error, because a program may use the name for itself. */
+export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
+  const value = variable("PROGLOG_PARTITION");
+  if (value === undefined || value === ALL_PARTITIONS) return value;
+  warnOnce(
+    `PROGLOG_PARTITION is ignored: a client accepts only "all", not ${JSON.stringify(value)}`,
+  );
+  return undefined;
 }
 
 function variable(name: string): string | undefined {

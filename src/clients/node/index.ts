@@ -34,8 +34,8 @@
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
  * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
- * `topic.consumer(group)` is a worker whose progress the servers store (`client-core/worker`), and
- * `topic.table()` has the last value of each key (`client-core/table`). There are no transactions.
+ * `topic.consumer(group)` is a worker whose progress the servers store (`clients/core/worker`), and
+ * `topic.table()` has the last value of each key (`clients/core/table`). There are no transactions.
  */
 export type { Offsets, ServerListing, ServerListings } from "#protocols/api";
 export type { ControlMethodName } from "#protocols/methods";
@@ -110,7 +110,7 @@ export type {
   TransactionsOptions,
   WholeTopicOptions,
 } from "#clients/core";
-export { Client } from "./client.ts";
+export { Client, type WholeTopicClient } from "./client.ts";
 export type { Compression } from "./produce/compressor.ts";
 export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
@@ -131,6 +131,7 @@ export type {
   RecordsOptions,
   TopicProduceAnswer,
   TopicRecordsOptions,
+  WholeTopicConnectOptions,
 } from "./options.ts";
 export { type Ack, Sent, type TopicAck } from "./produce/pending-batch.ts";
 export { Producer, type ProducerOptions, type SendOptions } from "./produce/producer.ts";

@@ -1,5 +1,5 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
-import type { Position, StreamOptions } from "#clients/core";
+import type { Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetryPolicy } from "./retry.ts";
@@ -25,6 +25,11 @@ export interface ConnectOptions {
   /** Default: 7 attempts, 50 ms to 2 s apart. Reading with `follow` has 60 attempts. */
   readonly retry?: RetryPolicy | undefined;
 }
+
+export interface WholeTopicConnectOptions
+  extends Omit<ConnectOptions, "topic" | "log">, WholeTopicsDefault {}
+
+export type AnyConnectOptions = ConnectOptions & Partial<WholeTopicsDefault>;
 
 export interface ProduceOptions extends CallOptions {
   /** Append at exactly this offset; otherwise fail with `OFFSET_MISMATCH`. */

@@ -3,7 +3,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Agent, type AgentConfig, startAgent } from "#server/agent";
 import { ProglogError, unknownOptions } from "#base";
-import { type Client, connect, type ConnectOptions } from "#clients/node";
+import {
+  type Client,
+  connect,
+  type ConnectOptions,
+  type WholeTopicClient,
+  type WholeTopicConnectOptions,
+} from "#clients/node";
 import { kafkaListenerOf } from "./kafka-listener.ts";
 import { checkTopics, createTopics, type TestTopic } from "./topics.ts";
 
@@ -45,6 +51,8 @@ export interface TestServer extends AsyncDisposable {
   /** The address for Kafka's clients, as in `new Kafka({ brokers: [server.kafka] })`. */
   readonly kafka: string;
   readonly agent: Agent;
+  /** Like `client()`, and `topic(name)` means all partitions of the topic. */
+  client(options: WholeTopicConnectOptions): WholeTopicClient;
   /** Opens a client of this server. The server closes it. */
   client(options?: ConnectOptions): Client;
   close(): Promise<void>;
@@ -126,7 +134,9 @@ class RunningServer implements TestServer {
     return this.agent.kafkaAddress ?? "";
   }
 
-  client(options: ConnectOptions = {}): Client {
+  client(options: WholeTopicConnectOptions): WholeTopicClient;
+  client(options?: ConnectOptions): Client;
+  client(options: ConnectOptions = {}): Client | WholeTopicClient {
     const client = connect(this.address, options);
     this.#clients.add(client);
     return client;

@@ -21,15 +21,18 @@ import { Destination, PendingBatch, Sent, withOutcome } from "./pending-batch.ts
 
 const SEQUENCES = 2 ** 31;
 
+/** A partition, or with `isWholeTopic` the partition of its topic that the key chooses. */
+export interface SendTarget extends RequestedTarget {
+  readonly isWholeTopic?: boolean;
+}
+
 export interface BatchQueueOptions {
   /** Where records without a target of their own go. */
-  readonly target: RequestedTarget;
+  readonly target: SendTarget;
   /** A batch is sealed when it reaches this size. */
   readonly batchBytesMax: number;
   /** Bytes of the batches that are not acknowledged yet. */
   readonly bufferBytesMax: number;
-  /** Records without a target of their own go to all partitions of `target`'s topic. */
-  readonly isWholeTopic: boolean;
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
@@ -48,7 +51,16 @@ interface Moving {
   readonly from: PendingBatch;
   readonly at: number;
   readonly record: RecordInput;
-  readonly target: RequestedTarget | undefined;
+  readonly target: SendTarget;
+}
+
+/** A topic in which keys choose the partitions. */
+interface WholeTopic {
+  readonly target: SendTarget;
+  readonly partitions: readonly Destination[];
+  /** Records without a key fill one batch, then one of the next partition. */
+  keyless: PendingBatch | undefined;
+  keylessTurn: number;
 }
 
 /**
@@ -68,15 +80,13 @@ export class BatchQueue {
   readonly #destinations: (Map<string, Destination> | undefined)[] = [];
   /** Their number, without its own. */
   #othersCount = 0;
-  /** The destinations of a whole topic, by partition. Empty while their number is unknown. */
-  #partitions: Destination[] = [];
-  /** Until then, its open batch has all records, and `#unplacedTargets` has their targets. */
-  #unplaced: Destination | undefined;
-  readonly #unplacedTargets: (RequestedTarget | undefined)[] = [];
-  /** Records without a key fill one batch, then one of the next partition. */
-  #keyless: PendingBatch | undefined;
-  #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
-  /** The records that were placed in the whole topic so far. */
+  readonly #wholeTopics = new Map<string, WholeTopic>();
+  /** The whole topics whose number of partitions is not known yet. */
+  readonly #uncounted = new Map<string, SendTarget>();
+  /** While there are any, all new records wait in its open batch, so that they keep their order. */
+  readonly #unplaced: Destination;
+  readonly #unplacedTargets: SendTarget[] = [];
+  /** The records that were placed in whole topics so far. */
   #placedCount = 0;
   readonly #builders: Builders;
   readonly #sealed = new Deque<PendingBatch>();
@@ -112,14 +122,18 @@ export class BatchQueue {
 
   constructor(options: BatchQueueOptions) {
     this.#options = options;
-    this.#own = new Destination(options.target, options.isWholeTopic);
-    if (options.isWholeTopic) this.#unplaced = new Destination(options.target, true);
+    const { target, batchBytesMax } = options;
+    this.#own = new Destination(
+      withFields(target, { isWholeTopic: false }),
+      target.isWholeTopic === true,
+    );
+    this.#unplaced = new Destination(target, true);
+    if (target.isWholeTopic === true) this.#uncounted.set(target.log, target);
     this.#enter(this.#own);
     this.#builders = new Builders(options.batchBytesMax);
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
     this.#recordsMax =
       producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
-    const { target, batchBytesMax } = options;
     const longest = withFields(target, { partitionCount: limits.topicPartitionsMax });
     const head = encodeProduceBatchHead(longest, batchBytesMax, Number.MAX_SAFE_INTEGER);
     this.#spareBytes = head.length + batchBytesMax;
@@ -133,75 +147,91 @@ export class BatchQueue {
     this.#stamping = identity ?? "none";
   }
 
+  /** The whole topics that wait for `setPartitionsCount`. */
+  get uncounted(): ReadonlyMap<string, SendTarget> {
+    return this.#uncounted;
+  }
+
   /** Sets the number of partitions of a whole topic, for records that are not in a partition yet. */
-  setPartitionsCount(count: number): void {
-    if (count === this.#partitions.length) return;
+  setPartitionsCount(target: SendTarget, count: number): void {
+    const { log, create } = target;
+    if (count === this.#wholeTopics.get(log)?.partitions.length) return;
     // A batch states one number for all its records.
-    for (const destination of this.#open)
-      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
-    const { log, create } = this.#options.target;
-    this.#partitions = Array.from({ length: count }, (_, partition) =>
+    this.#sealTopic(log);
+    const partitions = Array.from({ length: count }, (_, partition) =>
       this.#destinationOf({ log, partition, create }),
     );
-    this.#keyless = undefined;
+    for (const destination of partitions) destination.hasTopicAcks = true;
+    const keylessTurn = Math.floor(Math.random() * count);
+    this.#wholeTopics.set(log, { target, partitions, keyless: undefined, keylessTurn });
+    this.#uncounted.delete(log);
+    if (this.#uncounted.size === 0) this.#placeUnplaced();
+  }
+
+  #placeUnplaced(): void {
     const unplaced = this.#unplaced;
-    this.#unplaced = undefined;
-    if (unplaced?.open === undefined || unplaced.builder === undefined) return;
+    if (unplaced.open === undefined || unplaced.builder === undefined) return;
     this.#open.delete(unplaced);
     this.#openBytes -= unplaced.builder.size;
     this.#openRecords -= unplaced.builder.count;
     const targets = this.#unplacedTargets.splice(0);
     const from = unplaced.open;
     const records = decodeBatch(unplaced.builder.finish());
-    this.#move(records.map((record, at) => ({ from, at, record, target: targets[at] })));
+    unplaced.open = undefined;
+    unplaced.builder = undefined;
+    this.#move(
+      records.map((record, at) => ({ from, at, record, target: targets[at] as SendTarget })),
+    );
   }
 
   /** The present number of partitions, if the oldest batch was refused because it states another one. */
-  correctedCount(error: ProglogError): number | undefined {
-    if (this.#sentCount === 0 || this.#sealed.peek()?.placed === undefined) return undefined;
-    return partitionCountIn(error, this.#options.target.log);
+  correction(error: ProglogError): { readonly topic: string; readonly count: number } | undefined {
+    const oldest = this.#sealed.peek();
+    if (this.#sentCount === 0 || oldest?.placed === undefined) return undefined;
+    const { topic } = oldest.destination;
+    const count = partitionCountIn(error, topic);
+    return count === undefined ? undefined : { topic, count };
   }
 
   /**
-   * Places all records of the whole topic again, after the oldest batch was refused and `rewind` was
+   * Places all records of a whole topic again, after the oldest batch was refused and `rewind` was
    * called. Returns false, and changes nothing, if that could append a record twice.
    *
    * The server recognises a repeated batch before it checks the number, and a stream has no gaps. So no
    * batch with the refused number is in the topic. One with another number can be, if its answer was
    * lost and the oldest batch went to a topic that was deleted since.
    */
-  placeAgain(count: number): boolean {
+  placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
+    const { target } = this.#wholeTopics.get(topic) as WholeTopic;
+    const isOfTopic = (batch: PendingBatch): boolean => batch.destination.topic === topic;
     const refused = this.#sealed.peek()?.placed?.count;
-    const mayBeAppended = ({ placed, openAttempts }: PendingBatch): boolean =>
-      placed !== undefined && placed.count !== refused && openAttempts > 0;
+    const mayBeAppended = (batch: PendingBatch): boolean =>
+      isOfTopic(batch) && batch.placed?.count !== refused && batch.openAttempts > 0;
     if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
     if (this.#othersCount + count > limits.partitionsMax) return false;
-    for (const destination of this.#open)
-      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
-    const batches = this.#forget(this.#sealed.length);
-    for (const batch of batches) if (batch.placed === undefined) this.#enqueue(batch);
-    for (const { placed, destination, sequence } of batches.toReversed()) {
-      if (placed !== undefined) destination.sequence = sequence;
-    }
-    this.setPartitionsCount(count);
-    const moving = batches.flatMap((from) =>
-      from.placed === undefined
-        ? []
-        : decodeBatch(from.placed.plain).map((record, at) => ({
-            from,
-            at,
-            record,
-            target: from.chosen?.has(at) ? from.destination.target : undefined,
-            serial: from.serials?.[at] as number,
-          })),
-    );
+    this.#sealTopic(topic);
+    const all = this.#forget(this.#sealed.length);
+    for (const batch of all) if (!isOfTopic(batch)) this.#enqueue(batch);
+    const batches = all.filter(isOfTopic);
+    for (const { destination, sequence } of batches.toReversed()) destination.sequence = sequence;
+    this.setPartitionsCount(target, count);
+    const moving = batches.flatMap((from) => {
+      assert(from.placed !== undefined, "after one batch of a topic, all state a number");
+      return decodeBatch(from.placed.plain).map((record, at) => ({
+        from,
+        at,
+        record,
+        target: from.chosen?.has(at) ? from.destination.target : target,
+        serial: from.serials?.[at] as number,
+      }));
+    });
     this.#move(moving.sort((a, b) => a.serial - b.serial));
     return true;
   }
 
-  #isOfWholeTopic(destination: Destination): boolean {
-    return this.#partitions.length > 0 && destination.target.log === this.#options.target.log;
+  #sealTopic(topic: string): void {
+    for (const destination of this.#open) if (destination.topic === topic) this.#seal(destination);
   }
 
   /** Places all records of some batches, whose acknowledgements then follow them. */
@@ -255,30 +285,30 @@ export class BatchQueue {
 
   /**
    * Adds a record; returns undefined if the buffer is full. Throws if the record does not fit into
-   * any batch. `target` is a partition other than the producer's own.
+   * any batch.
    */
-  put(record: RecordInput, target?: RequestedTarget): Sent | undefined {
+  put(record: RecordInput, target: SendTarget = this.#options.target): Sent | undefined {
     if (this.#sealedRecords + this.#openRecords >= this.#recordsMax) return undefined;
     const bytes = this.#sealedBytes + this.#openBytes + recordSize(record);
     if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
     const nowMs = record.timestampMs ? 0 : this.#now();
-    this.#options.compressor?.checkTopic((target ?? this.#own.target).log);
-    const unplaced = this.#unplaced;
-    if (unplaced === undefined) return this.#place(record, target, nowMs);
-    if (this.#openRecords >= limits.producerUnplacedRecordsMax) return undefined;
-    if (!this.#add(unplaced, record, nowMs)) return undefined;
+    this.#options.compressor?.checkTopic(target.log);
+    const isUncounted = target.isWholeTopic === true && !this.#wholeTopics.has(target.log);
+    if (!isUncounted && this.#uncounted.size === 0) return this.#place(record, target, nowMs);
+    if (this.#unplacedTargets.length >= limits.producerUnplacedRecordsMax) return undefined;
+    // A partition beyond the limit must fail this call, not the later move of all records.
+    if (target.isWholeTopic !== true) this.#destinationOf(target);
+    if (!this.#add(this.#unplaced, record, nowMs)) return undefined;
+    if (isUncounted && !this.#uncounted.has(target.log)) this.#uncounted.set(target.log, target);
     this.#unplacedTargets.push(target);
-    return this.#lastIn(unplaced);
+    return this.#lastIn(this.#unplaced);
   }
 
-  #place(
-    record: RecordInput,
-    target: RequestedTarget | undefined,
-    nowMs: number,
-  ): Sent | undefined {
-    const destination =
-      target === undefined ? this.#destinationOfKey(record.key) : this.#destinationOf(target);
-    if (target?.create === true && destination.target.create !== true) {
+  #place(record: RecordInput, target: SendTarget, nowMs: number): Sent | undefined {
+    const whole = this.#wholeTopicOf(target);
+    const isByKey = whole !== undefined && target.isWholeTopic === true;
+    const destination = isByKey ? destinationOfKey(whole, record.key) : this.#destinationOf(target);
+    if (target.create === true && destination.target.create !== true) {
       destination.target = Object.assign({}, destination.target, { create: true });
     }
     if (!this.#add(destination, record, nowMs)) {
@@ -288,30 +318,21 @@ export class BatchQueue {
       return this.#place(record, target, nowMs);
     }
     const sent = this.#lastIn(destination);
-    const named = target ?? this.#options.target;
     const batch = destination.open as PendingBatch;
-    if (named.partition === undefined && !batch.hasUnnamed) {
+    if (target.partition === undefined && !batch.hasUnnamed) {
       batch.hasUnnamed = true;
-      this.#options.unnamed(named);
+      this.#options.unnamed(target);
     }
-    if (target === undefined && (record.key ?? null) === null) this.#keyless = batch;
-    if (this.#isOfWholeTopic(destination)) {
+    if (isByKey && (record.key ?? null) === null) whole.keyless = batch;
+    if (whole !== undefined) {
       const length = (batch.serials ??= []).push(this.#placedCount++);
-      if (target !== undefined) (batch.chosen ??= new Set()).add(length - 1);
+      if (!isByKey) (batch.chosen ??= new Set()).add(length - 1);
     }
     return sent;
   }
 
-  #destinationOfKey(key: Uint8Array | null | undefined): Destination {
-    const partitions = this.#partitions;
-    if (partitions.length <= 1) return this.#own;
-    if (key !== undefined && key !== null) {
-      return partitions[partitionOfKey(key, partitions.length)] as Destination;
-    }
-    const batch = this.#keyless;
-    if (batch !== undefined && batch.destination.open === batch) return batch.destination;
-    this.#keylessTurn = (this.#keylessTurn + 1) % partitions.length;
-    return partitions[this.#keylessTurn] as Destination;
+  #wholeTopicOf({ log }: RequestedTarget): WholeTopic | undefined {
+    return this.#wholeTopics.size === 0 ? undefined : this.#wholeTopics.get(log || DEFAULT_TOPIC);
   }
 
   /** The record that was just added. */
@@ -339,24 +360,22 @@ export class BatchQueue {
   }
 
   #destinationOf(target: RequestedTarget): Destination {
+    if (target === this.#options.target) return this.#own;
     let destination = this.#destinations[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
     if (destination !== undefined) return destination;
     if (this.#othersCount >= limits.partitionsMax) {
       const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
-    destination = new Destination(target, this.#options.isWholeTopic);
+    destination = new Destination(target, this.#options.target.isWholeTopic === true);
     this.#othersCount += 1;
     this.#enter(destination);
     return destination;
   }
 
   #enter(destination: Destination): void {
-    const { log, partition = 0 } = destination.target;
-    (this.#destinations[partition] ??= new Map<string, Destination>()).set(
-      log || DEFAULT_TOPIC,
-      destination,
-    );
+    const { partition = 0 } = destination.target;
+    (this.#destinations[partition] ??= new Map()).set(destination.topic, destination);
   }
 
   /**
@@ -489,10 +508,11 @@ export class BatchQueue {
   #seal(destination: Destination): void {
     const { open: batch, builder } = destination;
     if (batch === undefined || builder === undefined || !this.isStamping) return;
+    if (destination === this.#unplaced) return;
     batch.recordCount = builder.count;
     const { size } = builder;
     const { expectedOffset } = destination;
-    const count = this.#isOfWholeTopic(destination) ? this.#partitions.length : undefined;
+    const count = this.#wholeTopicOf(destination.target)?.partitions.length;
     const target =
       count === undefined
         ? destination.target
@@ -558,4 +578,15 @@ export class BatchQueue {
     destination.sequence = (sequence + recordCount) % SEQUENCES;
     return { id: this.#stamping.id, epoch: this.#stamping.epoch, sequence };
   }
+}
+
+function destinationOfKey(topic: WholeTopic, key: RecordInput["key"]): Destination {
+  const { partitions, keyless } = topic;
+  if (partitions.length === 1) return partitions[0] as Destination;
+  if (key !== undefined && key !== null) {
+    return partitions[partitionOfKey(key, partitions.length)] as Destination;
+  }
+  if (keyless !== undefined && keyless.destination.open === keyless) return keyless.destination;
+  topic.keylessTurn = (topic.keylessTurn + 1) % partitions.length;
+  return partitions[topic.keylessTurn] as Destination;
 }

@@ -11,22 +11,22 @@ import { backoffMs, type ProducerIdentity, ProglogError, unlessAborted } from "#
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
-import type { BatchQueue } from "./batch-queue.ts";
+import type { BatchQueue, SendTarget } from "./batch-queue.ts";
 import { withOutcome } from "./pending-batch.ts";
 
 export interface DeliveryOptions {
   readonly idempotent: boolean;
   readonly name: string;
   /** The producer's own topic, whose permission it needs. */
-  readonly log: string;
+  readonly target: SendTarget;
   readonly lingerMs: number;
   /** The time limit for a call, and for the answer to a batch. */
   readonly timeoutMs: number;
   /** The delivery fails after this time without any response, over all attempts. */
   readonly deliveryTimeoutMs: number;
   readonly retry: RetryPolicy;
-  /** For a whole topic: asks for the number of its partitions. */
-  readonly partitionsCount: ((signal: AbortSignal) => Promise<number>) | undefined;
+  /** Asks for the number of partitions of a whole topic. */
+  readonly partitionsCount: (target: SendTarget, signal: AbortSignal) => Promise<number>;
 }
 
 /** Events of a delivery, for its producer. */
@@ -35,8 +35,8 @@ export interface DeliveryEvents {
   answered(answer: BatchAnswer, target: RequestedTarget): void;
   /** The buffer has more free space. */
   room(): void;
-  /** The server has stated another number of partitions for the whole topic. */
-  corrected(count: number): void;
+  /** The server has stated another number of partitions for a whole topic. */
+  corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
   lost(error: ProglogError): void;
   /** The delivery ended, and all batches have failed. The error has their common outcome. */
@@ -67,6 +67,8 @@ export class Delivery {
   readonly #identityEvents: { readonly known: () => void; readonly failed: (error: Error) => void };
   #running: Promise<void> | undefined;
   #call: ClientDuplexStream<Buffer, Buffer> | undefined;
+  #failStream: ((error: ProglogError) => void) | undefined;
+  #isCounting = false;
   #acceptsSeveral = false;
   #isEnding = false;
   #isDue = false;
@@ -158,6 +160,31 @@ export class Delivery {
       bytes += batch.bufferBytes;
     }
     write(call, together);
+    // Earlier batches are answered first, so that a missing topic does not fail them.
+    if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
+  }
+
+  /** Asks for the numbers that records wait for. A failure is handled like one of the stream. */
+  async #countPartitions(): Promise<void> {
+    if (this.#isCounting) return;
+    this.#isCounting = true;
+    try {
+      await Promise.all(
+        Array.from(this.#queue.uncounted.values(), async (target) => {
+          const count = await this.#options.partitionsCount(target, this.#stop.signal);
+          this.#queue.setPartitionsCount(target, count);
+        }),
+      );
+    } catch (cause) {
+      // The error says nothing about the batches that were sent meanwhile.
+      const { code, message, details } = ProglogError.from(cause);
+      this.#failStream?.(new ProglogError(code, message, { cause, details, notAppended: false }));
+      return;
+    } finally {
+      this.#isCounting = false;
+    }
+    this.#events.room();
+    this.pump();
   }
 
   /** Ends the stream, and resolves when it is closed. All batches must be settled. */
@@ -224,9 +251,12 @@ export class Delivery {
   async #identify(): Promise<void> {
     // `register` is asynchronous even without a request: `room` must not be called before
     // `#running` is set.
-    const count = await this.#options.partitionsCount?.(this.#stop.signal);
+    const { target, partitionsCount } = this.#options;
+    const count = await (target.isWholeTopic
+      ? partitionsCount(target, this.#stop.signal)
+      : undefined);
     this.#queue.stampWith(await this.#register());
-    if (count !== undefined) this.#queue.setPartitionsCount(count);
+    if (count !== undefined) this.#queue.setPartitionsCount(target, count);
     this.#progressed();
     this.#isAwaited = false;
     this.#identityEvents.known();
@@ -235,9 +265,9 @@ export class Delivery {
 
   /** Undefined: batches are not stamped. */
   async #register(): Promise<ProducerIdentity | undefined> {
-    const { idempotent, name, log, timeoutMs } = this.#options;
+    const { idempotent, name, target, timeoutMs } = this.#options;
     if (!idempotent) return undefined;
-    const request = encodeCreateProducerRequest({ name, log });
+    const request = encodeCreateProducerRequest({ name, log: target.log });
     return this.#connection.unary("CreateProducer", request, decodeCreateProducerResponse, {
       signal: this.#stop.signal,
       timeoutMs,
@@ -248,6 +278,7 @@ export class Delivery {
   async #stream(): Promise<void> {
     const { call, release } = this.#connection.duplex("ProduceBatches");
     const ended = new Promise<void>((resolve, reject) => {
+      this.#failStream = reject;
       call.on("error", reject);
       call.on("end", resolve);
       call.on("data", (message: Buffer) => {
@@ -332,8 +363,8 @@ export class Delivery {
    * delivery has to end.
    */
   #survives(error: ProglogError): boolean {
-    const count = this.#queue.correctedCount(error);
-    if (!error.retryable && count === undefined) return false;
+    const correction = this.#queue.correction(error);
+    if (!error.retryable && correction === undefined) return false;
     const silentMs = performance.now() - this.#silentSinceMs;
     if (!this.#isIdle() && silentMs >= this.#options.deliveryTimeoutMs) return false;
     if (!this.#options.idempotent && !error.notAppended && this.#queue.sentCount > 0) {
@@ -344,10 +375,11 @@ export class Delivery {
     }
     this.#queue.rewind(error);
     // Without `notAppended`, the next stream gets a refusal that covers all batches.
-    if (count !== undefined && error.notAppended) {
-      if (!this.#queue.placeAgain(count)) return false;
+    if (correction !== undefined && error.notAppended) {
+      const { topic, count } = correction;
+      if (!this.#queue.placeAgain(topic, count)) return false;
       this.#isDue = true;
-      this.#events.corrected(count);
+      this.#events.corrected(topic, count);
     }
     return true;
   }

@@ -46,7 +46,6 @@ function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, nev
     target: { log: "" },
     batchBytesMax: 10_000,
     bufferBytesMax: BUFFER_BYTES,
-    isWholeTopic: false,
     compressor: undefined,
     compressed: () => undefined,
     unnamed: () => undefined,

@@ -1,6 +1,5 @@
 import type { BatchAnswer, RequestedTarget } from "#protocols/api";
-import { ProglogError } from "#base";
-import type { BatchBuilder } from "#base";
+import { type BatchBuilder, DEFAULT_TOPIC, ProglogError } from "#base";
 
 /** The acknowledgement of a durable record. */
 export interface Ack {
@@ -13,13 +12,14 @@ export interface Ack {
   readonly duplicate: boolean;
 }
 
-/** The acknowledgement of a producer of a whole topic. */
+/** The acknowledgement of a record for a whole topic. */
 export interface TopicAck extends Ack {
   readonly partition: number;
 }
 
 /** The records of a producer for one partition. */
 export class Destination {
+  readonly topic: string;
   target: RequestedTarget;
   /** The batch that takes records. */
   open: PendingBatch | undefined;
@@ -33,9 +33,10 @@ export class Destination {
   sentCount = 0;
 
   /** Whether acknowledgements name the partition. */
-  readonly hasTopicAcks: boolean;
+  hasTopicAcks: boolean;
 
   constructor(target: RequestedTarget, hasTopicAcks: boolean) {
+    this.topic = target.log || DEFAULT_TOPIC;
     this.target = target;
     this.hasTopicAcks = hasTopicAcks;
   }
@@ -60,7 +61,7 @@ export class PendingBatch {
   readonly openedAt: number;
   /** It has a record for which the caller named no partition. */
   hasUnnamed = false;
-  /** Only in a producer's whole topic: the number of partitions that it states, and its bytes without compression. */
+  /** Only in a whole topic: the number of partitions that it states, and its bytes without compression. */
   placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
   /** In such a batch: the position of each record among all of the topic, which is the order of `send`. */
   serials: number[] | undefined;

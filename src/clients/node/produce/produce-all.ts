@@ -27,7 +27,7 @@ import { warnOfUnknown } from "../warnings.ts";
 /** Records for one topic, in an append to several. */
 export interface TopicAppend {
   readonly topic: string;
-  /** Default: 0. With `all`, keys choose the partitions, and records without a key share one. */
+  /** Default: 0, or that of `connect`. With `all`, keys choose the partitions, and records without a key share one. */
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
   readonly records: readonly ProducerRecord[];
   /** The first record must get this offset; otherwise nothing is appended anywhere. */
@@ -61,8 +61,10 @@ export async function produceAll(
   appends: readonly TopicAppend[],
   { signal }: CallOptions,
 ): Promise<AppendResult[]> {
-  const given = appends.map(partOf);
-  const isWhole = appends.map(({ partition }) => partition === ALL_PARTITIONS);
+  const given = appends.map((each) => partOf(calls, each));
+  const isWhole = appends.map(
+    ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
+  );
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
     const answers = await send(calls, parts.flat(), signal);
     let next = 0;
@@ -102,9 +104,9 @@ async function send(
 }
 
 /** For a whole topic, the part has the records of all partitions. */
-function partOf(append: TopicAppend): Part {
+function partOf(calls: Calls, append: TopicAppend): Part {
   try {
-    const { topic, partition, create, records, expectedOffset } = append;
+    const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
     warnOfUnknown("an append of produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });

@@ -1,6 +1,6 @@
-import type { RequestedTarget } from "#protocols/api";
 import {
   abortError,
+  ALL_PARTITIONS,
   checkRecord,
   invalid,
   onAbort,
@@ -10,16 +10,17 @@ import {
   rejected,
   unlessAborted,
 } from "#base";
+import type { WholeTopicOptions } from "#clients/core";
 import { checkTarget, inBytes } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { warnOfUnknown, warnOnce } from "../warnings.ts";
-import { BatchQueue } from "./batch-queue.ts";
+import { BatchQueue, type SendTarget } from "./batch-queue.ts";
 import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
-import { type Ack, type Sent, withOutcome } from "./pending-batch.ts";
+import { type Ack, type Sent, type TopicAck, withOutcome } from "./pending-batch.ts";
 
 export interface ProducerOptions {
   /**
@@ -67,8 +68,11 @@ const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
 export interface SendOptions extends CallOptions {
   /** Default: the topic of the client that opened the producer. */
   readonly topic?: string | undefined;
-  /** The partition of `topic`. Default: 0, or by the key in the producer's own whole topic. */
-  readonly partition?: number | undefined;
+  /**
+   * The partition of `topic`; with `all`, the key chooses it. Default: `all` if the producer's own topic
+   * is that whole topic, or if `connect` got `partition: "all"`; otherwise 0.
+   */
+  readonly partition?: number | typeof ALL_PARTITIONS | undefined;
   /** Create `topic` if it does not exist, with one partition. */
   readonly create?: boolean | undefined;
 }
@@ -82,7 +86,7 @@ const SEND_OPTIONS: Readonly<Record<keyof SendOptions, true>> = {
 
 interface WaitingSend<A extends Ack> {
   readonly record: RecordInput;
-  readonly target: RequestedTarget | undefined;
+  readonly target: SendTarget | undefined;
   readonly resolve: (sent: Sent<A>) => void;
   readonly reject: (error: ProglogError) => void;
 }
@@ -98,8 +102,7 @@ interface WaitingSend<A extends Ack> {
  */
 export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   readonly #calls: Calls;
-  readonly #target: RequestedTarget;
-  readonly #isWholeTopic: boolean;
+  readonly #target: SendTarget;
   readonly #queue: BatchQueue;
   readonly #delivery: Delivery;
   readonly #waiting: WaitingSend<A>[] = [];
@@ -108,16 +111,11 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   /** The first failure that neither `flush` nor `close` has thrown yet. */
   #unreported: ProglogError | undefined;
   #closing: Promise<void> | undefined;
-  /** Ends the updates of the number of partitions. */
-  #unwatch: (() => void) | undefined;
+  /** By whole topic: ends the updates of its number of partitions. */
+  readonly #watches = new Map<string, () => void>();
 
   /** @private Made by `Client.producer`. */
-  constructor(
-    calls: Calls,
-    target: RequestedTarget,
-    options: ProducerOptions,
-    isWholeTopic = false,
-  ) {
+  constructor(calls: Calls, target: SendTarget, options: ProducerOptions) {
     warnOfUnknown("producer()", options, OPTIONS);
     const { timeoutMs, retry } = calls;
     const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
@@ -128,23 +126,21 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       );
     }
     const delivery: DeliveryOptions = {
-      log: target.log,
+      target,
       timeoutMs,
       retry,
       name: options.name ?? "",
       idempotent: options.idempotent ?? true,
       lingerMs: Math.min(options.lingerMs ?? 0, limits.timerMsMax),
       deliveryTimeoutMs: options.deliveryTimeoutMs ?? limits.deliveryTimeoutMs,
-      partitionsCount: isWholeTopic ? (signal) => this.#partitionsCount(signal) : undefined,
+      partitionsCount: (of, signal) => this.#partitionsCount(of, signal),
     };
     this.#calls = calls;
     this.#target = target;
-    this.#isWholeTopic = isWholeTopic;
     this.#queue = new BatchQueue({
       target,
       batchBytesMax,
       bufferBytesMax,
-      isWholeTopic,
       compressor: compressorFor(options.compression),
       compressed: () => this.#delivery.pump(),
       unnamed: (to) => calls.unnamed.used(to),
@@ -152,7 +148,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),
       room: () => this.#admit(),
-      corrected: (count) => calls.counts.set(target.log, count),
+      corrected: (topic, count) => calls.counts.set(topic, count),
       lost: (error) => {
         this.#unreported ??= error;
       },
@@ -160,12 +156,15 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
   }
 
+  /** Sends to the partition that the key chooses, which the acknowledgement names. */
+  send(record: ProducerRecord, options: SendOptions & WholeTopicOptions): Promise<Sent<TopicAck>>;
   /**
    * Resolves when the record is accepted. Waits while the buffer is full. After each full batch it
    * also waits for the next turn of the event loop, so that a loop of `await send()` does not block
    * it.
    */
-  send(record: ProducerRecord, options: SendOptions = {}): Promise<Sent<A>> {
+  send(record: ProducerRecord, options?: SendOptions): Promise<Sent<A>>;
+  send(record: ProducerRecord, options: SendOptions = {}): Promise<Sent> {
     let sent: Sent<A> | undefined;
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
@@ -214,7 +213,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    */
   expectOffset(offset: number): void {
     if (this.#failure !== undefined) throw this.#failure;
-    if (this.#isWholeTopic) {
+    if (this.#target.isWholeTopic === true) {
       throw notSent(
         invalid(
           "expectOffset() needs a producer of one partition, because each has its own offsets",
@@ -261,7 +260,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       await this.#delivery.abort(ProglogError.from(error));
     }
     await this.#delivery.end();
-    this.#unwatch?.();
+    for (const unwatch of this.#watches.values()) unwatch();
     this.#throwUnreported();
   }
 
@@ -280,28 +279,33 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   /** Never a remembered number, because servers up to version 0.3.0 do not check it. */
-  async #partitionsCount(signal: AbortSignal): Promise<number> {
+  async #partitionsCount(target: SendTarget, signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
-    const count = await counts.forAppend(this.#target, signal);
-    if (signal.aborted) return count;
-    this.#unwatch ??= counts.watch(this.#target.log, (later) => {
-      if (this.#queue.isStamping) this.#queue.setPartitionsCount(later);
+    const count = await counts.forAppend(target, signal);
+    if (signal.aborted || this.#failure !== undefined || this.#watches.has(target.log))
+      return count;
+    const unwatch = counts.watch(target.log, (later) => {
+      if (!this.#queue.uncounted.has(target.log)) this.#queue.setPartitionsCount(target, later);
     });
+    this.#watches.set(target.log, unwatch);
     return count;
   }
 
   /** Undefined: the producer's own partition, or its whole topic. */
-  #targetOf({ topic, partition, create }: SendOptions): RequestedTarget | undefined {
+  #targetOf({ topic, partition, create }: SendOptions): SendTarget | undefined {
     if (topic === undefined) {
       if (partition === undefined && create === undefined) return undefined;
       throw notSent(invalid('"partition" and "create" need "topic"'));
     }
-    if (this.#isWholeTopic && topic === this.#target.log && partition === undefined)
-      return undefined;
-    return checkTarget({ log: topic, partition, create });
+    const own = this.#target;
+    if (own.isWholeTopic === true && topic === own.log && partition === undefined) return undefined;
+    const chosen = partition === undefined ? this.#calls.defaultPartition : partition;
+    return chosen === ALL_PARTITIONS
+      ? checkTarget({ log: topic, partition: 0, create, isWholeTopic: true })
+      : checkTarget({ log: topic, partition: chosen, create });
   }
 
-  #put(record: RecordInput, target: RequestedTarget | undefined): Sent<A> | undefined {
+  #put(record: RecordInput, target: SendTarget | undefined): Sent<A> | undefined {
     const { steps } = this.#queue;
     const sent = this.#queue.put(record, target) as Sent<A> | undefined;
     if (this.#queue.steps !== steps) {
@@ -370,7 +374,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   #fail(error: ProglogError, hadRecords: boolean): void {
-    this.#unwatch?.();
+    for (const unwatch of this.#watches.values()) unwatch();
     if (error.code === "UNKNOWN_LOG") this.#calls.counts.forget(this.#target.log);
     if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {
       warnOnce(

@@ -7,6 +7,7 @@ import {
   reading,
   type RecordInput,
   type SearchOptions,
+  withFields,
 } from "#base";
 import type {
   Consumer,
@@ -95,7 +96,7 @@ export class WholeTopic {
    * their partition with each batch.
    */
   producer(options: ProducerOptions = {}): Producer<TopicAck> {
-    return new Producer(this.#calls, this.#target, options, true);
+    return new Producer(this.#calls, withFields(this.#target, { isWholeTopic: true }), options);
   }
 
   /**
