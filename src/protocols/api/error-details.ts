@@ -31,7 +31,8 @@ export interface ServiceStatus {
 }
 
 /**
- * The message of an error for clients. `OFFSET_OUT_OF_RANGE` always has the book's sentence.
+ * The message of an error for clients. `OFFSET_OUT_OF_RANGE` always has the text of the book's
+ * `LocalizedMessage`, also as the status message, because released clients show and match that text.
  * Unexpected foreign errors may contain internal details, so their message is not sent.
  */
 export function messageOf(error: ProglogError): string {

@@ -14,6 +14,7 @@ import {
   WIRE_STATUS,
 } from "./index.ts";
 import * as limits from "./limits.ts";
+import { encodeFields } from "./protobuf.ts";
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 
@@ -48,7 +49,7 @@ test("every error code reaches the client with its message, details and notAppen
   }
 });
 
-test("OFFSET_OUT_OF_RANGE has the book's message, with exact numbers", () => {
+test("OFFSET_OUT_OF_RANGE has the book's localized text as its message too, with exact numbers", () => {
   const log = { lowestOffset: 3, highWatermark: 10 };
   const sent = toServiceError(offsetOutOfRange(2n ** 64n - 1n, log));
   assert.equal(sent.code, 11);
@@ -58,7 +59,9 @@ test("OFFSET_OUT_OF_RANGE has the book's message, with exact numbers", () => {
 
   const bytes = sent.metadata.get(STATUS_DETAILS_HEADER)[0] as Buffer;
   assert.ok(bytes.includes("google.rpc.LocalizedMessage"));
-  assert.ok(bytes.includes("en-US"));
+  assert.ok(
+    bytes.includes(encodeFields([1, Buffer.from("en-US")], [2, Buffer.from(sent.details)])),
+  );
   assert.equal(WIRE_STATUS.OFFSET_OUT_OF_RANGE.http, 404);
 });
 
