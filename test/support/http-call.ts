@@ -3,8 +3,8 @@ import { Agent, request } from "node:http";
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from "node:http";
 import { connect } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
-import { createHttpGateway } from "../../src/protocols/http/gateway.ts";
-import type { HttpGateway, HttpGatewayOptions } from "../../src/protocols/http/gateway.ts";
+import { HttpGateway } from "../../src/protocols/http/gateway.ts";
+import type { HttpGatewayOptions } from "../../src/protocols/http/gateway.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { MemoryCommitLog } from "./memory-commit-log.ts";
 
@@ -31,7 +31,7 @@ export class HttpServer implements AsyncDisposable {
   private constructor(log: MemoryCommitLog, options: Omit<HttpGatewayOptions, "tails">) {
     this.log = log;
     this.tails = new Tails(log);
-    this.gateway = createHttpGateway({ ...options, tails: this.tails });
+    this.gateway = new HttpGateway({ ...options, tails: this.tails });
   }
 
   static async start(

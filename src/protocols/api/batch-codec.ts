@@ -4,6 +4,7 @@ import type { AppendAnswer } from "#base";
 import * as limits from "./limits.ts";
 import {
   lengthDelimitedSize,
+  presentFieldSize,
   ProtoReader,
   ProtoWriter,
   tagOf,
@@ -50,8 +51,10 @@ export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchReques
 
 export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer {
   const { batch, expectedOffset } = request;
-  let size = lengthDelimitedSize(1, batch.length) + targetSize(request);
-  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  const size =
+    lengthDelimitedSize(1, batch.length) +
+    targetSize(request) +
+    presentFieldSize(11, expectedOffset);
   const writer = new ProtoWriter(size);
   writer.bytesField(1, batch);
   writeTarget(writer, request);
@@ -68,8 +71,11 @@ export function encodeProduceBatchHead(
   batchLength: number,
   expectedOffset?: number,
 ): Buffer {
-  let size = varintSize(tagOf(1, 0)) + varintSize(batchLength) + targetSize(target);
-  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  const size =
+    varintSize(tagOf(1, 0)) +
+    varintSize(batchLength) +
+    targetSize(target) +
+    presentFieldSize(11, expectedOffset);
   const writer = new ProtoWriter(size);
   writeTarget(writer, target);
   if (expectedOffset !== undefined) writer.presentField(11, expectedOffset);
@@ -133,13 +139,7 @@ export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
 
 /** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
 export function decodeProduceAllRequest(bytes: Uint8Array): ProduceBatchRequest[] {
-  const requests: ProduceBatchRequest[] = [];
-  const reader = new ProtoReader(bytes);
-  while (reader.next()) {
-    if (reader.field === 1) requests.push(decodeProduceBatchRequest(reader.bytes()));
-    else reader.skip();
-  }
-  return requests;
+  return decodeRepeated(bytes, decodeProduceBatchRequest);
 }
 
 export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]): Buffer {
@@ -151,13 +151,17 @@ export function encodeProduceAllResponse(answers: readonly BatchAnswer[]): Buffe
 }
 
 export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
-  const answers: BatchAnswer[] = [];
+  return decodeRepeated(bytes, decodeProduceBatchResponse);
+}
+
+function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) => T): T[] {
+  const messages: T[] = [];
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === 1) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    if (reader.field === 1) messages.push(decodeOne(reader.bytes()));
     else reader.skip();
   }
-  return answers;
+  return messages;
 }
 
 /** Messages in a repeated field. */

@@ -3,11 +3,10 @@ import { ProglogError } from "#base";
 import type { RecordCursor } from "#base";
 import {
   lengthDelimitedSize,
+  presentFieldSize,
   ProtoReader,
   ProtoWriter,
-  tagOf,
   varintFieldSize,
-  varintSize,
 } from "./protobuf.ts";
 import {
   emptyRecord,
@@ -103,7 +102,7 @@ export function encodeConsumeRequest(request: OutgoingConsumeRequest): Buffer {
   const consistency = request.linearizable ? CONSISTENCY_LINEARIZABLE : 0;
   let size = varintFieldSize(1, offset) + varintFieldSize(11, consistency);
   size += targetSize(request);
-  if (minOffset !== undefined) size += varintSize(tagOf(12, 0)) + varintSize(minOffset);
+  size += presentFieldSize(12, minOffset);
   size += varintFieldSize(13, maxRecords) + varintFieldSize(14, maxBytes);
 
   const writer = new ProtoWriter(size);

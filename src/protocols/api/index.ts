@@ -18,7 +18,7 @@
  * - Unknown fields are ignored.
  * - Every error code has a gRPC status and an HTTP status.
  *
- * Not in this folder: the implementation of the methods (`grpc`, `http`), and the calls (`client`).
+ * Not in this folder: the implementation of the methods (`grpc`, `http`), and the calls (`clients/node`).
  */
 export { decodeBase64, encodeBase64 } from "./base64.ts";
 export * from "./backup-codec.ts";

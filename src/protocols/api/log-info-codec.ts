@@ -110,16 +110,12 @@ export function decodeGetServersRequest(bytes: Uint8Array): void {
 
 export function encodeGetServersResponse(listings: ServerListings): Buffer {
   return encode(GetServersResponseSchema, {
-    clusterId: listings.clusterId,
-    term: listings.term,
+    ...listings,
     servers: listings.servers.map((server) => ({
-      id: server.id,
+      ...server,
       rpcAddr: server.rpcAddress,
       httpAddr: server.httpAddress,
-      isLeader: server.isLeader,
       role: server.role === "learner" ? Role.LEARNER : Role.VOTER,
-      highWatermark: server.highWatermark,
-      fsyncRelaxed: server.fsyncRelaxed,
     })),
   });
 }

@@ -3,11 +3,10 @@ import { ProglogError } from "#base";
 import type { AppendAnswer, ProducerStamp, RecordInput } from "#base";
 import {
   lengthDelimitedSize,
+  presentFieldSize,
   ProtoReader,
   ProtoWriter,
-  tagOf,
   varintFieldSize,
-  varintSize,
 } from "./protobuf.ts";
 import { asInput, emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
 import {
@@ -78,7 +77,7 @@ export function encodeProduceRequest(request: ProduceRequest): Buffer {
   const stampSize = stamp === undefined ? 0 : measureStamp(stamp);
   let size = lengthDelimitedSize(1, sizes.size);
   size += targetSize(request);
-  if (expectedOffset !== undefined) size += varintSize(tagOf(11, 0)) + varintSize(expectedOffset);
+  size += presentFieldSize(11, expectedOffset);
   if (stamp !== undefined) size += lengthDelimitedSize(12, stampSize);
 
   const writer = new ProtoWriter(size);

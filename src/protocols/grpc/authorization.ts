@@ -1,19 +1,17 @@
 import { constants } from "node:http2";
-import { ServerInterceptingCall, status } from "@grpc/grpc-js";
-import type { Metadata, ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
+import { status } from "@grpc/grpc-js";
 import { toServiceError } from "#protocols/api";
 import { ProglogError, withFields } from "#base";
 import { permissionOfMethod } from "#server/service";
 import type { CallAccess, Gate } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
+import { InterceptedCall } from "./intercepted-call.ts";
+import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
 import type { OpenCall } from "./open-call.ts";
 
-type Listener = Parameters<ServerInterceptingCallInterface["start"]>[0];
-type Status = Parameters<ServerInterceptingCallInterface["sendStatus"]>[0];
-
 /** Checks the permission of each call, and ends open calls when it is revoked. */
-export function authorizing(gate: Gate, connections: GrpcConnections): ServerInterceptor {
+export function authorizing(gate: Gate, connections: GrpcConnections): Interceptor {
   return ({ path, requestStream, responseStream }, call) => {
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
@@ -23,7 +21,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): ServerInt
     if (refusal !== undefined) return new RefusedCall(call, refusal);
     if (beginning !== undefined) beginning.access = access;
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
-      return call as unknown as ServerInterceptingCall;
+      return call;
     }
     if (requestStream || responseStream) {
       return new RevocableStream(call, beginning.stream, (revoke) => gate.watch(access, revoke));
@@ -41,27 +39,18 @@ function statusOf(error: ProglogError): Status {
   return withFields(rest, { code: status[status[code] as keyof typeof status] });
 }
 
-const NO_LISTENER: Listener = {
-  onReceiveMetadata: () => undefined,
-  onReceiveMessage: () => undefined,
-  onReceiveHalfClose: () => undefined,
-  onCancel: () => undefined,
-};
-
 /** Rejects the call at once, without calling its handler. */
-class RefusedCall extends ServerInterceptingCall {
-  readonly #next: ServerInterceptingCallInterface;
+class RefusedCall extends InterceptedCall {
   readonly #refusal: ProglogError;
 
-  constructor(next: ServerInterceptingCallInterface, refusal: ProglogError) {
+  constructor(next: Next, refusal: ProglogError) {
     super(next);
-    this.#next = next;
     this.#refusal = refusal;
   }
 
   override start(): void {
-    this.#next.start(NO_LISTENER);
-    this.#next.sendStatus(statusOf(this.#refusal));
+    super.start(undefined);
+    super.sendStatus(statusOf(this.#refusal));
   }
 }
 
@@ -69,44 +58,33 @@ class RefusedCall extends ServerInterceptingCall {
  * A call with one request. Its permission may be revoked before the request has arrived, or before
  * the record that it waits for is there. After an append the answer is sent in any case.
  */
-class RecheckedCall extends ServerInterceptingCall {
-  readonly #next: ServerInterceptingCallInterface;
+class RecheckedCall extends InterceptedCall {
   readonly #access: CallAccess;
   /** True for methods that append no records, including operators' changes. */
   readonly #appendsNothing: boolean;
   #isRefused = false;
 
-  constructor(next: ServerInterceptingCallInterface, access: CallAccess, appendsNothing: boolean) {
+  constructor(next: Next, access: CallAccess, appendsNothing: boolean) {
     super(next);
-    this.#next = next;
     this.#access = access;
     this.#appendsNothing = appendsNothing;
   }
 
-  override start(listener: Listener): void {
-    this.#next.start({
-      onReceiveMetadata: (metadata) => listener.onReceiveMetadata(metadata),
-      onReceiveMessage: (message) => {
-        if (!this.#refuses("asked")) listener.onReceiveMessage(message);
-      },
-      onReceiveHalfClose: () => {
-        if (!this.#isRefused) listener.onReceiveHalfClose();
-      },
-      onCancel: () => listener.onCancel(),
-    });
+  override onReceiveMessage(message: unknown): void {
+    if (!this.#refuses("asked")) super.onReceiveMessage(message);
   }
 
-  override sendMetadata(metadata: Metadata): void {
-    this.#next.sendMetadata(metadata);
+  override onReceiveHalfClose(): void {
+    if (!this.#isRefused) super.onReceiveHalfClose();
   }
 
   override sendMessage(message: Buffer, callback: () => void): void {
     if (this.#appendsNothing && this.#refuses("answered")) return;
-    this.#next.sendMessage(message, callback);
+    super.sendMessage(message, callback);
   }
 
   override sendStatus(sent: Status): void {
-    if (!this.#isRefused) this.#next.sendStatus(sent);
+    if (!this.#isRefused) super.sendStatus(sent);
   }
 
   #refuses(stage: Stage): boolean {
@@ -117,43 +95,34 @@ class RecheckedCall extends ServerInterceptingCall {
     // changed something, so `notAppended` must not be set.
     const { code, message } = refusal;
     const reported = stage === "asked" ? refusal : new ProglogError(code, message);
-    this.#next.sendStatus(statusOf(reported));
+    super.sendStatus(statusOf(reported));
     return true;
   }
 }
 
 /** A stream that is ended when its permission is revoked. */
-class RevocableStream extends ServerInterceptingCall {
-  readonly #next: ServerInterceptingCallInterface;
-  readonly #stream: OpenCall["stream"] | undefined;
+class RevocableStream extends InterceptedCall {
+  readonly #stream: OpenCall["stream"];
   readonly #leave: () => void;
 
   constructor(
-    next: ServerInterceptingCallInterface,
-    stream: OpenCall["stream"] | undefined,
+    next: Next,
+    stream: OpenCall["stream"],
     receive: (revoke: (error: ProglogError) => void) => () => void,
   ) {
     super(next);
-    this.#next = next;
     this.#stream = stream;
     this.#leave = receive((error) => this.#revoke(error));
   }
 
-  override start(listener: Listener): void {
-    this.#next.start({
-      onReceiveMetadata: (metadata) => listener.onReceiveMetadata(metadata),
-      onReceiveMessage: (message) => listener.onReceiveMessage(message),
-      onReceiveHalfClose: () => listener.onReceiveHalfClose(),
-      onCancel: () => {
-        this.#leave();
-        listener.onCancel();
-      },
-    });
+  override onCancel(): void {
+    this.#leave();
+    super.onCancel();
   }
 
   override sendStatus(sent: Status): void {
     this.#leave();
-    this.#next.sendStatus(sent);
+    super.sendStatus(sent);
   }
 
   /**
@@ -162,8 +131,8 @@ class RevocableStream extends ServerInterceptingCall {
    */
   #revoke(error: ProglogError): void {
     const stream = this.#stream;
-    this.#next.sendStatus(statusOf(error));
-    const timer = setTimeout(() => stream?.close(constants.NGHTTP2_CANCEL), limits.revokedLingerMs);
-    stream?.once("close", () => clearTimeout(timer));
+    super.sendStatus(statusOf(error));
+    const timer = setTimeout(() => stream.close(constants.NGHTTP2_CANCEL), limits.revokedLingerMs);
+    stream.once("close", () => clearTimeout(timer));
   }
 }

@@ -4,7 +4,7 @@ import type { ServiceStatus } from "#protocols/api";
 import { isError, ProglogError } from "#base";
 import type { AppendOrigin, Observer } from "#base";
 import { failureOf } from "#server/service";
-import { openCallOf } from "./open-call.ts";
+import { openCallOf, subjectOf } from "./open-call.ts";
 
 export type UnaryCall = ServerUnaryCall<Buffer, Buffer>;
 
@@ -127,22 +127,17 @@ interface Call {
   getDeadline(): Date | number;
 }
 
-/** The subject of the client's certificate; empty without one. */
-export type SubjectAt = (call: Pick<Call, "getHost">) => string;
-
 /** The caller of an append. The subject is looked up on first use, which is rare. */
 export class CallOrigin implements AppendOrigin {
   readonly #call: Call;
-  readonly #subjectAt: SubjectAt;
   #subject: string | undefined;
 
-  constructor(call: Call, subjectAt: SubjectAt) {
+  constructor(call: Call) {
     this.#call = call;
-    this.#subjectAt = subjectAt;
   }
 
   get subject(): string {
-    this.#subject ??= this.#subjectAt(this.#call);
+    this.#subject ??= subjectOf(this.#call);
     return this.#subject;
   }
 

@@ -1,7 +1,7 @@
-import { ServerInterceptingCall } from "@grpc/grpc-js";
-import type { ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
 import { LOG_METHODS } from "#protocols/api";
 import type { GrpcConnections } from "./connections.ts";
+import { InterceptedCall } from "./intercepted-call.ts";
+import type { Interceptor, Next } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
 import { explainRefusals } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
@@ -11,27 +11,15 @@ import type { OpenCall } from "./open-call.ts";
  * after the previous one was sent, which costs a turn of the event loop and a system call for each.
  * Here the next message follows at once while fewer than `limits.streamWindowBytes` are unsent.
  */
-class CoalescingCall extends ServerInterceptingCall {
-  readonly #next: ServerInterceptingCallInterface;
+class CoalescingCall extends InterceptedCall {
   readonly #open: OpenCall | undefined;
   /** Bytes that were passed to HTTP/2 and are not sent. */
   #bytes = 0;
   #held: (() => void) | undefined;
 
-  constructor(next: ServerInterceptingCallInterface, open: OpenCall | undefined) {
+  constructor(next: Next, open: OpenCall | undefined) {
     super(next);
     this.#open = open;
-    this.#next = next;
-  }
-
-  override start(listener: Parameters<ServerInterceptingCallInterface["start"]>[0]): void {
-    this.#next.start(listener);
-  }
-
-  override sendMetadata(
-    metadata: Parameters<ServerInterceptingCallInterface["sendMetadata"]>[0],
-  ): void {
-    this.#next.sendMetadata(metadata);
   }
 
   override sendMessage(message: Buffer, callback: () => void): void {
@@ -40,7 +28,7 @@ class CoalescingCall extends ServerInterceptingCall {
     // the message is counted here.
     let isAhead = false;
     this.#bytes += length;
-    this.#next.sendMessage(message, () => {
+    super.sendMessage(message, () => {
       this.#bytes -= length;
       if (isAhead) this.#open?.holdAnswer(-length);
       if (this.#held === undefined || this.#bytes >= limits.streamWindowBytes) return;
@@ -55,10 +43,6 @@ class CoalescingCall extends ServerInterceptingCall {
       callback();
     } else this.#held = callback;
   }
-
-  override sendStatus(status: Parameters<ServerInterceptingCallInterface["sendStatus"]>[0]): void {
-    this.#next.sendStatus(status);
-  }
 }
 
 const STREAMS = new Set(
@@ -68,12 +52,10 @@ const STREAMS = new Set(
 );
 
 /** Applies to the streams of `log.v1.Log`; other calls are not changed. */
-export function coalescing(connections: GrpcConnections): ServerInterceptor {
+export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
     // Has an effect only if this is the first interceptor.
     explainRefusals(call, method.path);
-    return STREAMS.has(method.path)
-      ? new CoalescingCall(call, connections.beginning)
-      : (call as unknown as ServerInterceptingCall);
+    return STREAMS.has(method.path) ? new CoalescingCall(call, connections.beginning) : call;
   };
 }

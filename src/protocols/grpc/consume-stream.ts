@@ -1,13 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
-import type { ConsumeRequest } from "#protocols/api";
-import {
-  AnswerPlace,
-  awaitFreshness,
-  checkOffsets,
-  needsFreshness,
-  tailsOf,
-} from "#server/service";
+import { AnswerPlace, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type {
   PartitionTails,
   ReadRequest,
@@ -17,7 +10,7 @@ import type {
   TailSink,
   TailStream,
 } from "#server/service";
-import { lazySignalOf, signalOf } from "./calls.ts";
+import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
 import { openCallOf, subjectOf } from "./open-call.ts";
@@ -37,36 +30,21 @@ export const CONSUME_RESPONSES: RecordFormat = Object.freeze({
 
 /** Implements ConsumeStream and ConsumeBatches: records from an offset on, including new ones. */
 export function consumeStream(all: Tails, call: Call, options: StreamOptions): void {
-  const { format } = options;
-  const sink = new CallSink(call, options);
-  try {
-    const decoded = decodeConsumeRequest(call.request);
-    const tails = tailsOf(all, decoded, openCallOf(call)?.access, lazySignalOf(call));
-    const request = tails instanceof Promise ? undefined : checkOffsets(tails.log, decoded);
-    if (tails instanceof Promise || request === undefined || needsFreshness(tails, request)) {
-      void followLater(tails, call, format, decoded, sink);
-    } else {
-      sink.follow(tails, format, request);
-    }
-  } catch (caught) {
-    sink.fail(caught);
-  }
+  void follow(all, call, new CallSink(call, options));
 }
 
-async function followLater(
-  found: PartitionTails | Promise<PartitionTails>,
-  call: Call,
-  format: TailFormat,
-  decoded: ConsumeRequest,
-  sink: CallSink,
-): Promise<void> {
+/** It awaits nothing unless this server must first catch up. */
+async function follow(all: Tails, call: Call, sink: CallSink): Promise<void> {
   try {
-    const tails = await found;
+    const signal = lazySignalOf(call);
+    const decoded = decodeConsumeRequest(call.request);
+    const found = tailsOf(all, decoded, openCallOf(call)?.access, signal);
+    const tails = found instanceof Promise ? await found : found;
     const request = checkOffsets(tails.log, decoded);
-    if (needsFreshness(tails, request)) {
-      await awaitFreshness(tails, request, signalOf(call), subjectOf(call));
+    if (request.minOffset !== undefined && isBehind(tails.log, request)) {
+      await tails.waitFor(request.minOffset, signal(), subjectOf(call));
     }
-    if (!call.cancelled) sink.follow(tails, format, request);
+    if (!call.cancelled) sink.follow(tails, request);
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
   }
@@ -90,7 +68,8 @@ class CallSink implements TailSink {
     this.#options = options;
   }
 
-  follow(tails: PartitionTails, format: TailFormat, request: ReadRequest): void {
+  follow(tails: PartitionTails, request: ReadRequest): void {
+    const { format } = this.#options;
     const { offset, maxRecords, maxBytes } = request;
     const subject = subjectOf(this.#call);
     const stream = tails.follow(this, { subject, format, offset, maxRecords, maxBytes });

@@ -4,7 +4,7 @@ import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
 import { ProglogError } from "#base";
 import type { Observer } from "#base";
-import { HttpConnections, OriginCheck } from "#protocols/http";
+import { HttpConnections, OriginCheck, PROMETHEUS_TYPE } from "#protocols/http";
 import type { OpenRequest, OriginOptions, Readiness } from "#protocols/http";
 import { Meter } from "#server/service";
 import { GrpcConnections } from "./connections.ts";
@@ -18,8 +18,6 @@ import * as limits from "./limits.ts";
 const STARTUP = "startup";
 const READINESS: readonly string[] = ["", "readiness"];
 const LIVENESS = "liveness";
-
-const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 export interface HealthServerOptions {
   /** For `/readyz`. */

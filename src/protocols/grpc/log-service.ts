@@ -1,11 +1,4 @@
-import type {
-  handleBidiStreamingCall,
-  handleServerStreamingCall,
-  handleUnaryCall,
-  ServerDuplexStream,
-  ServerWritableStream,
-  UntypedHandleCall,
-} from "@grpc/grpc-js";
+import type { ServerWritableStream, UntypedHandleCall } from "@grpc/grpc-js";
 import {
   decodeCreateProducerRequest,
   decodeGetOffsetsRequest,
@@ -45,16 +38,18 @@ import {
   CallOrigin,
   counted,
   lazySignalOf,
+  signalOf,
   statusWith,
   unary,
   unaryCounted,
   unaryInSteps,
 } from "./calls.ts";
-import type { StatusOf, SubjectAt, UnaryCall } from "./calls.ts";
+import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import * as limits from "./limits.ts";
-import { inRoomOf, openCallOf } from "./open-call.ts";
+import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
+import type { DuplexCall } from "./produce-call.ts";
 import { ProduceGroups } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
@@ -62,32 +57,11 @@ import type { AppendMethod } from "./produce.ts";
 import { spanOf } from "./watched-call.ts";
 import { answerWork, WorkStream } from "./work.ts";
 
-type Unary = handleUnaryCall<Buffer, Buffer>;
-type ServerStream = handleServerStreamingCall<Buffer, Buffer>;
-type Bidirectional = handleBidiStreamingCall<Buffer, Buffer>;
-
-/** A handler of the right kind for each of `LOG_METHODS`. */
-export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
-  Produce: Unary;
-  ProduceStream: Bidirectional;
-  ProduceBatches: Bidirectional;
-  ProduceGroups: Bidirectional;
-  ProduceAll: Unary;
-  ListTopics: Unary;
-  Consume: Unary;
-  ConsumeStream: ServerStream;
-  ConsumeBatches: ServerStream;
-  CreateProducer: Unary;
-  GetOffsets: Unary;
-  GetServers: Unary;
-  Work: Unary;
-  WorkStream: Bidirectional;
-  Search: Unary;
-}
+type ReadCall = ServerWritableStream<Buffer, Buffer>;
+type RequestStream = ProduceStream | ProduceGroups | WorkStream;
 
 export interface LogServiceOptions {
   readonly observer: Observer;
-  readonly subjectAt: SubjectAt;
   /** The name of this server in the log's list of servers. */
   readonly name: string;
   readonly work: WorkCalls;
@@ -99,17 +73,14 @@ export interface LogServiceOptions {
 export class LogService {
   readonly #tails: Tails;
   readonly #statusOf: StatusOf;
-  readonly #subjectAt: SubjectAt;
   readonly #name: string;
   readonly #work: WorkCalls;
   readonly #serversAt: LogServiceOptions["serversAt"];
-  readonly #inFlight = new InFlightBytes();
-  readonly #requestStreams = new Set<ProduceStream | ProduceGroups | WorkStream>();
+  readonly #requestStreams = new Set<RequestStream>();
   #stopped: ProglogError | undefined;
 
   constructor(tails: Tails, options: LogServiceOptions) {
     this.#tails = tails;
-    this.#subjectAt = options.subjectAt;
     this.#name = options.name;
     this.#work = options.work;
     this.#statusOf = statusWith(options.observer);
@@ -117,11 +88,17 @@ export class LogService {
   }
 
   /** The implementation of `LOG_METHODS` for `server.addService`. */
-  handlers(): LogHandlers {
+  handlers(): Record<LogMethodName, UntypedHandleCall> {
     const { topics } = this.#tails;
     const records = recordAppends(topics);
     const batches = batchAppends(topics);
     const statusOf = this.#statusOf;
+    const onClose = (stream: RequestStream): void => void this.#requestStreams.delete(stream);
+    const inFlight = new InFlightBytes();
+    const producing = (appends: AppendMethod) => (call: DuplexCall) =>
+      this.#track(new ProduceStream(call, { appends, inFlight, statusOf, onClose }));
+    const consuming = (format: TailFormat) => (call: ReadCall) =>
+      consumeStream(this.#tails, call, { format, statusOf });
     return {
       Produce: unaryInSteps(
         statusOf,
@@ -129,15 +106,16 @@ export class LogService {
           this.#checkOpen();
           return records.propose(request, {
             span: spanOf(call),
-            origin: new CallOrigin(call, this.#subjectAt),
+            origin: new CallOrigin(call),
             access: openCallOf(call)?.access,
           });
         },
         (answer) => records.encode(answer),
       ),
-      ProduceStream: (call) => this.#produceStream(call, records),
-      ProduceBatches: (call) => this.#produceStream(call, batches),
-      ProduceGroups: (call) => this.#produceGroups(call),
+      ProduceStream: producing(records),
+      ProduceBatches: producing(batches),
+      ProduceGroups: (call: DuplexCall) =>
+        this.#track(new ProduceGroups(call, { topics, inFlight, statusOf, onClose })),
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
@@ -147,15 +125,14 @@ export class LogService {
             return answer && counted(call, answer);
           });
         const access = openCallOf(call)?.access;
-        const reader = { subject: this.#subjectAt(call), span: spanOf(call), turn };
+        const reader = { subject: subjectOf(call), span: spanOf(call), turn };
         return consume(this.#tails, request, signal, reader, access);
       }),
-      ConsumeStream: (call) => this.#consumeStream(call, CONSUME_RESPONSES),
-      ConsumeBatches: (call) => this.#consumeStream(call, BATCHES),
+      ConsumeStream: consuming(CONSUME_RESPONSES),
+      ConsumeBatches: consuming(BATCHES),
       ProduceAll: unary(statusOf, (request, call) => this.#produceAll(request, call)),
       ListTopics: unary(statusOf, async (request, call) => {
         this.#checkOpen();
-        const { topics } = this.#tails;
         const asked = decodeListTopicsRequest(request);
         return encodeListTopicsResponse(await listTopics(topics, asked, openCallOf(call)?.access));
       }),
@@ -164,7 +141,8 @@ export class LogService {
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
       Work: unaryCounted(statusOf, (request, call) => answerWork(this.#work, request, call)),
-      WorkStream: (call) => this.#workStream(call),
+      WorkStream: (call: DuplexCall) =>
+        this.#track(new WorkStream(call, { work: this.#work, statusOf, onClose })),
     };
   }
 
@@ -182,40 +160,8 @@ export class LogService {
     if (this.#stopped !== undefined) throw this.#stopped;
   }
 
-  #consumeStream(call: ServerWritableStream<Buffer, Buffer>, format: TailFormat): void {
-    consumeStream(this.#tails, call, { format, statusOf: this.#statusOf });
-  }
-
-  #produceStream(call: ServerDuplexStream<Buffer, Buffer>, appends: AppendMethod): void {
-    const stream = new ProduceStream(call, {
-      appends,
-      inFlight: this.#inFlight,
-      statusOf: this.#statusOf,
-      subjectAt: this.#subjectAt,
-      onClose: (closed) => this.#requestStreams.delete(closed),
-    });
-    this.#requestStreams.add(stream);
-    if (this.#stopped !== undefined) stream.stop(this.#stopped);
-  }
-
-  #produceGroups(call: ServerDuplexStream<Buffer, Buffer>): void {
-    const stream = new ProduceGroups(call, {
-      topics: this.#tails.topics,
-      inFlight: this.#inFlight,
-      statusOf: this.#statusOf,
-      subjectAt: this.#subjectAt,
-      onClose: (closed) => this.#requestStreams.delete(closed),
-    });
-    this.#requestStreams.add(stream);
-    if (this.#stopped !== undefined) stream.stop(this.#stopped);
-  }
-
-  #workStream(call: ServerDuplexStream<Buffer, Buffer>): void {
-    const stream = new WorkStream(call, {
-      work: this.#work,
-      statusOf: this.#statusOf,
-      onClose: (closed) => this.#requestStreams.delete(closed),
-    });
+  /** Keeps a stream for `stop`, until its `onClose`. */
+  #track(stream: RequestStream): void {
     this.#requestStreams.add(stream);
     if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }
@@ -228,8 +174,8 @@ export class LogService {
       const { batch, expectedOffset } = request;
       return { to: targetOf(request, access, topics), batch, expectedOffset };
     });
-    const origin = new CallOrigin(call, this.#subjectAt);
-    const signal = lazySignalOf(call)();
+    const origin = new CallOrigin(call);
+    const signal = signalOf(call);
     const appended = await topics.appendAll(batches, { signal, span: spanOf(call), origin });
     const { term } = topics.servers();
     const answers = appended.map(({ baseOffset, topicEpoch }, at) => {
@@ -243,7 +189,7 @@ export class LogService {
   async #createProducer(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
     const { topics } = this.#tails;
     const signal = lazySignalOf(call);
-    const origin = new CallOrigin(call, this.#subjectAt);
+    const origin = new CallOrigin(call);
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
     targetOf(request, openCallOf(call)?.access, topics);
@@ -262,7 +208,7 @@ export class LogService {
     this.#checkOpen();
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
-    const caller = { subject: this.#subjectAt(call), signal: signal(), holding };
+    const caller = { subject: subjectOf(call), signal: signal(), holding };
     return inRoomOf(call, signal, async () =>
       counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
     );

@@ -1,11 +1,8 @@
 import { status as grpcStatus } from "@grpc/grpc-js";
-import type { ServerInterceptingCallInterface } from "@grpc/grpc-js";
 import { LOG_METHODS, toServiceError } from "#protocols/api";
 import { ProglogError, withFields } from "#base";
+import type { Next, Status } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
-
-type Call = ServerInterceptingCallInterface;
-type Status = Parameters<Call["sendStatus"]>[0];
 
 /** The error text of grpc-js for a message that exceeds the limit. */
 const REFUSED = /^Received message larger than max \((\d+) vs/;
@@ -23,7 +20,7 @@ const RECORDS: ReadonlySet<string> = new Set([
  * interceptor gets; later ones do not see the status. `onRefused` is called with it.
  */
 export function explainRefusals(
-  call: Call,
+  call: Next,
   path: string,
   onRefused?: (status: Status) => void,
 ): void {

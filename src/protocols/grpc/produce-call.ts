@@ -1,7 +1,7 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { ProglogError, Quota } from "#base";
 import { CallOrigin } from "./calls.ts";
-import type { StatusOf, SubjectAt } from "./calls.ts";
+import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
 import { openCallOf } from "./open-call.ts";
 import type { AppendCaller, ReadStream } from "./produce.ts";
@@ -44,7 +44,6 @@ export class InFlightBytes {
 export interface ProduceCallOptions {
   readonly inFlight: InFlightBytes;
   readonly statusOf: StatusOf;
-  readonly subjectAt: SubjectAt;
 }
 
 /** The side of a stream that decides about the order of the answers, and about failures. */
@@ -78,7 +77,7 @@ export class ProduceCall {
     this.#call = call;
     this.#options = options;
     this.#receiver = receiver;
-    const origin = new CallOrigin(call, options.subjectAt);
+    const origin = new CallOrigin(call);
     this.#subject = origin.subject;
     this.caller = { stream: receiver.stream, origin, access: openCallOf(call)?.access };
     call.on("data", (message: Buffer) => {

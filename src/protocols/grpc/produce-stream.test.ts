@@ -168,7 +168,6 @@ test("requests that arrive after a failure are not proposed", () => {
       appends,
       inFlight: new InFlightBytes(),
       statusOf: statusWith(silentObserver),
-      subjectAt: () => "",
       onClose: () => closed++,
     },
   );

@@ -1,3 +1,4 @@
+import type { ServerInterceptor } from "@grpc/grpc-js";
 import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
@@ -23,7 +24,7 @@ import { GrpcConnections } from "./connections.ts";
 import { Health } from "./health.ts";
 import * as limits from "./limits.ts";
 import { LogService } from "./log-service.ts";
-import { localPortOf, openCallOf } from "./open-call.ts";
+import { localPortOf } from "./open-call.ts";
 import { addReflection } from "./reflection.ts";
 import { watching } from "./watched-call.ts";
 
@@ -70,12 +71,11 @@ export class GrpcServer implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   constructor(options: GrpcServerOptions) {
-    const { gate, observer, meter, http, name = "" } = options;
+    const { gate, observer = silentObserver, meter, http, name = "" } = options;
     this.#tails = options.tails;
     this.#connections = new GrpcConnections({ gate, observer, meter, http });
     this.#service = new LogService(options.tails, {
-      observer: observer ?? silentObserver,
-      subjectAt: (call) => openCallOf(call)?.connection.caller?.subject ?? "",
+      observer,
       name,
       work: new WorkCalls(options),
       serversAt: (call) =>
@@ -93,18 +93,17 @@ export class GrpcServer implements AsyncDisposable {
         coalescing(this.#connections),
         // The last interceptor before the handlers, so that the others also see its rejections.
         ...(gate === undefined ? [] : [authorizing(gate, this.#connections)]),
-      ],
+      ] as ServerInterceptor[],
     });
     const services = this.#services();
-    services.addService(LOG_METHODS, { ...this.#service.handlers() });
+    services.addService(LOG_METHODS, this.#service.handlers());
     if (options.control !== undefined) {
-      const events = observer ?? silentObserver;
       const { control, status, tails } = options;
-      this.#cluster = new ClusterService({ topics: tails.topics, control, status }, events);
-      services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
+      this.#cluster = new ClusterService({ topics: tails.topics, control, status }, observer);
+      services.addService(CLUSTER_METHODS, this.#cluster.handlers());
     }
     if (options.backups !== undefined) {
-      this.#backups = new BackupService(options.backups, observer ?? silentObserver);
+      this.#backups = new BackupService(options.backups, observer);
       services.addService(BACKUP_METHODS, this.#backups.handlers());
     }
     this.#health.addToServer(services);

@@ -1,19 +1,11 @@
 import type { Duplex } from "node:stream";
-import type {
-  Metadata,
-  ServerInterceptingCall,
-  ServerInterceptingCallInterface,
-  ServerInterceptor,
-} from "@grpc/grpc-js";
+import type { Metadata } from "@grpc/grpc-js";
 import { LOG_METHODS, statusName } from "#protocols/api";
 import type { CallFacts, CallKind, CallObserver, ObservedCall, Span } from "#base";
+import { InterceptedCall } from "./intercepted-call.ts";
+import type { Interceptor, Next, Status } from "./intercepted-call.ts";
 import { explainRefusals } from "./message-size.ts";
 import { openCallOf } from "./open-call.ts";
-
-type Next = ServerInterceptingCallInterface;
-type Listener = Parameters<Next["start"]>[0];
-type Status = Parameters<Next["sendStatus"]>[0];
-type Message = Parameters<Next["sendMessage"]>[0];
 
 /**
  * The spans of sampled calls. A handler and this interceptor share only the metadata of the call.
@@ -28,28 +20,23 @@ export function spanOf(call: { readonly metadata: Metadata }): Span | undefined 
   return spans.get(call.metadata);
 }
 
-/**
- * Reports one call to an observer: its beginning, its messages, and its end. One object is both
- * call and listener, because it is created for every call.
- */
-class WatchedCall implements Next, Listener, CallFacts {
-  readonly #next: Next;
+/** Reports one call to an observer: its beginning, its messages, and its end. */
+class WatchedCall extends InterceptedCall implements CallFacts {
   readonly #observer: CallObserver;
   readonly #kind: CallKind;
-  #listener: Listener | undefined;
   #metadata: Metadata | undefined;
   #observed: ObservedCall | undefined;
   #ended = false;
   #socket: Duplex | undefined;
 
   constructor(next: Next, observer: CallObserver, kind: CallKind) {
-    this.#next = next;
+    super(next);
     this.#observer = observer;
     this.#kind = kind;
   }
 
   peer(): string {
-    return (this.#socket && peers.get(this.#socket)) ?? this.#next.getPeer();
+    return (this.#socket && peers.get(this.#socket)) ?? this.getPeer();
   }
 
   header(name: string): string | undefined {
@@ -57,89 +44,44 @@ class WatchedCall implements Next, Listener, CallFacts {
     return typeof value === "string" ? value : undefined;
   }
 
-  // From the client to the handler.
-
-  start(listener: Listener): void {
-    this.#listener = listener;
-    this.#next.start(this);
-  }
-
-  onReceiveMetadata(metadata: Metadata): void {
+  override onReceiveMetadata(metadata: Metadata): void {
     this.#metadata = metadata;
-    this.#socket = openCallOf(this.#next)?.connection.socket;
+    this.#socket = openCallOf(this)?.connection.socket;
     // grpc-js no longer knows the address after the client has closed the connection.
-    if (this.#socket && !peers.has(this.#socket)) peers.set(this.#socket, this.#next.getPeer());
+    if (this.#socket && !peers.has(this.#socket)) peers.set(this.#socket, this.getPeer());
     const observed = this.#begun();
     if (observed.span !== undefined) spans.set(metadata, observed.span);
-    this.#listener?.onReceiveMetadata(metadata);
+    super.onReceiveMetadata(metadata);
   }
 
-  onReceiveMessage(message: Message): void {
+  override onReceiveMessage(message: unknown): void {
     this.#begun().received(lengthOf(message));
-    this.#listener?.onReceiveMessage(message);
+    super.onReceiveMessage(message);
   }
 
-  onReceiveHalfClose(): void {
-    this.#listener?.onReceiveHalfClose();
-  }
-
-  onCancel(): void {
+  override onCancel(): void {
     // grpc-js also calls this for calls that were answered, when their stream is closed.
     if (!this.#ended) {
-      const deadline = Number(this.#next.getDeadline());
+      const deadline = Number(this.getDeadline());
       this.#end(deadline <= Date.now() ? "DEADLINE_EXCEEDED" : "CANCELLED");
     }
-    this.#listener?.onCancel();
+    super.onCancel();
   }
 
-  // From the handler to the client.
-
-  sendMetadata(metadata: Metadata): void {
-    this.#next.sendMetadata(metadata);
-  }
-
-  sendMessage(message: Message, callback: () => void): void {
+  override sendMessage(message: unknown, callback: () => void): void {
     this.#begun().sent(lengthOf(message));
-    this.#next.sendMessage(message, callback);
+    super.sendMessage(message, callback);
   }
 
-  sendStatus(status: Status): void {
+  override sendStatus(status: Status): void {
     const name = statusName(status.code);
     this.#end(name, name === "OK" ? undefined : status.details);
-    this.#next.sendStatus(status);
+    super.sendStatus(status);
   }
 
   /** grpc-js rejected the request itself. */
   refused({ code, details }: Status): void {
     this.#end(statusName(code), details);
-  }
-
-  startRead(): void {
-    this.#next.startRead();
-  }
-
-  getPeer(): string {
-    return this.#next.getPeer();
-  }
-
-  getDeadline(): ReturnType<Next["getDeadline"]> {
-    return this.#next.getDeadline();
-  }
-
-  getHost(): string {
-    return this.#next.getHost();
-  }
-
-  getAuthContext(): ReturnType<Next["getAuthContext"]> {
-    return this.#next.getAuthContext();
-  }
-
-  getConnectionInfo(): ReturnType<Next["getConnectionInfo"]> {
-    return this.#next.getConnectionInfo();
-  }
-
-  getMetricsRecorder(): ReturnType<Next["getMetricsRecorder"]> {
-    return this.#next.getMetricsRecorder();
   }
 
   #begun(): ObservedCall {
@@ -162,7 +104,7 @@ function lengthOf(message: unknown): number {
  * Reports every call of every service. It must be the first interceptor, so that it sees the
  * rejections of the others.
  */
-export function watching(observer: CallObserver): ServerInterceptor {
+export function watching(observer: CallObserver): Interceptor {
   // Bounded by the number of methods: calls of unknown methods do not reach interceptors.
   const kinds = new Map<string, CallKind>();
   return (method, call) => {
@@ -176,6 +118,6 @@ export function watching(observer: CallObserver): ServerInterceptor {
     }
     const watched = new WatchedCall(call, observer, kind);
     explainRefusals(call, method.path, (status) => watched.refused(status));
-    return watched as unknown as ServerInterceptingCall;
+    return watched;
   };
 }

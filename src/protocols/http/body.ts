@@ -4,7 +4,6 @@ import * as limits from "./limits.ts";
 import type { Http2ServerRequest } from "node:http2";
 import type { ErrorCode } from "#base";
 import type { Holding } from "#server/service";
-import type { HttpLimits } from "./context.ts";
 
 type TooLargeCode = Extract<ErrorCode, "RECORD_TOO_LARGE" | "BATCH_TOO_LARGE">;
 
@@ -14,94 +13,93 @@ type TooLargeCode = Extract<ErrorCode, "RECORD_TOO_LARGE" | "BATCH_TOO_LARGE">;
  */
 export type TooLarge = TooLargeCode | ((start: Buffer) => TooLargeCode);
 
-/** Receives request bodies up to the limit. */
-export class BodyReader {
-  readonly #limits: HttpLimits;
-
-  constructor(limits: HttpLimits) {
-    this.#limits = limits;
+/** Throws if the headers announce a body that is too long or compressed. */
+export function checkBody(
+  request: IncomingMessage,
+  bodyBytesMax: number,
+  tooLarge: TooLarge,
+): void {
+  const encoding = request.headers["content-encoding"];
+  if (encoding !== undefined && encoding !== "identity") {
+    throw new ProglogError("UNSUPPORTED_COMPRESSION", "a compressed body is not supported");
   }
-
-  /** Throws if the headers announce a body that is too long or compressed. */
-  check(request: IncomingMessage, tooLarge: TooLarge): void {
-    const encoding = request.headers["content-encoding"];
-    if (encoding !== undefined && encoding !== "identity") {
-      throw new ProglogError("UNSUPPORTED_COMPRESSION", "a compressed body is not supported");
-    }
-    const length = declaredLength(request) ?? 0;
-    if (length > this.#limits.bodyBytesMax && typeof tooLarge === "string") {
-      throw this.#tooLarge(tooLarge, length);
-    }
+  const length = declaredLength(request) ?? 0;
+  if (length > bodyBytesMax && typeof tooLarge === "string") {
+    throw tooLargeError(tooLarge, length, bodyBytesMax);
   }
+}
 
-  /**
-   * Resolves with the whole body, as UTF-8 without a byte-order mark. Received bytes are counted as
-   * held memory. Nothing is kept beyond the limit.
-   */
-  read(request: IncomingMessage, tooLarge: TooLarge, open: Pick<Holding, "hold">): Promise<Buffer> {
-    return new Promise((resolve, reject) => {
-      let chunks: Buffer[] = [];
-      let bytes = 0;
-      let held = 0;
-      let isOpen = true;
-      const text = new TextBytes("the body");
-      const fail = (error: ProglogError): void => {
-        isOpen = false;
-        chunks = [];
-        open.hold(-held);
-        reject(error);
-      };
-      /** Returns false, and fails, if the bytes are not valid UTF-8. */
-      const keep = (read: () => Uint8Array): boolean => {
-        try {
-          const part = read();
-          if (part.length > 0) chunks.push(Buffer.from(part.buffer, part.byteOffset, part.length));
-          held += part.length;
-          open.hold(part.length);
-          return true;
-        } catch (error) {
-          fail(ProglogError.from(error));
-          return false;
-        }
-      };
-      request.on("data", (chunk: Buffer) => {
-        if (!isOpen) return;
-        const received = bytes + chunk.length;
-        if (received > this.#limits.bodyBytesMax) {
-          const isKnown = typeof tooLarge === "string";
-          if (!isKnown && !keep(() => text.push(chunk))) return;
-          const code = isKnown ? tooLarge : tooLarge(Buffer.concat(chunks, held));
-          fail(this.#tooLarge(code, declaredLength(request) ?? received));
-          return;
-        }
-        bytes = received;
-        keep(() => text.push(chunk));
-      });
-      request.on("end", () => {
-        if (!isOpen || !keep(() => text.end())) return;
-        isOpen = false;
-        resolve(chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks, held));
-        chunks = [];
-      });
-      const leave = (): void => {
-        if (isOpen) fail(new ProglogError("CANCELLED", "the client has disconnected"));
-      };
-      request.on("error", leave);
-      // Over HTTP/2 a truncated body also emits `end`, but `aborted` comes first.
-      request.on("aborted", leave);
+/**
+ * Resolves with the whole body, as UTF-8 without a byte-order mark. Received bytes are counted as
+ * held memory. Nothing is kept beyond the limit.
+ */
+export function receiveBody(
+  request: IncomingMessage,
+  bodyBytesMax: number,
+  tooLarge: TooLarge,
+  open: Pick<Holding, "hold">,
+): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    let chunks: Buffer[] = [];
+    let bytes = 0;
+    let held = 0;
+    let isOpen = true;
+    const text = new TextBytes("the body");
+    const fail = (error: ProglogError): void => {
+      isOpen = false;
+      chunks = [];
+      open.hold(-held);
+      reject(error);
+    };
+    /** Returns false, and fails, if the bytes are not valid UTF-8. */
+    const keep = (read: () => Uint8Array): boolean => {
+      try {
+        const part = read();
+        if (part.length > 0) chunks.push(Buffer.from(part.buffer, part.byteOffset, part.length));
+        held += part.length;
+        open.hold(part.length);
+        return true;
+      } catch (error) {
+        fail(ProglogError.from(error));
+        return false;
+      }
+    };
+    request.on("data", (chunk: Buffer) => {
+      if (!isOpen) return;
+      const received = bytes + chunk.length;
+      if (received > bodyBytesMax) {
+        const isKnown = typeof tooLarge === "string";
+        if (!isKnown && !keep(() => text.push(chunk))) return;
+        const code = isKnown ? tooLarge : tooLarge(Buffer.concat(chunks, held));
+        fail(tooLargeError(code, declaredLength(request) ?? received, bodyBytesMax));
+        return;
+      }
+      bytes = received;
+      keep(() => text.push(chunk));
     });
-  }
-
-  /** `bytes`: the size of the body, as far as it is known. */
-  #tooLarge(code: TooLargeCode, bytes: number): ProglogError {
-    const { bodyBytesMax } = this.#limits;
-    const isRecord = code === "RECORD_TOO_LARGE";
-    const bytesMax = isRecord ? Math.min(limits.recordBytesMax, bodyBytesMax) : bodyBytesMax;
-    const hint = isRecord ? `; a record has at most ${bytesMax} of key, value and headers` : "";
-    return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
-      details: { bytes: String(bytes), bytesMax: String(bytesMax) },
+    request.on("end", () => {
+      if (!isOpen || !keep(() => text.end())) return;
+      isOpen = false;
+      resolve(chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks, held));
+      chunks = [];
     });
-  }
+    const leave = (): void => {
+      if (isOpen) fail(new ProglogError("CANCELLED", "the client has disconnected"));
+    };
+    request.on("error", leave);
+    // Over HTTP/2 a truncated body also emits `end`, but `aborted` comes first.
+    request.on("aborted", leave);
+  });
+}
+
+/** `bytes`: the size of the body, as far as it is known. */
+function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number): ProglogError {
+  const isRecord = code === "RECORD_TOO_LARGE";
+  const bytesMax = isRecord ? Math.min(limits.recordBytesMax, bodyBytesMax) : bodyBytesMax;
+  const hint = isRecord ? `; a record has at most ${bytesMax} of key, value and headers` : "";
+  return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
+    details: { bytes: String(bytes), bytesMax: String(bytesMax) },
+  });
 }
 
 /** The length of the body according to its headers; undefined if it is not declared. */

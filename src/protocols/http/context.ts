@@ -1,9 +1,10 @@
-import type { Clock, ProglogError, ServerStatus } from "#base";
-import type { ClusterControl, ExternalPort, Tails, Topics, WorkCalls } from "#server/service";
+import type { Clock, ProglogError } from "#base";
+import type { ExternalPort, MethodHost, Tails, WorkCalls } from "#server/service";
 import * as limits from "./limits.ts";
 
 /** Whether this server can take requests; the reason is for operators. */
-export type Readiness = { readonly ready: true } | { readonly ready: false; reason: string };
+export type Readiness =
+  { readonly ready: true } | { readonly ready: false; readonly reason: string };
 
 /** A stream that the gateway ends when it closes. */
 export interface OpenStream {
@@ -11,8 +12,7 @@ export interface OpenStream {
 }
 
 /** The dependencies of the gateway's handlers. */
-export interface GatewayContext {
-  readonly topics: Topics;
+export interface GatewayContext extends MethodHost {
   readonly tails: Tails;
   readonly clock: Clock;
   readonly limits: HttpLimits;
@@ -20,10 +20,7 @@ export interface GatewayContext {
   readonly readiness: () => Readiness;
   /** In the text format of Prometheus. */
   readonly metrics: (() => string | Promise<string>) | undefined;
-  readonly status: (() => Promise<ServerStatus>) | undefined;
   readonly external: ExternalPort | undefined;
-  /** Undefined if the log belongs to no cluster. */
-  readonly control: ClusterControl | undefined;
   readonly work: WorkCalls;
 }
 

@@ -13,8 +13,8 @@ import type {
 } from "#base";
 import { failureOf } from "#server/service";
 import type { CallAccess } from "#server/service";
-import { declaredLength } from "./body.ts";
-import type { BodyReader, TooLarge } from "./body.ts";
+import { checkBody, declaredLength, receiveBody } from "./body.ts";
+import type { TooLarge } from "./body.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits, OpenStream } from "./context.ts";
 import * as limits from "./limits.ts";
@@ -32,7 +32,6 @@ const CHALLENGE = 'ClientCertificate realm="proglog"';
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
   readonly limits: HttpLimits;
-  readonly bodies: BodyReader;
   readonly observer: Observer;
   readonly calls: CallObserver;
   kindOf(method: string, path: string): CallKind;
@@ -107,14 +106,14 @@ export class Exchange {
    * `tooLarge`.
    */
   async readBody(tooLarge: TooLarge): Promise<Buffer> {
-    const { bodies } = this.#host;
+    const { bodyBytesMax } = this.#host.limits;
     try {
-      bodies.check(this.request, tooLarge);
+      checkBody(this.request, bodyBytesMax, tooLarge);
       if (this.#awaitsContinue) {
         this.#awaitsContinue = false;
         this.response.writeContinue();
       }
-      const body = await bodies.read(this.request, tooLarge, this.open);
+      const body = await receiveBody(this.request, bodyBytesMax, tooLarge, this.open);
       this.throwIfRevoked();
       this.call.received(body.length);
       return body;
@@ -261,10 +260,7 @@ function signalOf(socket: Socket): AbortSignal {
 
 /** The JSON form of an error, in an answer and within a stream. */
 export function errorBody(failure: ProglogError): unknown {
-  // Messages of foreign errors may contain internal details.
-  const foreign = failure.code === "INTERNAL" && failure.cause !== undefined;
-  const message = foreign ? "internal error" : messageOf(failure);
-  return { error: { code: failure.code, message, details: failure.details } };
+  return { error: { code: failure.code, message: messageOf(failure), details: failure.details } };
 }
 
 export type Query = ReadonlyMap<string, string>;

@@ -16,10 +16,8 @@ import { silentCallObserver } from "#base";
 import type { CallObserver } from "#base";
 import { Meter } from "../../server/service/memory/meter.ts";
 import { Tails } from "../../server/service/tails/tails.ts";
-import { BodyReader } from "./body.ts";
-import { HTTP_LIMITS } from "./context.ts";
-import { createHttpGateway } from "./gateway.ts";
-import type { HttpGateway } from "./gateway.ts";
+import { receiveBody } from "./body.ts";
+import { HttpGateway } from "./gateway.ts";
 import * as limits from "./limits.ts";
 
 const RECORD = '{"record":{"value":"AA=="}}';
@@ -304,13 +302,14 @@ describe("limits of the gateway", () => {
   });
 
   test("a body counts as held memory, and nothing is kept beyond its limit", async () => {
-    const reader = new BodyReader({ ...HTTP_LIMITS, bodyBytesMax: 1_000 });
     const request = Object.assign(new EventEmitter(), {
       headers: {},
       httpVersionMajor: 1,
     }) as unknown as IncomingMessage;
     let held = 0;
-    const read = reader.read(request, "RECORD_TOO_LARGE", { hold: (bytes) => (held += bytes) });
+    const read = receiveBody(request, 1_000, "RECORD_TOO_LARGE", {
+      hold: (bytes) => (held += bytes),
+    });
     for (let count = 0; count < 10; count++) request.emit("data", Buffer.alloc(100));
     assert.equal(held, 1_000);
     request.emit("data", Buffer.alloc(1));
@@ -383,7 +382,7 @@ describe("limits of the gateway", () => {
 
 describe("connections of the gateway", () => {
   test("sockets that another server accepted are served, with timeouts", async () => {
-    const gateway = createHttpGateway({
+    const gateway = new HttpGateway({
       tails: new Tails(new MemoryCommitLog()),
       limits: { headersTimeoutMs: 250, requestTimeoutMs: 500, timeoutsCheckIntervalMs: 5 },
     });

@@ -19,7 +19,6 @@ import type {
   Tails,
   WorkControl,
 } from "#server/service";
-import { BodyReader } from "./body.ts";
 import { HttpConnections } from "./connections.ts";
 import type { OpenRequest } from "./connections.ts";
 import { CONSOLE_PATH, ConsoleFiles, isConsolePath, isPlainVisit, isRead } from "./console.ts";
@@ -63,28 +62,13 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly meter?: Meter | undefined;
 }
 
-export interface HttpGateway {
+/** The log over HTTP/1.1 and HTTP/2, with JSON. */
+export class HttpGateway implements ExchangeHost {
   /** Call `listen`, pass sockets with `server.emit("connection", socket)`, or both. */
   readonly server: Server;
   /** Answers requests over HTTP/2, on connections that a gRPC server has accepted. */
   readonly receiveStream: StreamReceiver;
-  /**
-   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
-   * requests. After `timeoutMs` it closes the remaining connections.
-   */
-  close(timeoutMs?: number): Promise<void>;
-}
-
-/** The log over HTTP/1.1 and HTTP/2, with JSON. */
-export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
-  return new Gateway(options);
-}
-
-class Gateway implements HttpGateway, ExchangeHost {
-  readonly server: Server;
-  readonly receiveStream: StreamReceiver;
   readonly limits: HttpLimits;
-  readonly bodies: BodyReader;
   readonly observer: Observer;
   readonly calls: CallObserver;
   readonly kindOf: ExchangeHost["kindOf"] = kindOf;
@@ -102,7 +86,6 @@ class Gateway implements HttpGateway, ExchangeHost {
   constructor(options: HttpGatewayOptions) {
     const { tails, allowedOrigins = [], allowedHosts = [], ownHosts, hasTls } = options;
     this.limits = Object.assign({}, HTTP_LIMITS, options.limits);
-    this.bodies = new BodyReader(this.limits);
     this.observer = options.observer ?? silentObserver;
     this.#connections = new HttpConnections({
       requestsAheadMax: this.limits.requestsAheadMax,
@@ -138,6 +121,10 @@ class Gateway implements HttpGateway, ExchangeHost {
     return this.#closing !== undefined;
   }
 
+  /**
+   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
+   * requests. After `timeoutMs` it closes the remaining connections.
+   */
   close(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#close(timeoutMs);
     return this.#closing;

@@ -22,7 +22,7 @@ import { silentCallObserver, silentObserver } from "#base";
 import type { CallObserver, Observer } from "#base";
 import { Meter } from "../../server/service/memory/meter.ts";
 import { Tails } from "../../server/service/tails/tails.ts";
-import { createHttpGateway } from "./gateway.ts";
+import { HttpGateway } from "./gateway.ts";
 import type { HttpGatewayOptions } from "./gateway.ts";
 import * as limits from "./limits.ts";
 
@@ -31,7 +31,7 @@ const RECORD = '{"record":{"value":"AA=="}}';
 async function start(t: TestContext, options: Partial<HttpGatewayOptions> = {}) {
   const log = new MemoryCommitLog();
   const tails = new Tails(log);
-  const gateway = createHttpGateway({ ...options, tails });
+  const gateway = new HttpGateway({ ...options, tails });
   const { meter, observer = silentObserver } = options;
   const grpc = await LogServer.start(log, { http: gateway.receiveStream, meter, observer });
   const session = connect(`http://127.0.0.1:${grpc.port}`);

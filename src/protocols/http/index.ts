@@ -10,7 +10,8 @@
  */
 export { HttpConnections, type OpenRequest } from "./connections.ts";
 export { CONSOLE_PATH } from "./console.ts";
+export { PROMETHEUS_TYPE } from "./operations.ts";
 export type { Readiness } from "./context.ts";
-export { createHttpGateway, type HttpGateway, type HttpGatewayOptions } from "./gateway.ts";
+export { HttpGateway, type HttpGatewayOptions } from "./gateway.ts";
 export { OriginCheck, type OriginOptions } from "./origin.ts";
 export { isGrpc, type StreamEvent, type StreamReceiver } from "./http2-requests.ts";

@@ -9,7 +9,7 @@ import type { Exchange } from "./exchange.ts";
 import { OPENAPI } from "./openapi/document.ts";
 import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
-const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+export const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
 
 export function getServers({ topics, external }: GatewayContext, exchange: Exchange): void {

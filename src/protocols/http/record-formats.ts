@@ -5,48 +5,43 @@ import type { PartitionReader, RecordFormat } from "#server/service";
 
 export type StreamKind = "ndjson" | "sse";
 
-type Formats = Readonly<Record<StreamKind, RecordFormat>>;
-
 /**
  * For a stream of one partition. Its records do not name their source, because released programs
  * compare them, or append them to servers that reject these fields.
  */
-export const FORMATS: Formats = createFormats(undefined);
+export const FORMATS: Readonly<Record<StreamKind, RecordFormat>> = {
+  ndjson: lineFormat(undefined),
+  // One event per record, as in WHATWG's server-sent events. The id is the offset, so that a client
+  // can resume.
+  sse: {
+    kind: "records",
+    encode: (cursor) => Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
+    encodeInPieces: (cursor, bytes) =>
+      framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
+  },
+};
 const withSource = new WeakMap<PartitionReader, RecordFormat>();
 
 /** For a stream of a whole topic: lines that name their source. */
 export function lineFormatOf(log: PartitionReader): RecordFormat {
   let format = withSource.get(log);
   if (format === undefined) {
-    format = createFormats({ topic: log.topic, partition: log.partition }).ndjson;
+    format = lineFormat({ topic: log.topic, partition: log.partition });
     withSource.set(log, format);
   }
   return format;
 }
 
-function createFormats(source: TopicPartition | undefined): Formats {
+function lineFormat(source: TopicPartition | undefined): RecordFormat {
   return {
-    // One line per record.
-    ndjson: {
-      kind: "records",
-      encode: (cursor) => Buffer.from(`${encodeRecordJson(cursor, source)}\n`),
-      encodeInPieces: (cursor, bytes) =>
-        framed("", recordToJsonPieces(cursor, bytes, source), "\n"),
-    },
-    // One event per record, as in WHATWG's server-sent events. The id is the offset, so that a client
-    // can resume.
-    sse: {
-      kind: "records",
-      encode: (cursor) =>
-        Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor, source)}\n\n`),
-      encodeInPieces: (cursor, bytes) =>
-        framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes, source), "\n\n"),
-    },
+    kind: "records",
+    encode: (cursor) => Buffer.from(`${encodeRecordJson(cursor, source)}\n`),
+    encodeInPieces: (cursor, bytes) => framed("", recordToJsonPieces(cursor, bytes, source), "\n"),
   };
 }
 
 /** Encodes the record at the cursor as JSON, without a line end. */
-function encodeRecordJson(cursor: RecordCursor, source: TopicPartition | undefined): string {
+function encodeRecordJson(cursor: RecordCursor, source?: TopicPartition): string {
   const record = {
     offset: cursor.offset,
     timestampMs: cursor.timestampMs,

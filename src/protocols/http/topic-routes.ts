@@ -123,20 +123,9 @@ function limitAsSetting(limit: unknown, name: string): string {
   }
 }
 
-function topicToJson({ name, id, settings, compaction: state, partitions }: TopicInfo): object {
-  return {
-    name,
-    id,
-    settings,
-    compaction: state,
-    partitions: partitions.map(({ lowest, next, stable, sizeBytes, compaction }) => ({
-      lowest,
-      next,
-      stable,
-      size_bytes: sizeBytes,
-      compaction: compaction && snakeCased(compaction),
-    })),
-  };
+/** The names of settings are data, so only the partitions are renamed. */
+function topicToJson(topic: TopicInfo): object {
+  return { ...topic, partitions: topic.partitions.map(snakeCased) };
 }
 
 function snakeCased(answer: object): object {

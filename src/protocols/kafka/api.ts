@@ -54,7 +54,7 @@ export class Api<Table extends ApiTable = ApiTable> {
   }
 
   encodeRequest(writer: WireWriter, value: Encodable<Table["request"]>, version: number): void {
-    this.#requests.encode(writer, value, version);
+    this.#requests.codec(version).write(writer, value);
   }
 
   decodeResponse(reader: WireReader, version: number): Decoded<Table["response"]> {
@@ -63,7 +63,7 @@ export class Api<Table extends ApiTable = ApiTable> {
 
   /** Fields that the version does not have are left out. */
   encodeResponse(writer: WireWriter, value: Encodable<Table["response"]>, version: number): void {
-    this.#responses.encode(writer, value, version);
+    this.#responses.codec(version).write(writer, value);
   }
 
   /** The same in steps, because an answer can be about 100,000 topics. */
@@ -72,7 +72,7 @@ export class Api<Table extends ApiTable = ApiTable> {
     value: Encodable<Table["response"]>,
     version: number,
   ): Generator<void, void> {
-    return this.#responses.encodeInSteps(writer, value, version);
+    return this.#responses.codec(version).writeInSteps(writer, value);
   }
 }
 
@@ -102,7 +102,7 @@ class MessageCodecs {
   }
 
   decode(reader: WireReader, version: number): Record<string, unknown> {
-    const codec = this.#codec(version);
+    const codec = this.codec(version);
     try {
       const message = codec.read(reader);
       // Kafka ignores what follows a request, and librdkafka relies on that when it lists all topics.
@@ -117,19 +117,7 @@ class MessageCodecs {
     }
   }
 
-  encode(writer: WireWriter, value: Record<string, unknown>, version: number): void {
-    this.#codec(version).write(writer, value);
-  }
-
-  *encodeInSteps(
-    writer: WireWriter,
-    value: Record<string, unknown>,
-    version: number,
-  ): Generator<void, void> {
-    yield* this.#codec(version).writeInSteps(writer, value);
-  }
-
-  #codec(version: number): StructCodec {
+  codec(version: number): StructCodec {
     let codec = this.#codecs.get(version);
     if (codec === undefined) {
       const { name, min, max } = this.#table;

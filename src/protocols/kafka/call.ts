@@ -145,6 +145,14 @@ export class KafkaCall {
     return (this.#barrier ??= this.topics.readBarrier(this.ending));
   }
 
+  /** Call it after a change, because the client may ask this server next. Resolves with false if it fails. */
+  catchUp(): Promise<boolean> {
+    return this.topics.readBarrier(this.ending).then(
+      () => true,
+      () => false,
+    );
+  }
+
   /** The error as this client may see it. */
   shown(caught: unknown): ProglogError {
     const error = ProglogError.from(caught);
@@ -157,7 +165,7 @@ export class KafkaCall {
     index: number,
     access: CallAccess | undefined,
   ): PartitionReader | number {
-    if (access !== undefined && !isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
+    if (!isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
     const log = this.topics.partition({ topic, partition: index });
     if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
     return this.topics.isLeading ? log : KAFKA_ERROR.notLeader;
@@ -185,9 +193,9 @@ export class KafkaCall {
   }
 }
 
-/** Also logs a denial. */
-export function isAllowed(access: CallAccess, topic: string): boolean {
-  return access.refusal(topic) === undefined;
+/** Also logs a denial. Without access control, `access` is undefined. */
+export function isAllowed(access: CallAccess | undefined, topic: string): boolean {
+  return access?.refusal(topic) === undefined;
 }
 
 /** The error code for the epoch that a client knows of a partition; −1 if it knows none. */

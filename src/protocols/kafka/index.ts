@@ -16,9 +16,8 @@
  * - A batch is acknowledged when it is committed, whatever `acks` says.
  *
  * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer
- * groups (`coordinator`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
+ * groups (`groups/kafka`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
  */
-import type { Socket } from "node:net";
 import * as limits from "./limits.ts";
 
 export { decodeAssignment } from "./assignment.ts";
@@ -26,17 +25,8 @@ export type { HostPort } from "./brokers.ts";
 export type { Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 
-/** The protocol for a port of its own. */
-export function kafkaProtocol(accept: (socket: Socket) => void): {
-  readonly name: string;
-  readonly sniff: (bytes: Uint8Array) => "yes" | "no" | "maybe";
-  readonly accept: (socket: Socket) => void;
-} {
-  return { name: "kafka", sniff, accept };
-}
-
-/** Each connection begins with the length of a request. */
-function sniff(bytes: Uint8Array): "yes" | "no" | "maybe" {
+/** Whether a connection is of a Kafka client: it begins with the length of a request. */
+export function sniffKafka(bytes: Uint8Array): "yes" | "no" | "maybe" {
   if (bytes.length < 4) return bytes.length === 0 || bytes[0] === 0 ? "maybe" : "no";
   const length = new DataView(bytes.buffer, bytes.byteOffset).getInt32(0);
   return length >= 0 && length <= limits.kafkaRequestBytesMax ? "yes" : "no";

@@ -3,8 +3,10 @@ import { TLSSocket } from "node:tls";
 import { formatAddress, ProglogError } from "#base";
 import type { Observer } from "#base";
 import type { Caller, Gate } from "#server/service";
+import type { ResponseOf } from "./api.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import * as limits from "./limits.ts";
+import type { SASL_AUTHENTICATE, SASL_HANDSHAKE } from "./messages/index.ts";
 
 /** One exchange of SASL messages. */
 export interface SaslExchange {
@@ -36,17 +38,6 @@ export interface LoginOptions {
   /** Undefined: clients need not authenticate. */
   readonly authentication: Authentication | undefined;
   readonly observer: Observer;
-}
-
-interface HandshakeAnswer {
-  readonly errorCode: number;
-  readonly mechanisms: readonly string[];
-}
-
-interface LoginAnswer {
-  readonly errorCode: number;
-  readonly errorMessage: string | null;
-  readonly authBytes: Uint8Array;
 }
 
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -105,7 +96,7 @@ export class Login {
     return authentication?.onChange(check) ?? ((): void => undefined);
   }
 
-  choose(mechanism: string, version: number): HandshakeAnswer {
+  choose(mechanism: string, version: number): ResponseOf<typeof SASL_HANDSHAKE> {
     const { authentication } = this.#options;
     if (authentication === undefined || this.#exchange !== undefined) {
       return { errorCode: KAFKA_ERROR.illegalSaslState, mechanisms: [] };
@@ -120,7 +111,7 @@ export class Login {
     return { errorCode: KAFKA_ERROR.none, mechanisms };
   }
 
-  async authenticate(message: Uint8Array): Promise<LoginAnswer> {
+  async authenticate(message: Uint8Array): Promise<ResponseOf<typeof SASL_AUTHENTICATE>> {
     const { authentication } = this.#options;
     if (authentication === undefined || this.#exchange === undefined || this.#state !== "begun") {
       const errorMessage =

@@ -4,7 +4,7 @@
  * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
  * negative length of the plain form means null.
  */
-import { invalid, type ProglogError } from "#base";
+import { invalid } from "#base";
 import * as limits from "./limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
@@ -84,7 +84,7 @@ export class WireReader {
         return value;
       }
     }
-    throw malformed("a varint has more than 32 bits");
+    throw invalid("a varint has more than 32 bits");
   }
 
   boolean(): boolean {
@@ -136,7 +136,7 @@ export class WireReader {
     const length = compact ? this.varint() - 1 : this.int32();
     if (length < 0) return -1;
     if (length * elementBytesMin > this.remaining) {
-      throw malformed(`an array of ${length} elements exceeds the ${this.remaining} bytes left`);
+      throw invalid(`an array of ${length} elements exceeds the ${this.remaining} bytes left`);
     }
     return length;
   }
@@ -145,7 +145,7 @@ export class WireReader {
   countElements(count: number): void {
     this.#elements += count;
     if (this.#elements > ELEMENTS_MAX) {
-      throw malformed(`the arrays have more than ${ELEMENTS_MAX} elements`);
+      throw invalid(`the arrays have more than ${ELEMENTS_MAX} elements`);
     }
   }
 
@@ -170,21 +170,17 @@ export class WireReader {
 
   /** Throws if bytes are left. */
   finish(): void {
-    if (this.remaining > 0) throw malformed(`${this.remaining} bytes follow the last field`);
+    if (this.remaining > 0) throw invalid(`${this.remaining} bytes follow the last field`);
   }
 
   /** Returns the position before the skipped bytes. */
   #skip(count: number): number {
-    this.#require(count);
+    if (count > this.remaining) {
+      throw invalid(`a value of ${count} bytes exceeds the ${this.remaining} bytes left`);
+    }
     const at = this.#at;
     this.#at = at + count;
     return at;
-  }
-
-  #require(count: number): void {
-    if (count > this.remaining) {
-      throw malformed(`a value of ${count} bytes exceeds the ${this.remaining} bytes left`);
-    }
   }
 }
 
@@ -192,12 +188,8 @@ function isUnknown(): boolean {
   return false;
 }
 
-function malformed(problem: string): ProglogError {
-  return invalid(problem);
-}
-
 function unexpectedNull(type: string): never {
-  throw malformed(`a ${type} is null, which this field does not allow`);
+  throw invalid(`a ${type} is null, which this field does not allow`);
 }
 
 /**

@@ -6,10 +6,9 @@ import type { CallObserver, Observer, TopicSettings } from "#base";
 import type { GroupService } from "#groups/kafka/driver";
 import { GrpcServer, HealthServer } from "#protocols/grpc";
 import type { HealthServerOptions } from "#protocols/grpc";
-import { CONSOLE_PATH, createHttpGateway } from "#protocols/http";
-import type { HttpGateway, HttpGatewayOptions } from "#protocols/http";
-import { kafkaProtocol, KafkaServer } from "#protocols/kafka";
-import type { HostPort } from "#protocols/kafka";
+import { CONSOLE_PATH, HttpGateway } from "#protocols/http";
+import type { HttpGatewayOptions } from "#protocols/http";
+import { KafkaServer, sniffKafka } from "#protocols/kafka";
 import type {
   BackupControl,
   ClusterControl,
@@ -68,6 +67,11 @@ const KAFKA_PORT = 9092;
  * for Kafka's clients.
  */
 export class Listeners {
+  /** `open` sets these to `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. */
+  rpcAddress = "";
+  httpAddress: string | undefined;
+  externalAddress: string | undefined;
+  kafkaAddress: string | undefined;
   readonly #config: AgentConfig;
   readonly #observer: Observer;
   readonly #host: string;
@@ -84,10 +88,6 @@ export class Listeners {
   #httpMux: Mux | undefined;
   #externalMux: Mux | undefined;
   #kafkaMux: Mux | undefined;
-  #rpcAddress = "";
-  #httpAddress: string | undefined;
-  #externalAddress: string | undefined;
-  #kafkaAddress: string | undefined;
   /** Kept after the port is closed, because its last connections still need it. */
   #externalPort: number | undefined;
 
@@ -101,13 +101,13 @@ export class Listeners {
     this.#groups = options.groups;
     const connectionsMax = Math.min(processSlots().max, limits.connectionsMax);
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
-    const { tails, name, observer, calls, control, work } = options;
+    const { tails, name, observer, calls, control, kafkaOf } = options;
     const { gate } = options.security;
     const external: ExternalPort = {
       isAt: (port) => port !== undefined && port === this.#externalPort,
       addressOf: options.externalOf,
     };
-    this.#gateway = createHttpGateway({
+    this.#gateway = new HttpGateway({
       ...options,
       gate,
       external,
@@ -118,25 +118,14 @@ export class Listeners {
       console: config.console,
     });
     const http = this.#gateway.receiveStream;
-    this.#grpc = new GrpcServer({
-      tails,
-      name,
-      observer,
-      calls,
-      gate,
-      control,
-      status: options.status,
-      backups: options.backups,
-      work,
-      external,
-      http,
-    });
+    this.#grpc = new GrpcServer({ ...options, gate, external, http });
     this.#grpc.setServing(false);
     this.#kafka = new KafkaServer({
       topics: tails.topics,
       transactions: options.transactions,
       name,
-      addressOf: (each) => this.#kafkaOf(each, name, options.kafkaOf),
+      addressOf: (each) =>
+        parseAddress((each === name ? this.advertisedKafka : kafkaOf(each)) ?? ""),
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },
@@ -148,18 +137,9 @@ export class Listeners {
     });
   }
 
-  /** `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. */
-  get rpcAddress(): string {
-    return this.#rpcAddress;
-  }
-
   /** Open connections of the RPC port. */
   get connections(): number {
     return this.#mux?.connections ?? 0;
-  }
-
-  get httpAddress(): string | undefined {
-    return this.#httpAddress;
   }
 
   /** The address of the console for a browser on this machine; undefined if it is off. */
@@ -171,22 +151,12 @@ export class Listeners {
     return `${scheme}://${formatAddress(host, address.port)}${CONSOLE_PATH}/`;
   }
 
-  /** The address on this machine of the port for clients outside the network, if any. */
-  get externalAddress(): string | undefined {
-    return this.#externalAddress;
-  }
-
-  /** The address on this machine of the port for Kafka's clients, if any. */
-  get kafkaAddress(): string | undefined {
-    return this.#kafkaAddress;
-  }
-
   /** The address of that port for clients. */
   get advertisedKafka(): string | undefined {
     const { advertiseKafkaAddr, advertiseRpcAddr } = this.#config;
-    const own = parseAddress(this.#kafkaAddress ?? "");
+    const own = parseAddress(this.kafkaAddress ?? "");
     if (own === undefined || advertiseKafkaAddr !== "") return own && advertiseKafkaAddr;
-    if (this.#kafkaListener !== undefined) return this.#kafkaAddress;
+    if (this.#kafkaListener !== undefined) return this.kafkaAddress;
     return formatAddress(parseAddress(advertiseRpcAddr)?.host ?? own.host, own.port);
   }
 
@@ -201,15 +171,15 @@ export class Listeners {
       ),
     );
     this.#mux = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
-    this.#rpcAddress = this.#addressOf(this.#mux.address);
+    this.rpcAddress = this.#addressOf(this.#mux.address);
     if (httpPort !== 0) {
       this.#httpMux = await this.#listen("httpPort", httpPort, [http]);
-      this.#httpAddress = this.#addressOf(this.#httpMux.address);
+      this.httpAddress = this.#addressOf(this.#httpMux.address);
     }
     if (externalPort !== 0) {
       this.#externalMux = await this.#listen("externalPort", externalPort, [grpc, http]);
       this.#externalPort = this.#externalMux.address.port;
-      this.#externalAddress = this.#addressOf(this.#externalMux.address);
+      this.externalAddress = this.#addressOf(this.#externalMux.address);
     }
     await this.#openKafka();
     this.#security.onRenewal(() => this.#renew());
@@ -230,7 +200,8 @@ export class Listeners {
     const { kafkaPort } = this.#config;
     if (kafkaPort === 0) return;
     this.#kafka.start(this.#groups.start());
-    const protocols = [kafkaProtocol((socket) => this.#kafka.accept(socket))];
+    const accept: Protocol["accept"] = (socket) => this.#kafka.accept(socket);
+    const protocols = [{ name: "kafka", sniff: sniffKafka, accept }];
     const isOptional = kafkaPort === "if-free";
     try {
       this.#kafkaMux = await this.#listen(
@@ -244,18 +215,10 @@ export class Listeners {
       this.#observer.log("warn", "kafka.port-taken", { reason });
       return;
     }
-    this.#kafkaAddress = this.#addressOf(
+    this.kafkaAddress = this.#addressOf(
       this.#kafkaMux.address,
       this.#kafkaListener?.advertisedHost,
     );
-  }
-
-  #kafkaOf(
-    name: string,
-    own: string,
-    others: (name: string) => string | undefined,
-  ): HostPort | undefined {
-    return parseAddress((name === own ? this.advertisedKafka : others(name)) ?? "");
   }
 
   /** Sets the answer to gRPC health checks. */

@@ -12,7 +12,7 @@ import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
-import { AgentGossip, hadOthers } from "./cluster/gossip.ts";
+import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
 import { compactionOptionsOf } from "./compaction.ts";
 import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
@@ -296,7 +296,7 @@ export async function joinOthers(
   const { name, replicaId } = data.directory.meta;
   const addressed = status.advertised(listeners.rpcAddress, listeners.httpAddress);
   const facts = { name, replicaId, ...addressed, kafkaAddress: listeners.advertisedKafka };
-  const gossip = await AgentGossip.start(config, facts, {
+  const gossip = await startGossip(config, facts, {
     observer,
     onConflictLost: onFailure,
     profile: options.gossipProfile,

@@ -99,13 +99,13 @@ export class Security implements Disposable {
       options.observer.gauge(`${name}_reload_failed`, 0);
     }
     try {
-      if (config.serverTlsCertFile !== "") {
-        files.server = await openTlsFiles(pathsOf(config, "server"), "server", options);
-        files.ends.push(new ExpiryWatch("server", files.server, options));
-      }
-      if (config.peerTlsCertFile !== "") {
-        files.peer = await openTlsFiles(pathsOf(config, "peer"), "peer", options);
-        files.ends.push(new ExpiryWatch("peer", files.peer, options));
+      for (const role of ["server", "peer"] as const) {
+        const certFile = config[`${role}TlsCertFile`];
+        if (certFile === "") continue;
+        const keyFile = config[`${role}TlsKeyFile`];
+        const caFile = config[`${role}TlsCaFile`];
+        files[role] = await openTlsFiles({ certFile, keyFile, caFile }, role, options);
+        files.ends.push(new ExpiryWatch(role, files[role], options));
       }
       if (config.aclPolicyFile !== "") files.policy = await openPolicy(config, options);
       if (config.kafkaUsersFile !== "") files.users = await openUsers(config, options);
@@ -141,7 +141,7 @@ export class Security implements Disposable {
   /** For connections of clients. Trusts the authorities of servers too, because both share one port. */
   get context(): SecureContextOptions | undefined {
     const { server, peer } = this.#files;
-    return server && believing(server.value, peer?.value);
+    return server && trustingBoth(server.value, peer?.value);
   }
 
   /** For connections that this server opens to others. */
@@ -211,25 +211,17 @@ export class Security implements Disposable {
 
   #readPeerContext(): SecureContextOptions | undefined {
     const { server, peer } = this.#files;
-    return peer && believing(peer.value, server?.value);
+    return peer && trustingBoth(peer.value, server?.value);
   }
 }
 
-function believing(shown: TlsMaterial, other: TlsMaterial | undefined): SecureContextOptions {
+function trustingBoth(shown: TlsMaterial, other: TlsMaterial | undefined): SecureContextOptions {
   const ca = [...authoritiesOf(shown), ...(other === undefined ? [] : authoritiesOf(other))];
   return ca.length === 0 ? shown.options : { ...shown.options, ca };
 }
 
 function authoritiesOf({ options: { ca } }: TlsMaterial): (string | Buffer)[] {
   return Array.isArray(ca) ? ca : ca === undefined ? [] : [ca];
-}
-
-function pathsOf(config: AgentConfig, role: "server" | "peer") {
-  const [certFile, keyFile, caFile] =
-    role === "server"
-      ? [config.serverTlsCertFile, config.serverTlsKeyFile, config.serverTlsCaFile]
-      : [config.peerTlsCertFile, config.peerTlsKeyFile, config.peerTlsCaFile];
-  return { certFile, keyFile, caFile };
 }
 
 function openPolicy(config: AgentConfig, options: SecurityOptions): Promise<Reloaded<Policy>> {

@@ -1,12 +1,11 @@
 import type { ProglogError } from "#base";
 import type { ServerDescription } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
+import type { Readiness } from "#protocols/http";
 import type { AgentConfig } from "./config/settings.ts";
 import type { DataLog } from "./data-log.ts";
 
-/** Whether clients should use a server, or the reason why not. */
-export type Readiness =
-  { readonly ready: true } | { readonly ready: false; readonly reason: string };
+export type { Readiness };
 
 /** The state of a server for health checks, the list of servers, and metrics. */
 export class Status {

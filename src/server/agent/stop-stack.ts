@@ -1,10 +1,7 @@
-import * as limits from "./limits.ts";
-
-/** Interval of a timer that only has to exist. */
-const AWAKE_MS = limits.timerMsMax;
+import { keepAlive } from "#base";
 
 /** The started parts of a server, which stop in reverse order. */
-export class StopStack implements AsyncDisposable {
+export class StopStack {
   readonly #stops: (() => Promise<void> | void)[] = [];
   #stopping: Promise<void> | undefined;
 
@@ -15,12 +12,10 @@ export class StopStack implements AsyncDisposable {
 
   /** Stops all parts, even if one of them fails. Rejects with the first failure. */
   stop(): Promise<void> {
-    this.#stopping ??= keptAwake(this.#stop());
+    // The timers of the server do not keep the process alive. If a part waited only for such a timer, as a leader
+    // with unreachable followers does, the process would end before the log is closed.
+    this.#stopping ??= this.#stop().finally(keepAlive());
     return this.#stopping;
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop();
   }
 
   async #stop(): Promise<void> {
@@ -33,18 +28,5 @@ export class StopStack implements AsyncDisposable {
       }
     }
     if (failures.length > 0) throw failures[0];
-  }
-}
-
-/**
- * The timers of the server do not keep the process alive. A part that stops may wait only for such a timer, for example
- * a leader whose followers are unreachable, and the process would end before the log is closed.
- */
-async function keptAwake(stopping: Promise<void>): Promise<void> {
-  const timer = setInterval(() => undefined, AWAKE_MS);
-  try {
-    await stopping;
-  } finally {
-    clearInterval(timer);
   }
 }

@@ -36,23 +36,6 @@ export function checkOffsets(log: PartitionReader, request: ConsumeRequest): Rea
   return withFields(request, { offset, minOffset });
 }
 
-/** Waits until the server has the record at `minOffset`. `tailsOf` has made linearizable reads wait. */
-export async function awaitFreshness(
-  tails: PartitionTails,
-  request: ReadRequest,
-  signal: AbortSignal,
-  subject: string,
-): Promise<void> {
-  if (request.minOffset !== undefined && isBehind(tails.log, request)) {
-    await tails.waitFor(request.minOffset, signal, subject);
-  }
-}
-
-/** Whether the server lacks the record at `minOffset`. */
-export function needsFreshness({ log }: PartitionTails, request: ReadRequest): boolean {
-  return isBehind(log, request);
-}
-
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
 type Turn<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
@@ -170,8 +153,8 @@ export async function consume(
   const found = tailsOf(all, decoded, access, signal);
   const tails = found instanceof Promise ? await found : found;
   const request = checkOffsets(tails.log, decoded);
-  if (needsFreshness(tails, request)) {
-    await awaitFreshness(tails, request, signal(), reader.subject ?? "");
+  if (request.minOffset !== undefined && isBehind(tails.log, request)) {
+    await tails.waitFor(request.minOffset, signal(), reader.subject);
   }
   return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, reader);
 }

@@ -28,14 +28,7 @@ export {
 } from "./access/permissions.ts";
 export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
-export {
-  awaitFreshness,
-  checkOffsets,
-  consume,
-  needsFreshness,
-  readRecord,
-  type ReadRequest,
-} from "./consume.ts";
+export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {
   ConsumerControl,
   ConsumerDescription,
@@ -49,7 +42,7 @@ export type {
 export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
 export { type LeaderSession, LeaderState, type Recovery, scanTopic } from "./leader-state.ts";
-export { Linked, LinkedList, LinkedTurns } from "./linked-list.ts";
+export { Linked, LinkedTurns } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";

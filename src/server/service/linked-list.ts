@@ -27,7 +27,7 @@ export class Linked {
   }
 
   /** Enters before `other`; at the end of the list if `other` is the list itself. */
-  protected linkBefore(other: Linked): void {
+  linkBefore(other: Linked): void {
     this.unlink();
     this.#previous = other.#previous;
     this.#next = other;
@@ -47,10 +47,6 @@ export class Linked {
     this.#previous = this;
     this.#next = this;
   }
-
-  protected static enter(member: Linked, list: Linked): void {
-    member.linkBefore(list);
-  }
 }
 
 /** A queue with O(1) removal at any position (`member.unlink()`). */
@@ -61,7 +57,7 @@ export class LinkedList<T extends Linked> extends Linked {
 
   /** Appends a member, and removes it from its previous list. */
   push(member: T): void {
-    Linked.enter(member, this);
+    member.linkBefore(this);
   }
 
   /** Removes the first member. */

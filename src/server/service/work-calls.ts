@@ -219,28 +219,17 @@ function shownTo(
  */
 function release(
   control: WorkControl,
-  { topic, group, worker, requestId, settings }: WorkRequest,
+  request: WorkRequest,
   { leases, topicEpoch }: WorkResponse,
   subject: string,
 ): void {
-  if (requestId !== "" || leases.length === 0) return;
+  if (request.requestId !== "" || leases.length === 0) return;
   const results = leases.map(({ lease, records }): WorkResult => {
     return { lease, offset: records[0]?.offset ?? 0, outcome: "release" };
   });
-  const request: WorkRequest = {
-    topic,
-    topicEpoch,
-    group,
-    worker,
-    requestId,
-    results,
-    maxLeases: 0,
-    runRecords: 0,
-    waitMs: 0,
-    settings,
-  };
+  const nothingMore = { maxLeases: 0, runRecords: 0, waitMs: 0 };
   // If this fails, the leases expire.
-  control.work(request, { subject }).catch(failureOf);
+  control.work({ ...request, ...nothingMore, topicEpoch, results }, { subject }).catch(failureOf);
 }
 
 /** The port counts the bytes of the request. A few of them can decode to an object. */

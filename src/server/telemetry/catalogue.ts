@@ -8,7 +8,7 @@ export interface Definition {
   readonly kind: MetricKind;
   readonly help: string;
   /** The labels of its series. Default: one series without labels. */
-  readonly labels?: readonly string[];
+  readonly labels?: readonly string[] | undefined;
   /** The bucket bounds of a histogram. */
   readonly bounds?: readonly number[] | undefined;
 }
@@ -295,17 +295,13 @@ function boundsFor(name: string): readonly number[] {
 }
 
 function seconds(name: string, help: string, labels?: readonly string[]): Definition {
-  return { name, kind: "histogram", help, ...given(labels), bounds: SECONDS_BOUNDS };
+  return { name, kind: "histogram", help, labels, bounds: SECONDS_BOUNDS };
 }
 
 function counter(name: string, help: string, labels?: readonly string[]): Definition {
-  return { name, kind: "counter", help, ...given(labels) };
+  return { name, kind: "counter", help, labels };
 }
 
 function gauge(name: string, help: string, labels?: readonly string[]): Definition {
-  return { name, kind: "gauge", help, ...given(labels) };
-}
-
-function given(labels: readonly string[] | undefined): Pick<Definition, "labels"> {
-  return labels === undefined ? {} : { labels };
+  return { name, kind: "gauge", help, labels };
 }

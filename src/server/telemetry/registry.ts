@@ -105,37 +105,27 @@ class SeriesOfMetric {
   readonly all = (): readonly Series[] => [...this.#byText.values()];
 
   #find(labels: Labels): Series {
-    const text = textOf(labels);
-    let series = this.#byText.get(text);
-    if (series === undefined && this.#byText.size >= limits.metricSeriesMax)
-      return this.#rest(labels);
-    if (series === undefined) {
-      series = this.#make(labels);
-      this.#byText.set(text, series);
+    if (this.#byText.size >= limits.metricSeriesMax && !this.#byText.has(textOf(labels))) {
+      return this.#findOrAdd(Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER])));
     }
+    const series = this.#findOrAdd(labels);
     // Callers that create new label objects each time are found by text, so this map needs a limit.
     if (this.#byLabels.size < 2 * limits.metricSeriesMax) this.#byLabels.set(labels, series);
     return series;
   }
 
-  /** One series for all labels beyond the limit. */
-  #rest(labels: Labels): Series {
-    const others = Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER]));
-    const text = textOf(others);
+  #findOrAdd(labels: Labels): Series {
+    const text = textOf(labels);
     const known = this.#byText.get(text);
     if (known !== undefined) return known;
-    const series = this.#make(others);
-    this.#byText.set(text, series);
-    return series;
-  }
-
-  #make(labels: Labels): Series {
     const { bounds } = this.definition;
     const distribution = bounds === undefined ? undefined : new Distribution(bounds);
     const shown = Object.entries(labels).map(
       ([name, value]) => [name, printableLabel(value)] as const,
     );
-    return { labels: Object.fromEntries(shown), value: 0, distribution };
+    const series = { labels: Object.fromEntries(shown), value: 0, distribution };
+    this.#byText.set(text, series);
+    return series;
   }
 }
 

@@ -64,9 +64,28 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   const registry = new Registry();
   const logger = loggerOf(options, registry);
   const log: CallObserver["log"] = (level, event, fields) => logger?.log(level, event, fields);
-  if (!options.measures && options.debugDirectory === "") {
-    return withoutMeasures(options, registry, logger, log);
-  }
+  const { accessLog, clock = systemClock } = options;
+  const isExported = options.measures || options.debugDirectory !== "";
+  const exported = isExported ? startExport(options, registry, log) : undefined;
+  const tracing = exported?.tracing;
+  const calls = new Calls({ registry, logger, accessLog, tracing, clock });
+  const { count, gauge, measure, read } = registry;
+  return {
+    observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },
+    observesCalls: isExported || (accessLog !== "off" && logger !== undefined),
+    render: exported?.render,
+    read,
+    resumeTrace: (traceparent, name) => tracing?.resume(traceparent, name),
+    onCollect: (refresh) => registry.onCollect(refresh),
+    close: async () => {
+      await exported?.close();
+      logger?.flush();
+    },
+  };
+}
+
+/** Exports metrics and traces. Without this, the registry still counts, for the status of the server. */
+function startExport(options: TelemetryOptions, registry: Registry, log: Observer["log"]) {
   const resource = resourceOf(options);
   const startTime = hrTime();
   const render = (): string => prometheusText(resourceMetrics(registry, resource, startTime));
@@ -74,46 +93,12 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   const files =
     options.debugDirectory === "" ? undefined : new DebugFiles(options.debugDirectory, render, log);
   const tracing = tracingOf(options, resource, { log, count: registry.count }, files);
-  const calls = callsOf(options, registry, logger, tracing);
-  const { count, gauge, measure } = registry;
-  const begin: CallObserver["begin"] = (kind, facts) => calls.begin(kind, facts);
-  return {
-    observer: { log, count, gauge, measure, begin },
-    observesCalls: true,
-    render,
-    read: registry.read,
-    resumeTrace: (traceparent, name) => tracing?.resume(traceparent, name),
-    onCollect: (refresh) => registry.onCollect(refresh),
-    close: async () => {
-      await tracing?.close();
-      files?.close();
-      processMetrics.stop();
-      logger?.flush();
-    },
+  const close = async (): Promise<void> => {
+    await tracing?.close();
+    files?.close();
+    processMetrics.stop();
   };
-}
-
-/** Exports no metrics and traces. Calls are reported only if the access log is enabled. */
-function withoutMeasures(
-  options: TelemetryOptions,
-  registry: Registry,
-  logger: Logger | undefined,
-  log: CallObserver["log"],
-): Telemetry {
-  const calls = callsOf(options, registry, logger, undefined);
-  const { count, gauge, measure, read } = registry;
-  return {
-    observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },
-    read,
-    observesCalls: options.accessLog !== "off" && logger !== undefined,
-    render: undefined,
-    resumeTrace: () => undefined,
-    onCollect: () => undefined,
-    close: () => {
-      logger?.flush();
-      return Promise.resolve();
-    },
-  };
+  return { render, tracing, close };
 }
 
 function loggerOf(options: TelemetryOptions, registry: Registry): Logger | undefined {
@@ -121,15 +106,6 @@ function loggerOf(options: TelemetryOptions, registry: Registry): Logger | undef
   if (sink === undefined) return undefined;
   const onDropped = (lines: number): void => registry.count("log_lines_dropped_total", lines);
   return new Logger({ sink, level, format, onDropped });
-}
-
-function callsOf(
-  { accessLog, clock = systemClock }: TelemetryOptions,
-  registry: Registry,
-  logger: Logger | undefined,
-  tracing: Tracing | undefined,
-): Calls {
-  return new Calls({ registry, logger, accessLog, tracing, clock });
 }
 
 /** Creates traces only if there is an exporter. */

@@ -69,18 +69,15 @@ interface Operation {
 }
 
 export function operation(operationId: string, parts: Operation): Json {
-  const { tag, summary, description, parameters, requestBody, content, headers } = parts;
+  const { tag, content, headers, noContent, errors: own = {}, errorHeaders, ...fields } = parts;
   return {
     operationId,
     tags: [tag],
-    summary,
-    ...(description === undefined ? {} : { description }),
-    ...(parameters === undefined ? {} : { parameters }),
-    ...(requestBody === undefined ? {} : { requestBody }),
+    ...fields,
     responses: {
       200: { description: "OK", content, ...(headers === undefined ? {} : { headers }) },
-      ...(parts.noContent === undefined ? {} : { 204: { description: parts.noContent } }),
-      ...errors(parts.errors ?? {}, parts.errorHeaders),
+      ...(noContent === undefined ? {} : { 204: { description: noContent } }),
+      ...errors(own, errorHeaders),
     },
   };
 }

@@ -1,92 +1,33 @@
 import type { Api } from "../api.ts";
-import { FETCH } from "./fetch.ts";
-import {
-  DELETE_GROUPS,
-  DESCRIBE_GROUPS,
-  FIND_COORDINATOR,
-  HEARTBEAT,
-  JOIN_GROUP,
-  LEAVE_GROUP,
-  LIST_GROUPS,
-  OFFSET_COMMIT,
-  OFFSET_DELETE,
-  OFFSET_FETCH,
-  SYNC_GROUP,
-} from "./groups.ts";
-import { METADATA } from "./metadata.ts";
-import { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "./offsets.ts";
-import { INIT_PRODUCER_ID, PRODUCE } from "./produce.ts";
-import { ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS } from "./reassignments.ts";
-import { SASL_AUTHENTICATE, SASL_HANDSHAKE } from "./sasl.ts";
-import {
-  ALTER_CONFIGS,
-  CREATE_ACLS,
-  CREATE_PARTITIONS,
-  CREATE_TOPICS,
-  DELETE_ACLS,
-  DELETE_RECORDS,
-  DELETE_TOPICS,
-  DESCRIBE_ACLS,
-  DESCRIBE_CLUSTER,
-  DESCRIBE_CONFIGS,
-  DESCRIBE_LOG_DIRS,
-  INCREMENTAL_ALTER_CONFIGS,
-} from "./topics.ts";
-import {
-  ADD_OFFSETS_TO_TXN,
-  ADD_PARTITIONS_TO_TXN,
-  DESCRIBE_PRODUCERS,
-  DESCRIBE_TRANSACTIONS,
-  END_TXN,
-  LIST_TRANSACTIONS,
-  TXN_OFFSET_COMMIT,
-} from "./transactions.ts";
-import { API_VERSIONS } from "./versions.ts";
+import * as fetch from "./fetch.ts";
+import * as groups from "./groups.ts";
+import * as metadata from "./metadata.ts";
+import * as offsets from "./offsets.ts";
+import * as produce from "./produce.ts";
+import * as reassignments from "./reassignments.ts";
+import * as sasl from "./sasl.ts";
+import * as topics from "./topics.ts";
+import * as transactions from "./transactions.ts";
+import * as versions from "./versions.ts";
+
+/** These files export only APIs. */
+const FAMILIES: readonly Readonly<Record<string, Api>>[] = [
+  fetch,
+  groups,
+  metadata,
+  offsets,
+  produce,
+  reassignments,
+  sasl,
+  topics,
+  transactions,
+  versions,
+];
 
 /** All APIs, ordered by key. */
-export const APIS: readonly Api[] = [
-  PRODUCE,
-  FETCH,
-  LIST_OFFSETS,
-  METADATA,
-  OFFSET_COMMIT,
-  OFFSET_FETCH,
-  FIND_COORDINATOR,
-  JOIN_GROUP,
-  HEARTBEAT,
-  LEAVE_GROUP,
-  SYNC_GROUP,
-  DESCRIBE_GROUPS,
-  LIST_GROUPS,
-  SASL_HANDSHAKE,
-  API_VERSIONS,
-  CREATE_TOPICS,
-  DELETE_TOPICS,
-  DELETE_RECORDS,
-  INIT_PRODUCER_ID,
-  OFFSET_FOR_LEADER_EPOCH,
-  ADD_PARTITIONS_TO_TXN,
-  ADD_OFFSETS_TO_TXN,
-  END_TXN,
-  TXN_OFFSET_COMMIT,
-  DESCRIBE_ACLS,
-  CREATE_ACLS,
-  DELETE_ACLS,
-  DESCRIBE_CONFIGS,
-  ALTER_CONFIGS,
-  DESCRIBE_LOG_DIRS,
-  SASL_AUTHENTICATE,
-  CREATE_PARTITIONS,
-  DELETE_GROUPS,
-  INCREMENTAL_ALTER_CONFIGS,
-  ALTER_PARTITION_REASSIGNMENTS,
-  LIST_PARTITION_REASSIGNMENTS,
-  OFFSET_DELETE,
-  DESCRIBE_CLUSTER,
-  DESCRIBE_PRODUCERS,
-  DESCRIBE_TRANSACTIONS,
-  LIST_TRANSACTIONS,
-];
+export const APIS: readonly Api[] = FAMILIES.flatMap((family) => Object.values(family)).sort(
+  (a, b) => a.key - b.key,
+);
 
 const BY_KEY: ReadonlyMap<number, Api> = new Map(APIS.map((api) => [api.key, api]));
 

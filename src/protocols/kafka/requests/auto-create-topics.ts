@@ -24,7 +24,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
   });
   if (!wereMissing.includes(true)) return;
   // Another server may have decided, and this one may not have the entry yet.
-  await call.topics.readBarrier(call.ending).catch(() => undefined);
+  await call.catchUp();
 }
 
 async function create(name: string, call: KafkaCall): Promise<void> {

@@ -71,7 +71,7 @@ export async function describeConfigs(
       if (resourceName === own) return answer(brokerConfigs(call, votersCount));
       return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
     }
-    if (access !== undefined && !isAllowed(access, resourceName)) {
+    if (!isAllowed(access, resourceName)) {
       return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
     }
     if (!isTopicName(resourceName)) {

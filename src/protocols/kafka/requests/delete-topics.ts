@@ -18,7 +18,7 @@ export async function deleteTopics(
   const asked = [...topics, ...topicNames.map((name) => ({ name, topicId: NO_TOPIC_ID }))];
   const hasIds = topics.some(({ name }) => name === null);
   // A server that is behind would take the id of a deleted topic for the topic that now has its name.
-  const isCurrent = hasIds && (await catchUp(call));
+  const isCurrent = hasIds && (await call.catchUp());
   const items = await answerEach(asked, (topic) => ({ name: keyOf(topic, call), topic }));
   const shown = new Map<string, Asked>();
   for (const { name: key, topic } of items) {
@@ -39,8 +39,7 @@ export async function deleteTopics(
     await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
     return { deleted: { name, topicId } };
   });
-  // The client may ask this server for the topics next.
-  await catchUp(call);
+  await call.catchUp();
   return {
     responses: await answerEach(outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
       ...(deleted ?? (shown.get(name) as Asked)),
@@ -63,15 +62,6 @@ function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
   if (!isCurrent) throw new ProglogError("NOT_LEADER", "this server cannot reach the leader");
   const name = call.topicWithId(topicId);
   if (name === undefined) throw refusal(KAFKA_ERROR.unknownTopicId, "no topic has this id");
-  const access = call.access();
-  if (access === undefined || isAllowed(access, name)) return name;
+  if (isAllowed(call.access(), name)) return name;
   throw new ProglogError("PERMISSION_DENIED", "the client may not administer this topic");
-}
-
-/** Resolves to whether this server has all changes that were committed before. */
-function catchUp(call: KafkaCall): Promise<boolean> {
-  return call.topics.readBarrier(call.ending).then(
-    () => true,
-    () => false,
-  );
 }

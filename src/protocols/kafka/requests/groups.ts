@@ -1,8 +1,9 @@
 import { randomUUID } from "node:crypto";
-import type { Coordinator, GroupOffsets } from "#groups/kafka/driver";
+import type { GroupOffsets } from "#groups/kafka/driver";
 import { GROUP_ERROR } from "#groups/kafka/core";
 import type { GroupPartition, ListedGroup } from "#groups/kafka/core";
 import type { RequestOf, ResponseOf } from "../api.ts";
+import type { Broker } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type {
@@ -57,12 +58,9 @@ export function findCoordinator(
   return { coordinators: Array.from(new Set(coordinatorKeys), (key) => ({ key, ...found })) };
 }
 
-interface Found {
+interface Found extends Broker {
   readonly errorCode: number;
   readonly errorMessage: string | null;
-  readonly nodeId: number;
-  readonly host: string;
-  readonly port: number;
 }
 
 function coordinatorOf(keyType: number, call: KafkaCall): Found {
@@ -208,17 +206,7 @@ export async function offsetDelete(
   return { errorCode, topics: isOk ? [...withErrors(allowed, errorCodes), ...denied] : [] };
 }
 
-type FetchedTopics = readonly {
-  readonly name: string;
-  readonly topicId?: string | undefined;
-  readonly partitions: readonly {
-    readonly partitionIndex: number;
-    readonly committedOffset: number;
-    readonly committedLeaderEpoch: number;
-    readonly metadata: string | null;
-    readonly errorCode: number;
-  }[];
-}[];
+type FetchedTopics = NonNullable<ResponseOf<typeof OFFSET_FETCH>["groups"]>[number]["topics"];
 
 interface AskedGroup {
   readonly groupId: string;
@@ -466,7 +454,7 @@ async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
 
 /** Why a request that reads the groups cannot be answered here. */
 function refusalOf(call: KafkaCall): number {
-  const { coordinator }: { readonly coordinator: Coordinator } = call;
+  const { coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
   if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;
   return coordinator.table === undefined ? KAFKA_ERROR.coordinatorLoading : KAFKA_ERROR.none;

@@ -3,49 +3,7 @@ import type { KafkaApiName } from "#server/service";
 import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
-import {
-  ADD_OFFSETS_TO_TXN,
-  ADD_PARTITIONS_TO_TXN,
-  ALTER_CONFIGS,
-  ALTER_PARTITION_REASSIGNMENTS,
-  API_VERSIONS,
-  CREATE_ACLS,
-  CREATE_PARTITIONS,
-  CREATE_TOPICS,
-  DELETE_ACLS,
-  DELETE_GROUPS,
-  DELETE_RECORDS,
-  DELETE_TOPICS,
-  DESCRIBE_ACLS,
-  DESCRIBE_CLUSTER,
-  DESCRIBE_CONFIGS,
-  DESCRIBE_GROUPS,
-  DESCRIBE_LOG_DIRS,
-  DESCRIBE_PRODUCERS,
-  DESCRIBE_TRANSACTIONS,
-  END_TXN,
-  FETCH,
-  FIND_COORDINATOR,
-  HEARTBEAT,
-  INCREMENTAL_ALTER_CONFIGS,
-  INIT_PRODUCER_ID,
-  JOIN_GROUP,
-  LEAVE_GROUP,
-  LIST_GROUPS,
-  LIST_OFFSETS,
-  LIST_PARTITION_REASSIGNMENTS,
-  LIST_TRANSACTIONS,
-  METADATA,
-  OFFSET_COMMIT,
-  OFFSET_DELETE,
-  OFFSET_FETCH,
-  OFFSET_FOR_LEADER_EPOCH,
-  PRODUCE,
-  SASL_AUTHENTICATE,
-  SASL_HANDSHAKE,
-  SYNC_GROUP,
-  TXN_OFFSET_COMMIT,
-} from "../messages/index.ts";
+import * as apis from "../messages/index.ts";
 import type { WireReader, WireWriter } from "../wire.ts";
 import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
@@ -62,7 +20,6 @@ import { metadata } from "./metadata.ts";
 import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
 import { alterPartitionReassignments, listPartitionReassignments } from "./reassignments.ts";
-import { saslAuthenticate, saslHandshake } from "./sasl.ts";
 import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
 import { FEATURES, identityError } from "./versions.ts";
@@ -119,13 +76,7 @@ function handler<Table extends ApiTable>(
   answer: Answer<Table>,
   options: HandlerOptions<Table> = {},
 ): Handler {
-  const {
-    isPipelined = false,
-    isWaiting = false,
-    needsLogin = true,
-    isHandedOver = false,
-  } = options;
-  const { elementBytes = limits.kafkaElementBytes, answerBytes } = options;
+  const { elementBytes = limits.kafkaElementBytes, answerBytes, ...flags } = options;
   const answerInRoom: Answer<Table> =
     answerBytes === undefined
       ? answer
@@ -143,12 +94,13 @@ function handler<Table extends ApiTable>(
     return (writer) => api.encodeResponseInSteps(writer, response as never, version);
   };
   return {
-    api: api,
+    api,
     name: api.name as KafkaApiName,
-    isPipelined,
-    isWaiting,
-    needsLogin,
-    isHandedOver,
+    isPipelined: false,
+    isWaiting: false,
+    needsLogin: true,
+    isHandedOver: false,
+    ...flags,
     decode(reader, version) {
       const request = api.decodeRequest(reader, version);
       const { elements, convertedBytes } = reader;
@@ -163,63 +115,71 @@ function handler<Table extends ApiTable>(
 
 export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
   [
-    handler(PRODUCE, produce, { isPipelined: true, elementBytes: limits.kafkaAppendBytes }),
-    handler(FETCH, fetch, { isWaiting: true }),
-    handler(LIST_OFFSETS, listOffsets),
-    handler(METADATA, metadata, { answerBytes: sizes.metadata }),
-    handler(API_VERSIONS, apiVersions, { needsLogin: false }),
-    handler(SASL_HANDSHAKE, saslHandshake, { needsLogin: false }),
-    handler(SASL_AUTHENTICATE, saslAuthenticate, { needsLogin: false }),
-    handler(INIT_PRODUCER_ID, initProducerId),
-    handler(OFFSET_FOR_LEADER_EPOCH, offsetForLeaderEpoch),
-    handler(FIND_COORDINATOR, groups.findCoordinator),
-    handler(JOIN_GROUP, groups.joinGroup, { isWaiting: true, isHandedOver: true }),
-    handler(SYNC_GROUP, groups.syncGroup, { isWaiting: true, isHandedOver: true }),
-    handler(HEARTBEAT, groups.heartbeat),
-    handler(LEAVE_GROUP, groups.leaveGroup),
-    handler(OFFSET_COMMIT, groups.offsetCommit),
-    handler(OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
-    handler(OFFSET_DELETE, groups.offsetDelete),
-    handler(DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
-    handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
-    handler(DELETE_GROUPS, groups.deleteGroups),
-    handler(ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
+    handler(apis.PRODUCE, produce, { isPipelined: true, elementBytes: limits.kafkaAppendBytes }),
+    handler(apis.FETCH, fetch, { isWaiting: true }),
+    handler(apis.LIST_OFFSETS, listOffsets),
+    handler(apis.METADATA, metadata, { answerBytes: sizes.metadata }),
+    handler(apis.API_VERSIONS, apiVersions, { needsLogin: false }),
+    handler(
+      apis.SASL_HANDSHAKE,
+      ({ mechanism }, call) => call.login.choose(mechanism, call.version),
+      { needsLogin: false },
+    ),
+    handler(apis.SASL_AUTHENTICATE, ({ authBytes }, call) => call.login.authenticate(authBytes), {
+      needsLogin: false,
+    }),
+    handler(apis.INIT_PRODUCER_ID, initProducerId),
+    handler(apis.OFFSET_FOR_LEADER_EPOCH, offsetForLeaderEpoch),
+    handler(apis.FIND_COORDINATOR, groups.findCoordinator),
+    handler(apis.JOIN_GROUP, groups.joinGroup, { isWaiting: true, isHandedOver: true }),
+    handler(apis.SYNC_GROUP, groups.syncGroup, { isWaiting: true, isHandedOver: true }),
+    handler(apis.HEARTBEAT, groups.heartbeat),
+    handler(apis.LEAVE_GROUP, groups.leaveGroup),
+    handler(apis.OFFSET_COMMIT, groups.offsetCommit),
+    handler(apis.OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
+    handler(apis.OFFSET_DELETE, groups.offsetDelete),
+    handler(apis.DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
+    handler(apis.LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
+    handler(apis.DELETE_GROUPS, groups.deleteGroups),
+    handler(apis.ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
       answerBytes: sizes.addPartitionsToTxn,
     }),
-    handler(ADD_OFFSETS_TO_TXN, transactions.addOffsetsToTxn),
-    handler(TXN_OFFSET_COMMIT, transactions.txnOffsetCommit),
-    handler(END_TXN, transactions.endTxn),
-    handler(DESCRIBE_PRODUCERS, describeProducers, { answerBytes: sizes.describeProducers }),
-    handler(DESCRIBE_TRANSACTIONS, describeTransactions, {
+    handler(apis.ADD_OFFSETS_TO_TXN, transactions.addOffsetsToTxn),
+    handler(apis.TXN_OFFSET_COMMIT, transactions.txnOffsetCommit),
+    handler(apis.END_TXN, transactions.endTxn),
+    handler(apis.DESCRIBE_PRODUCERS, describeProducers, { answerBytes: sizes.describeProducers }),
+    handler(apis.DESCRIBE_TRANSACTIONS, describeTransactions, {
       answerBytes: sizes.describeTransactions,
     }),
-    handler(LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
-    handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
-    handler(DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
-    handler(CREATE_PARTITIONS, topics.createPartitions),
-    handler(ALTER_PARTITION_REASSIGNMENTS, alterPartitionReassignments),
-    handler(LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
-    handler(DELETE_RECORDS, topics.deleteRecords),
-    handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
-    handler(ALTER_CONFIGS, configs.alterConfigs),
-    handler(INCREMENTAL_ALTER_CONFIGS, configs.incrementalAlterConfigs),
-    handler(DESCRIBE_CLUSTER, cluster.describeCluster),
-    handler(DESCRIBE_LOG_DIRS, cluster.describeLogDirs, { answerBytes: sizes.describeLogDirs }),
-    handler(DESCRIBE_ACLS, cluster.describeAcls),
-    handler(CREATE_ACLS, cluster.createAcls),
-    handler(DELETE_ACLS, cluster.deleteAcls),
+    handler(apis.LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
+    handler(apis.CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
+    handler(apis.DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
+    handler(apis.CREATE_PARTITIONS, topics.createPartitions),
+    handler(apis.ALTER_PARTITION_REASSIGNMENTS, alterPartitionReassignments),
+    handler(apis.LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
+    handler(apis.DELETE_RECORDS, topics.deleteRecords),
+    handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
+    handler(apis.ALTER_CONFIGS, configs.alterConfigs),
+    handler(apis.INCREMENTAL_ALTER_CONFIGS, configs.incrementalAlterConfigs),
+    handler(apis.DESCRIBE_CLUSTER, cluster.describeCluster),
+    handler(apis.DESCRIBE_LOG_DIRS, cluster.describeLogDirs, {
+      answerBytes: sizes.describeLogDirs,
+    }),
+    handler(apis.DESCRIBE_ACLS, cluster.describeAcls),
+    handler(apis.CREATE_ACLS, cluster.createAcls),
+    handler(apis.DELETE_ACLS, cluster.deleteAcls),
   ].map((each) => [each.api.key, each]),
 );
 
 function apiVersions(
-  request: RequestOf<typeof API_VERSIONS>,
+  request: RequestOf<typeof apis.API_VERSIONS>,
   call: KafkaCall,
-): ResponseOf<typeof API_VERSIONS> {
+): ResponseOf<typeof apis.API_VERSIONS> {
   const errorCode = identityError(request, call);
   return errorCode === 0 ? supportedVersions() : { errorCode, apiKeys: [] };
 }
 
-export function supportedVersions(errorCode = 0): ResponseOf<typeof API_VERSIONS> {
+export function supportedVersions(errorCode = 0): ResponseOf<typeof apis.API_VERSIONS> {
   const apiKeys = [...HANDLERS.values()].map(({ api }) => ({
     apiKey: api.key,
     minVersion: api.min,

@@ -72,8 +72,7 @@ async function askedFor(
     const known = call.topicWithId(topicId);
     if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
     // The client must not learn the name.
-    const isDenied = access !== undefined && !isAllowed(access, known);
-    return isDenied ? unnamed(topicId, KAFKA_ERROR.topicDenied) : known;
+    return isAllowed(access, known) ? known : unnamed(topicId, KAFKA_ERROR.topicDenied);
   });
   return {
     names: new Set(found.filter((each) => typeof each === "string")),
@@ -95,7 +94,7 @@ function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): P
       partitions: [],
     });
     if (!isTopicName(name)) return refuse(KAFKA_ERROR.invalidTopic);
-    if (access !== undefined && !isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
+    if (!isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
     const topic = call.topics.named(name);
     if (topic === undefined) return refuse(KAFKA_ERROR.unknownTopicOrPartition);
     return topicOf(topic, call, brokers);

@@ -11,14 +11,12 @@ import type {
 import { factorSettings, factorsOf } from "../replicas.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 import { attemptEach, checkMayChange, replicasProblem } from "./topic-changes.ts";
+import type { Outcome } from "./topic-changes.ts";
 
 type Request = RequestOf<typeof ALTER_PARTITION_REASSIGNMENTS>;
 type Reassignment = Request["topics"][number]["partitions"][number];
 
-interface Problem {
-  readonly errorCode: number;
-  readonly errorMessage: string | null;
-}
+type Problem = Omit<Outcome, "name">;
 
 export async function alterPartitionReassignments(
   { topics, allowReplicationFactorChange }: Request,

@@ -78,8 +78,7 @@ export function checkAs(kafka: number, run: () => void): void {
 
 /** Throws unless the client may change the topic. Only the server changes internal ones. */
 export function checkMayChange(call: KafkaCall, name: string): void {
-  const access = call.access();
-  if (access !== undefined && !isAllowed(access, name)) {
+  if (!isAllowed(call.access(), name)) {
     const message = `the client may not administer the topic "${name}"`;
     throw new ProglogError("PERMISSION_DENIED", message);
   }

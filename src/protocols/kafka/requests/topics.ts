@@ -67,8 +67,7 @@ export async function createTopics(
         };
   });
   if (validateOnly) return { topics: created };
-  // The client may ask this server for the topics next.
-  await call.topics.readBarrier(call.ending).catch(() => undefined);
+  await call.catchUp();
   return {
     topics: await answerEach(created, (topic) =>
       topic.errorCode === KAFKA_ERROR.none
@@ -147,7 +146,7 @@ export async function createPartitions(
     );
     return {};
   });
-  await call.topics.readBarrier(call.ending).catch(() => undefined);
+  await call.catchUp();
   return { results };
 }
 

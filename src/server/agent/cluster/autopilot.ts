@@ -27,7 +27,7 @@ export interface AutopilotDeps extends AutopilotOptions {
  * - at least `votersMin` voters remain, and a majority of them is in contact now;
  * - no other change of the configuration is in progress.
  */
-export class Autopilot implements AsyncDisposable {
+export class Autopilot {
   readonly #deps: AutopilotDeps;
   readonly #clock: Clock;
   #cancelTimer: (() => void) | undefined;
@@ -44,10 +44,6 @@ export class Autopilot implements AsyncDisposable {
     this.#isClosed = true;
     this.#cancelTimer?.();
     await this.#running;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
   }
 
   #wait(): void {

@@ -85,13 +85,11 @@ export class Bootstrapper {
    * promises meanwhile. Resolves to false if there is a promise, and `work` did not run.
    */
   whenFree(work: () => Promise<void>): Promise<boolean> {
-    const turn = this.#turn.then(async () => {
+    return this.#inTurn(async () => {
       if (this.#state.kind !== "idle") return false;
       await work();
       return true;
     });
-    this.#turn = turn.catch(() => undefined);
-    return turn;
   }
 
   /** Tries to create a cluster until this server belongs to one. */
@@ -261,11 +259,15 @@ export class Bootstrapper {
 
   /** Applies `next` to the state. The result is durable when this resolves. */
   #change(next: (state: BootstrapState) => BootstrapState): Promise<BootstrapState> {
-    const turn = this.#turn.then(async () => {
+    return this.#inTurn(async () => {
       const state = next(this.#state);
       if (state !== this.#state) await this.#save(state);
       return this.#state;
     });
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const turn = this.#turn.then(work);
     this.#turn = turn.catch(() => undefined);
     return turn;
   }

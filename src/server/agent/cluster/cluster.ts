@@ -248,7 +248,7 @@ export class Cluster {
       clock,
       random,
       calls: links.calls,
-      seen: () => (this.#membership === undefined ? [] : replicasSeen(this.#membership)),
+      seen: () => replicasSeen(this.#membership),
       hasState: () => directory.meta.clusterId !== "" || replica.status.lastIndex > 0,
       store: {
         load: () => directory.readSmallFile(BOOTSTRAP_FILE),

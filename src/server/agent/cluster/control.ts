@@ -103,14 +103,24 @@ export class AgentControl implements ClusterControl {
     RemoveMember: (request, _access, signal) => this.#remove(request, signal),
     CreateTopic: (request) => this.#changeTopic("create", request),
     SetTopic: (request) => this.#changeTopic("set", request),
-    DeleteTopic: (request) => this.#deleteTopic(request),
+    DeleteTopic: async ({ name, topicEpoch }) => {
+      await this.#deps.replica.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+      return {};
+    },
     TruncateTopic: async ({ name }, _access, signal) => {
       const ends = await this.#deps.replica.truncateTopic(name, signal);
       return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
     },
     SetRetention: (request) => this.#setRetention(request),
     DeleteBefore: (request) => this.#deleteBefore(request),
-    EraseRecords: (request, access) => this.#reporting(this.#erase(request, access), access),
+    EraseRecords: (request, access) => {
+      const { from, to = from + 1 } = request;
+      const of = partitionOf(request);
+      const erasure = this.#deps.eraser.eraseRange(of, { from, to }, (each) =>
+        allows(access, each),
+      );
+      return this.#reporting(erasure, access);
+    },
     EraseKey: (request, access) => {
       const { topic } = partitionOf(request);
       const key = typeof request.key === "string" ? Buffer.from(request.key) : request.key;
@@ -358,7 +368,7 @@ export class AgentControl implements ClusterControl {
   /** Adds a learner. The reconciler makes it a voter when it has caught up. */
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, membership, learn } = this.#deps;
-    const member = seenBy(membership()).find((seen) => seen.name === name);
+    const member = replicasSeen(membership()).find((seen) => seen.name === name);
     if (member === undefined) {
       const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;
       throw new ProglogError("CONFIGURATION", text);
@@ -438,14 +448,6 @@ export class AgentControl implements ClusterControl {
     return {};
   }
 
-  async #deleteTopic({
-    name,
-    topicEpoch,
-  }: ControlRequest<"DeleteTopic">): Promise<ControlResponse<"DeleteTopic">> {
-    await this.#deps.replica.changeTopic({ kind: "delete", name, topicId: topicEpoch });
-    return {};
-  }
-
   async #setRetention(request: ControlRequest<"SetRetention">): Promise<RetentionSettings> {
     const { replica } = this.#deps;
     const topic = topicOf(request);
@@ -491,16 +493,6 @@ export class AgentControl implements ClusterControl {
     };
   }
 
-  #erase(
-    request: ControlRequest<"EraseRecords">,
-    access: CallAccess | undefined,
-  ): Promise<ControlResponse<"EraseRecords">> {
-    const { from, to = from + 1 } = request;
-    return this.#deps.eraser.eraseRange(partitionOf(request), { from, to }, (each) =>
-      allows(access, each),
-    );
-  }
-
   #reporting<T>(erasure: Promise<T>, access: CallAccess | undefined): Promise<T> {
     return erasure.catch((error: unknown) => {
       throw reported(this.#deps.observer, error, access?.caller.subject);
@@ -533,10 +525,6 @@ function allows(access: CallAccess | undefined, topic: string): boolean {
 
 function unknownMember(name: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
-}
-
-function seenBy(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
-  return membership === undefined ? [] : replicasSeen(membership);
 }
 
 function loggable(request: object): Record<string, string> {

@@ -17,18 +17,12 @@ export function openClusterLog(
   observer: Observer,
   options: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
 ): ClusterLog {
-  const { clock, random, schedule, trace, resumeTrace, readRefusal } = options;
   const log = new ClusterLog(replica, {
+    ...options,
     gate: appendDrain,
     ask: (leader, payload, timeoutMs) =>
       calls.call(leader, "forwardAppends", payload, { timeoutMs }),
     observer,
-    clock,
-    random,
-    schedule,
-    trace,
-    resumeTrace,
-    readRefusal,
   });
   calls.handle("forwardAppends", (payload, { replicaId }) => log.answer(payload, replicaId));
   return log;

@@ -21,8 +21,9 @@ export const REPLICA_ROLE = "replica";
 
 const NAMED = { role: TAG.role, isRole: REPLICA_ROLE, replicaId: TAG.replicaId };
 
-/** The other servers that gossip reports as alive. */
-export function replicasSeen(membership: MembersSeen): readonly ConfigurationMember[] {
+/** The other servers that gossip reports as alive; none before gossip has started. */
+export function replicasSeen(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
+  if (membership === undefined) return [];
   return membership
     .members()
     .filter(({ status, name }) => status === "alive" && name !== membership.name)

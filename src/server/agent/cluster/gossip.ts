@@ -41,90 +41,76 @@ export interface AgentGossipOptions {
 }
 
 /** The gossip port of this server, and the port for Serf's tools. */
-export class AgentGossip {
+export interface AgentGossip {
   readonly membership: Membership;
   /** The address for gossip: `host:port`. */
   readonly address: string;
   /** Resolves when each seed has been tried once, with or without success. */
   readonly firstJoin: Promise<void>;
-  readonly #ipc: IpcServer | undefined;
-  readonly #left: Deferred<void>;
+  /** Leaves gossip, then closes the ports. */
+  close(): Promise<void>;
+}
 
-  private constructor(
-    membership: Membership,
-    address: string,
-    firstJoin: Promise<void>,
-    left: Deferred<void>,
-    ipc: IpcServer | undefined,
-  ) {
-    this.membership = membership;
-    this.address = address;
-    this.firstJoin = firstJoin;
-    this.#left = left;
-    this.#ipc = ipc;
+/** Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address or a key cannot be used. */
+export async function startGossip(
+  config: AgentConfig,
+  facts: ServerFacts,
+  options: AgentGossipOptions,
+): Promise<AgentGossip> {
+  const log = new IpcLog(options.observer, systemClock);
+  const kept = path.join(config.dataDir, "gossip.keyring");
+  const keys = new GossipKeyring(kept, config.gossipKey, log);
+  const socket = await explainTakenAddress("bindAddr", openSocket(config, keys, log));
+  let started: Membership | undefined;
+  try {
+    const { name } = facts;
+    const membership = await Membership.start({
+      name,
+      address: await advertised(config, socket.address),
+      tags: tagsOf(config, facts),
+      wire: socket satisfies GossipWire,
+      keys,
+      codec: serfCodec,
+      addresses: { resolve: resolveHost, format: formatIp },
+      snapshot: snapshotIn(config.dataDir),
+      observer: log,
+      profile: options.profile,
+      onConflictLost: options.onConflictLost,
+    });
+    started = membership;
+    const firstJoin = lookForOthers(membership, config.startJoinAddrs);
+    const { ip, port } = socket.address;
+    const left = new Deferred<void>();
+    const leave = (): Promise<void> => {
+      options.onLeaveAsked();
+      return left.promise;
+    };
+    const ipc = await listenForTools(config, { membership, leave, log });
+    return {
+      membership,
+      address: formatAddress(formatIp(ip), port),
+      firstJoin,
+      async close() {
+        await leaveOthers(membership);
+        // One of Serf's tools may wait for the leave, so their port closes after it.
+        left.resolve();
+        await ipc?.close();
+        await membership.close();
+      },
+    };
+  } catch (error) {
+    await started?.close();
+    await socket.close();
+    throw error;
   }
+}
 
-  /** Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address or a key cannot be used. */
-  static async start(
-    config: AgentConfig,
-    facts: ServerFacts,
-    options: AgentGossipOptions,
-  ): Promise<AgentGossip> {
-    const log = new IpcLog(options.observer, systemClock);
-    const kept = path.join(config.dataDir, "gossip.keyring");
-    const keys = new GossipKeyring(kept, config.gossipKey, log);
-    const socket = await explainTakenAddress("bindAddr", openSocket(config, keys, log));
-    let membership: Membership | undefined;
-    try {
-      const { name } = facts;
-      membership = await Membership.start({
-        name,
-        address: await advertised(config, socket.address),
-        tags: tagsOf(config, facts),
-        wire: socket satisfies GossipWire,
-        keys,
-        codec: serfCodec,
-        addresses: { resolve: resolveHost, format: formatIp },
-        snapshot: snapshotIn(config.dataDir),
-        observer: log,
-        profile: options.profile,
-        onConflictLost: options.onConflictLost,
-      });
-      const firstJoin = lookForOthers(membership, config.startJoinAddrs);
-      const { ip, port } = socket.address;
-      const left = new Deferred<void>();
-      const leave = (): Promise<void> => {
-        options.onLeaveAsked();
-        return left.promise;
-      };
-      return new AgentGossip(
-        membership,
-        formatAddress(formatIp(ip), port),
-        firstJoin,
-        left,
-        await listenForTools(config, { membership, leave, log }),
-      );
-    } catch (error) {
-      await membership?.close();
-      await socket.close();
-      throw error;
-    }
-  }
-
-  /**
-   * Leaves gossip, then closes the ports. After a leave, the others do not treat this server as crashed, and it can return
-   * at another address. The port for Serf's tools closes last, because one of them may wait for the leave.
-   */
-  async close(): Promise<void> {
-    const others = this.membership
-      .members()
-      .filter(({ name, status }) => name !== this.membership.name && status === "alive");
-    if (others.length > 0)
-      await within(foregroundClock, limits.leaveTimeoutMs, this.membership.leave());
-    this.#left.resolve();
-    await this.#ipc?.close();
-    await this.membership.close();
-  }
+/** After a leave, the others do not treat this server as crashed, and it can return at another address. */
+async function leaveOthers(membership: Membership): Promise<void> {
+  const hasOthers = membership
+    .members()
+    .some(({ name, status }) => name !== membership.name && status === "alive");
+  if (hasOthers) await within(foregroundClock, limits.leaveTimeoutMs, membership.leave());
 }
 
 function snapshotIn(dataDir: string): SnapshotStore {

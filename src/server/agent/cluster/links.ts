@@ -55,7 +55,7 @@ interface LinksHandler {
  * A server without a cluster joins one with the first message of its leader. A leader sends messages only to servers
  * that a committed entry has added. The id of the cluster is durable before the message is processed.
  */
-export class Links implements AsyncDisposable {
+export class Links {
   /** Calls to and from other servers. */
   readonly calls: PeerCalls;
   /** The connections that this server opens. */
@@ -144,10 +144,6 @@ export class Links implements AsyncDisposable {
     await this.#joining?.catch(() => undefined);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
-  }
-
   #identity(): PeerIdentity {
     const { clusterName, clusterId, name, replicaId } = this.#directory.meta;
     const { damaged = false, commitIndex: committedIndex = 0 } = this.#replica?.status ?? {};
@@ -234,10 +230,7 @@ const PEERS_REJECTED = "an access list without TLS cannot identify other servers
  */
 function peerDial(security: PeerSecurity): PeerDial {
   if (security.rejectsPeers) return () => Promise.reject(new Error(PEERS_REJECTED));
-  return security.context === undefined ? dialPlain : secureDial(security);
-}
-
-function secureDial(security: PeerSecurity): PeerDial {
+  if (security.context === undefined) return dialPlain;
   return ({ host, port }, { name, signal }) =>
     new Promise((resolve, reject) => {
       const context = security.dialContext;

@@ -21,7 +21,7 @@ export interface ReconcilerDeps {
  * On the leader, adds new servers to the cluster that gossip has found, and makes them voters when they have caught up.
  * Gossip alone is not enough: the leader first connects to the server, which must authenticate itself by that name.
  */
-export class Reconciler implements AsyncDisposable {
+export class Reconciler {
   readonly #deps: ReconcilerDeps;
   readonly #clock: Clock;
   /** Servers that have accepted our connection and had no cluster then. */
@@ -68,10 +68,6 @@ export class Reconciler implements AsyncDisposable {
     this.#cancelTimer?.();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     await this.#running;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
   }
 
   get #seen(): readonly ConfigurationMember[] {

@@ -115,50 +115,9 @@ const ROUTES: Readonly<Record<string, Operation>> = {
 };
 
 /** The APIs of the Kafka protocol that this server answers. */
-export type KafkaApiName =
-  | "ApiVersions"
-  | "SaslHandshake"
-  | "SaslAuthenticate"
-  | "Metadata"
-  | "Produce"
-  | "InitProducerId"
-  | "AddPartitionsToTxn"
-  | "AddOffsetsToTxn"
-  | "TxnOffsetCommit"
-  | "EndTxn"
-  | "DescribeProducers"
-  | "DescribeTransactions"
-  | "ListTransactions"
-  | "Fetch"
-  | "ListOffsets"
-  | "OffsetForLeaderEpoch"
-  | "FindCoordinator"
-  | "JoinGroup"
-  | "SyncGroup"
-  | "Heartbeat"
-  | "LeaveGroup"
-  | "OffsetCommit"
-  | "OffsetFetch"
-  | "OffsetDelete"
-  | "DescribeGroups"
-  | "ListGroups"
-  | "DeleteGroups"
-  | "CreateTopics"
-  | "DeleteTopics"
-  | "CreatePartitions"
-  | "AlterPartitionReassignments"
-  | "ListPartitionReassignments"
-  | "DeleteRecords"
-  | "DescribeConfigs"
-  | "AlterConfigs"
-  | "IncrementalAlterConfigs"
-  | "DescribeCluster"
-  | "DescribeLogDirs"
-  | "DescribeAcls"
-  | "CreateAcls"
-  | "DeleteAcls";
+export type KafkaApiName = keyof typeof KAFKA;
 
-const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
+const KAFKA = {
   ApiVersions: "connect",
   SaslHandshake: "connect",
   SaslAuthenticate: "connect",
@@ -204,7 +163,7 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   OffsetCommit: "changeGroup",
   OffsetDelete: "changeGroup",
   DeleteGroups: "changeGroup",
-};
+} as const;
 
 const GRPC: ReadonlyMap<string, Operation> = new Map([
   ...Object.entries(LOG).map(

@@ -1,0 +1,87 @@
+import type { Metadata, ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
+
+/** The call one step nearer to the client. */
+export type Next = ServerInterceptingCallInterface;
+export type Listener = Parameters<Next["start"]>[0];
+export type Status = Parameters<Next["sendStatus"]>[0];
+
+/** The type of grpc-js demands its own class as the result, but it uses only the interface. */
+export type Interceptor = (...args: Parameters<ServerInterceptor>) => Next;
+
+/**
+ * Passes all events of a call on; an interceptor overrides some. It is both call and listener, because
+ * `ServerInterceptingCall` of grpc-js creates several objects for every call, and closures for every message.
+ */
+export class InterceptedCall implements Next, Listener {
+  readonly #next: Next;
+  #listener: Listener | undefined;
+
+  constructor(next: Next) {
+    this.#next = next;
+  }
+
+  // From the client to the handler.
+
+  start(listener: Listener | undefined): void {
+    this.#listener = listener;
+    this.#next.start(this);
+  }
+
+  onReceiveMetadata(metadata: Metadata): void {
+    this.#listener?.onReceiveMetadata(metadata);
+  }
+
+  onReceiveMessage(message: unknown): void {
+    this.#listener?.onReceiveMessage(message);
+  }
+
+  onReceiveHalfClose(): void {
+    this.#listener?.onReceiveHalfClose();
+  }
+
+  onCancel(): void {
+    this.#listener?.onCancel();
+  }
+
+  // From the handler to the client.
+
+  sendMetadata(metadata: Metadata): void {
+    this.#next.sendMetadata(metadata);
+  }
+
+  sendMessage(message: unknown, callback: () => void): void {
+    this.#next.sendMessage(message, callback);
+  }
+
+  sendStatus(status: Status): void {
+    this.#next.sendStatus(status);
+  }
+
+  startRead(): void {
+    this.#next.startRead();
+  }
+
+  getPeer(): string {
+    return this.#next.getPeer();
+  }
+
+  getDeadline(): ReturnType<Next["getDeadline"]> {
+    return this.#next.getDeadline();
+  }
+
+  getHost(): string {
+    return this.#next.getHost();
+  }
+
+  getAuthContext(): ReturnType<Next["getAuthContext"]> {
+    return this.#next.getAuthContext();
+  }
+
+  getConnectionInfo(): ReturnType<Next["getConnectionInfo"]> {
+    return this.#next.getConnectionInfo();
+  }
+
+  getMetricsRecorder(): ReturnType<Next["getMetricsRecorder"]> {
+    return this.#next.getMetricsRecorder();
+  }
+}
