@@ -46,6 +46,8 @@ import { Lab } from "../../src/groups/kafka/core/testing/lab.ts";
 import { CONSUME_RESPONSES } from "../../src/protocols/grpc/consume-stream.ts";
 import { InFlightBytes } from "../../src/protocols/grpc/produce-call.ts";
 import { Allocation, Pool } from "../../src/protocols/kafka/memory-pool.ts";
+import { kafkaElementsPerTurn } from "../../src/protocols/kafka/limits.ts";
+import { answerEach } from "../../src/protocols/kafka/requests/elements.ts";
 import { InflationBacklog } from "../../src/cluster/replica/appends/ordered-appends.ts";
 import { decodeForwardRequest } from "../../src/cluster/replica/forward/codec.ts";
 import { Forwarder } from "../../src/cluster/replica/forward/sender.ts";
@@ -200,6 +202,15 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
         setImmediate(() => pool.release(allocation));
       });
       order.bobFollowsAtMost(3);
+    },
+  },
+  "long steps of Kafka's requests": {
+    run: async () => {
+      const elements = times(kafkaElementsPerTurn + 1, Number);
+      const order = await new Order().race(80, (subject) =>
+        answerEach({ subject }, elements, Number),
+      );
+      order.bobFollowsAtMost(1);
     },
   },
   "checks of passwords": {

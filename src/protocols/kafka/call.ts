@@ -112,10 +112,14 @@ export class KafkaCall {
     return brokersOf(this.topics.servers(), this.services.addressOf);
   }
 
+  /** Empty if clients have no names. */
+  get subject(): string {
+    return this.login.caller?.subject ?? "";
+  }
+
   /** The client, as the log has to know it. */
   get origin(): AppendOrigin {
-    const subject = this.login.caller?.subject ?? "";
-    return { subject, deadlineMs: undefined, connection: this.connection.name };
+    return { subject: this.subject, deadlineMs: undefined, connection: this.connection.name };
   }
 
   /** The permission of this request, or that of another API; undefined if every client has all. */
@@ -137,7 +141,7 @@ export class KafkaCall {
 
   /** The client, as the coordinator has to know it. */
   get client(): GroupClient {
-    return { subject: this.login.caller?.subject ?? "", access: this.access() };
+    return { subject: this.subject, access: this.access() };
   }
 
   /** Resolves when this server has each change that was acknowledged before the request. */

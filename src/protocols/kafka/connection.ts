@@ -380,18 +380,19 @@ export class KafkaConnection {
   }
 
   async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+    const { subject } = this.#account;
     // Decoding a large request is a long step.
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
     if (isLarge && areTurnsTaken()) {
       hasWaited = true;
-      await ownTurn();
+      await ownTurn(subject);
     }
     let begun = this.#tryToBegin(exchange, header);
     if (!begun.hasRoom) {
       hasWaited = true;
       await exchange.room.waitToWork(begun.workBytes);
-      if (isLarge) await ownTurn();
+      if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
       assert(begun.hasRoom, "a request keeps the room that it has waited for");
     }
@@ -401,7 +402,7 @@ export class KafkaConnection {
     if (write === undefined) return undefined;
     const writer = newFrame();
     encodeResponseHeader(writer, header);
-    for (const steps = write(writer); steps.next().done !== true;) await ownTurn();
+    for (const steps = write(writer); steps.next().done !== true;) await ownTurn(subject);
     return framed(writer);
   }
 
@@ -416,7 +417,7 @@ export class KafkaConnection {
     decodeRequestHeader(reader);
     const request = handler.decode(reader, header.apiVersion);
     // This turn has had its long step.
-    if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn();
+    if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
     if (!room.tryToWork(workBytes)) return { hasRoom: false, workBytes };
     exchange.state = "running";

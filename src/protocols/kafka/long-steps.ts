@@ -2,15 +2,15 @@
  * Long steps of requests take turns, one in each turn of the event loop. With `setImmediate` alone, the
  * steps of hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
  */
-import { Deque } from "#base";
+import { Turns } from "#base";
 
-/** At most one entry for each running request. */
-const waiting = new Deque<() => void>();
+/** At most one entry for each running request. Subjects take turns. */
+const waiting = new Turns<() => void>();
 
 /** Resolves in a later turn of the event loop, in which no other long step runs. */
-export function ownTurn(): Promise<void> {
+export function ownTurn(subject: string): Promise<void> {
   return new Promise((resolve) => {
-    waiting.push(resolve);
+    waiting.push(subject, resolve);
     if (waiting.length === 1) setImmediate(next);
   });
 }

@@ -41,7 +41,7 @@ export async function metadata(
 ): Promise<number> {
   if (topics === null || (call.version === 0 && topics.length === 0)) return allTopics(call);
   let missing = 0;
-  const knownBytes = await sumEach(topics, ({ name, topicId }) => {
+  const knownBytes = await sumEach(call, topics, ({ name, topicId }) => {
     const bytes = partitionsOf(
       call,
       topicId === NO_TOPIC_ID ? (name ?? "") : call.topicWithId(topicId),
@@ -59,11 +59,12 @@ export function describeLogDirs(
   call: KafkaCall,
 ): Promise<number> {
   if (topics === null) return allTopics(call);
-  return sumEach(topics, ({ topic }) => partitionsOf(call, topic));
+  return sumEach(call, topics, ({ topic }) => partitionsOf(call, topic));
 }
 
 function allTopics(call: KafkaCall): Promise<number> {
   return sumEach(
+    call,
     call.topics.listed.all,
     (topic) => limits.kafkaElementBytes + topic.name.length + partitionBytes(topic),
   );
@@ -103,7 +104,7 @@ export async function offsetFetch(
 ): Promise<number> {
   const groups: readonly AskedGroup[] = request.groups.length > 0 ? request.groups : [request];
   const counted = new Set<string>();
-  const count = await sumEach(groups, ({ groupId, topics }) => {
+  const count = await sumEach(call, groups, ({ groupId, topics }) => {
     if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
     if (counted.has(groupId)) return 0;
     counted.add(groupId);
@@ -119,7 +120,7 @@ export function describeGroups(
   { groups }: RequestOf<typeof DESCRIBE_GROUPS>,
   call: KafkaCall,
 ): Promise<number> {
-  return sumEach(new Set(groups), (groupId) => {
+  return sumEach(call, new Set(groups), (groupId) => {
     const group = call.coordinator.describe(groupId);
     if (group === undefined) return 0;
     let bytes = textBytes(group.protocolType, group.protocolData);
@@ -137,6 +138,7 @@ export function listGroups(
   call: KafkaCall,
 ): Promise<number> {
   return sumEach(
+    call,
     call.coordinator.list(),
     ({ groupId, protocolType }) => ROW_BYTES + textBytes(groupId, protocolType),
   );
@@ -158,7 +160,7 @@ export async function describeProducers(
   );
   const asked = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
   const known = new Set<PartitionReader>();
-  await answerPartitions(asked, (partition, { name: topic }) => {
+  await answerPartitions(call, asked, (partition, { name: topic }) => {
     const log = call.topics.partition({ topic, partition });
     if (log !== undefined) known.add(log);
   });
@@ -170,7 +172,7 @@ export function describeTransactions(
   { transactionalIds }: RequestOf<typeof DESCRIBE_TRANSACTIONS>,
   call: KafkaCall,
 ): Promise<number> {
-  return sumEach(new Set(transactionalIds), (id) => {
+  return sumEach(call, new Set(transactionalIds), (id) => {
     const partitions = call.services.transactions.describe(id)?.open?.partitions ?? [];
     return partitions.reduce((sum, { topic }) => sum + ROW_BYTES + topic.length, 0);
   });

@@ -17,7 +17,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
     // Kafka's tools create these themselves, with settings that they depend on.
     !name.startsWith("_") &&
     access?.allows(name) !== false;
-  const wereMissing = await answerEach(names, async (name) => {
+  const wereMissing = await answerEach(call, names, async (name) => {
     if (!isMissing(name)) return false;
     await create(name, call).catch((error: unknown) => report(ProglogError.from(error), call));
     return true;
@@ -37,7 +37,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };
     await control
-      .ask("CreateTopic", { ...request, creator: call.origin.subject })
+      .ask("CreateTopic", { ...request, creator: call.subject })
       .catch((error: unknown) => {
         // A leader of 0.2.0 does not count topics.
         if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;

@@ -54,7 +54,7 @@ export async function describeLogDirs(
     else lists.push(partitions);
   }
   const names = topics !== null ? asked.keys() : [...call.topics.listed.names];
-  const described = await answerEach(names, (name) => {
+  const described = await answerEach(call, names, (name) => {
     const topic = call.topics.listed.named(name);
     if (topic === undefined || access?.allows(name) === false) return [];
     const sizes = topic.partitions.map(({ sizeBytes }, partitionIndex) => ({

@@ -41,7 +41,7 @@ export async function describeConfigs(
   const own = String(brokerId(call.services.name));
   const shown = new ShownSettings();
   const asked = withoutRepeats(resources, nameOf);
-  const results = await answerEach(asked, (each): Result => {
+  const results = await answerEach(call, asked, (each): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
     const refuse = (errorCode: number, errorMessage: string): Result => ({
       resourceType,

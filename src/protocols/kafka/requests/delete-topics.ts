@@ -19,7 +19,7 @@ export async function deleteTopics(
   const hasIds = topics.some(({ name }) => name === null);
   // A server that is behind would take the id of a deleted topic for the topic that now has its name.
   const isCurrent = hasIds && (await call.catchUp());
-  const items = await answerEach(asked, (topic) => ({ name: keyOf(topic, call), topic }));
+  const items = await answerEach(call, asked, (topic) => ({ name: keyOf(topic, call), topic }));
   const shown = new Map<string, Asked>();
   for (const { name: key, topic } of items) {
     const earlier = shown.get(key) ?? topic;
@@ -41,7 +41,7 @@ export async function deleteTopics(
   });
   await call.catchUp();
   return {
-    responses: await answerEach(outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
+    responses: await answerEach(call, outcomes, ({ name, deleted, errorCode, errorMessage }) => ({
       ...(deleted ?? (shown.get(name) as Asked)),
       errorCode,
       errorMessage,

@@ -40,7 +40,7 @@ export async function describeTransactions(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_TRANSACTIONS>> {
   const maySee = viewOf(call);
-  const transactionStates = await answerEach(new Set(transactionalIds), (transactionalId) => {
+  const transactionStates = await answerEach(call, new Set(transactionalIds), (transactionalId) => {
     const refuse = (errorCode: number): Described => ({ errorCode, transactionalId });
     const info = call.services.transactions.describe(transactionalId);
     if (!maySee(info)) return refuse(KAFKA_ERROR.transactionalIdDenied);
@@ -91,7 +91,7 @@ export async function listTransactions(
     (producerIds.size === 0 || producerIds.has(info.producer.id)) &&
     (durationFilter < 0 || (info.open?.startedAtMs ?? Infinity) < beforeMs) &&
     maySee(info);
-  const listed = await answerEach([...transactions.list("all")], (info) => {
+  const listed = await answerEach(call, [...transactions.list("all")], (info) => {
     const { transactionalId, producer, state } = info;
     const row = { transactionalId, producerId: producer.id, transactionState: STATES[state] };
     return isWanted(info) ? [row] : [];
@@ -114,7 +114,7 @@ export async function describeProducers(
   }));
   const access = call.access();
   const lists = new Map<PartitionReader, ActiveProducer[]>();
-  const topics = await answerPartitions(asked, (partitionIndex, { name }) => {
+  const topics = await answerPartitions(call, asked, (partitionIndex, { name }) => {
     const log = call.partition(name, partitionIndex, access);
     if (typeof log === "number") return { partitionIndex, errorCode: log };
     const activeProducers: ActiveProducer[] = [];

@@ -1,5 +1,6 @@
 /** What requests about many topics, partitions or groups share. */
 import { invalid } from "#base";
+import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 
@@ -29,6 +30,7 @@ export function checkElementCount<List>(
  * these are answered.
  */
 export async function answerEach<Element, Answer>(
+  call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
   answer: (element: Element) => Answer | Promise<Answer>,
 ): Promise<Answer[]> {
@@ -38,7 +40,7 @@ export async function answerEach<Element, Answer>(
     if (begun.length === limits.kafkaElementsPerTurn) {
       answers.push(...(await settled(begun)));
       begun = [];
-      await ownTurn();
+      await ownTurn(call.subject);
     }
     begun.push(answer(element));
   }
@@ -53,6 +55,7 @@ function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promis
 
 /** Adds up a number for each element, in as many turns. */
 export async function sumEach<Element>(
+  call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
   numberOf: (element: Element) => number,
 ): Promise<number> {
@@ -60,7 +63,7 @@ export async function sumEach<Element>(
   let count = 0;
   for (const element of elements) {
     sum += numberOf(element);
-    if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn();
+    if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn(call.subject);
   }
   return sum;
 }
@@ -71,10 +74,11 @@ interface Partitioned {
 
 /** The same for all partitions of several topics. */
 export async function answerPartitions<Topic extends Partitioned, Answer>(
+  call: Pick<KafkaCall, "subject">,
   topics: readonly Topic[],
   answer: (partition: Topic["partitions"][number], topic: Topic) => Answer | Promise<Answer>,
 ): Promise<(Omit<Topic, "partitions"> & { readonly partitions: Answer[] })[]> {
-  const answers = await answerEach(pairsOf(topics), ([partition, topic]) =>
+  const answers = await answerEach(call, pairsOf(topics), ([partition, topic]) =>
     answer(partition, topic),
   );
   let at = 0;

@@ -67,6 +67,7 @@ class Reads {
   readonly #minBytes: number;
   readonly #maxBytes: number;
   readonly #ending: AbortSignal;
+  readonly #subject: string;
   readonly #access: CallAccess | undefined;
   readonly #room: RequestRoom;
   /** The records in the answer. */
@@ -91,6 +92,7 @@ class Reads {
     this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax);
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#ending = call.ending;
+    this.#subject = call.subject;
     this.#room = call.room;
   }
 
@@ -102,7 +104,7 @@ class Reads {
       const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
       return { topic, topicId, partitions };
     });
-    const topics = await answerPartitions(asked, (each, { topic }) => {
+    const topics = await answerPartitions(call, asked, (each, { topic }) => {
       const log =
         topic === undefined
           ? KAFKA_ERROR.unknownTopicId
@@ -133,7 +135,7 @@ class Reads {
     for (const read of this.#all) {
       if (this.#isFull) return;
       if (!read.hasMore) continue;
-      if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn();
+      if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn(this.#subject);
       const missingBytes = await this.#advance(read);
       if (missingBytes === 0) continue;
       // The batch is read again, because a request holds no records while it waits for room.

@@ -190,7 +190,7 @@ export async function offsetDelete(
 ): Promise<ResponseOf<typeof OFFSET_DELETE>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, topics: [] };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(allowed, ({ partitionIndex }, topic) => ({
+  const placed = await answerPartitions(call, allowed, ({ partitionIndex }, topic) => ({
     topic: topic.name,
     ...partitionOf(call, topic, partitionIndex),
   }));
@@ -241,7 +241,7 @@ export async function offsetFetch(
       ? NOTHING_PENDING
       : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
   const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
-  const readable = await answerEach(asked, async (each) => {
+  const readable = await answerEach(call, asked, async (each) => {
     const refusal =
       errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
     if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
@@ -297,7 +297,7 @@ async function fetched(
   call: KafkaCall,
   groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const asked = await answerEach(groups, ({ offsets, topics, pending }) => {
+  const asked = await answerEach(call, groups, ({ offsets, topics, pending }) => {
     const unstable = pending && new Set(pending.map(keyOf));
     return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
       ({ name, topicId, partitionIndexes: partitions }) => ({
@@ -312,7 +312,7 @@ async function fetched(
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
   const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
-  const answers = await answerPartitions(checked, (partitionIndex, topic) => {
+  const answers = await answerPartitions(call, checked, (partitionIndex, topic) => {
     const { offsets, unstable, refusal } = topic;
     if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
     const { topicId } = partitionOf(call, topic, partitionIndex);
@@ -381,7 +381,7 @@ export async function describeGroups(
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
   const refusal = refusalOf(call);
   const { coordinator } = call;
-  const described = await answerEach(new Set(groups), async (groupId) => {
+  const described = await answerEach(call, new Set(groups), async (groupId) => {
     const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
     if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
     const known = coordinator.describe(groupId);
@@ -418,7 +418,7 @@ export async function listGroups(
   const { table } = coordinator;
   await coordinator.prepareList();
   const isComplete = coordinator.knows();
-  const groups = await answerEach(coordinator.list(), (group) =>
+  const groups = await answerEach(call, coordinator.list(), (group) =>
     isWanted(group) ? [{ ...group, groupType: CLASSIC }] : [],
   );
   // The list ends early when another server leads.
@@ -431,7 +431,7 @@ export async function deleteGroups(
   { groupsNames }: RequestOf<typeof DELETE_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_GROUPS>> {
-  const results = await answerEach(new Set(groupsNames), async (groupId) => {
+  const results = await answerEach(call, new Set(groupsNames), async (groupId) => {
     const { errorCode } = await call.coordinator.handle<"delete">(
       groupId,
       { kind: "delete" },

@@ -48,7 +48,7 @@ export async function metadata(
 
 function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
   const operationsOf = topicOperations(call);
-  return answerEach(topics, (topic) =>
+  return answerEach(call, topics, (topic) =>
     topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
       ? topic
       : Object.assign({}, topic, { topicAuthorizedOperations: operationsOf(topic.name) }),
@@ -67,7 +67,7 @@ async function askedFor(
   call: KafkaCall,
 ): Promise<Asked> {
   const access = call.access();
-  const found = await answerEach(topics, ({ topicId, name }): string | Topic => {
+  const found = await answerEach(call, topics, ({ topicId, name }): string | Topic => {
     if (topicId === NO_TOPIC_ID && name !== null) return name;
     const known = call.topicWithId(topicId);
     if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
@@ -86,7 +86,7 @@ function unnamed(topicId: string, errorCode: number): Topic {
 
 function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
   const access = call.access();
-  return answerEach(names, (name) => {
+  return answerEach(call, names, (name) => {
     const refuse = (errorCode: number): Topic => ({
       errorCode,
       name,
@@ -103,7 +103,7 @@ function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): P
 
 async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
   const access = call.access();
-  const allowed = await answerEach(shownTopics(call.topics), (topic) =>
+  const allowed = await answerEach(call, shownTopics(call.topics), (topic) =>
     access?.allows(topic.name) === false ? [] : [topicOf(topic, call, brokers)],
   );
   return allowed.flat();

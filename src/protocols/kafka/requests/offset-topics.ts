@@ -48,7 +48,7 @@ export async function byPermission<Topic extends AskedTopic>(
 export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
   const decided = new Map<string, boolean>();
-  return answerEach(topics, (topic) => {
+  return answerEach(call, topics, (topic) => {
     const name = nameOf(call, topic);
     if (name === undefined) return KAFKA_ERROR.unknownTopicId;
     if (access === undefined) return KAFKA_ERROR.none;
@@ -97,7 +97,7 @@ export async function committedIn(
   call: KafkaCall,
   topics: RequestOf<typeof OFFSET_COMMIT>["topics"],
 ): Promise<CommittedPartition[]> {
-  const placed = await answerPartitions(topics, (each, topic) => ({
+  const placed = await answerPartitions(call, topics, (each, topic) => ({
     ...partitionOf(call, topic, each.partitionIndex),
     offset: each.committedOffset,
     leaderEpoch: each.committedLeaderEpoch,

@@ -46,7 +46,7 @@ export async function listOffsets(
 ): Promise<ResponseOf<typeof LIST_OFFSETS>> {
   const access = call.access();
   const search = {
-    subject: call.origin.subject,
+    subject: call.subject,
     observer: call.services.observer,
     isolation: isolationOf(isolationLevel),
     endMs: performance.now() + limits.kafkaSearchMs,
@@ -55,7 +55,7 @@ export async function listOffsets(
   // A request for many partitions gets no more turns than a request for one.
   const oneAtATime = new Semaphore(1);
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(topics, async (asked, { name }) => {
+  const answers = await answerPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
     const stale = epochError(currentLeaderEpoch, term);
@@ -91,7 +91,7 @@ export async function offsetForLeaderEpoch(
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
   const { term } = call.topics.servers();
-  const answers = await answerPartitions(topics, (asked, { topic }) => {
+  const answers = await answerPartitions(call, topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);
     if (typeof log === "number") return { partition, errorCode: log };

@@ -31,7 +31,7 @@ export async function alterPartitionReassignments(
       const topic = call.topics.named(name);
       if (topic === undefined) throw unknownTopic(name);
       const factors = factorsOf(topic, voters.length);
-      const accepted = await answerEach(partitions, (each) => {
+      const accepted = await answerEach(call, partitions, (each) => {
         const factor = factors[each.partitionIndex];
         const problem = problemOf(each, factor, voters, allowReplicationFactorChange);
         if (problem !== undefined) problems.set(each, problem);
@@ -46,7 +46,7 @@ export async function alterPartitionReassignments(
     return {};
   });
   const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
-  const responses = await answerPartitions(topics, (each, { name }) => {
+  const responses = await answerPartitions(call, topics, (each, { name }) => {
     const ofTopic = byName.get(name) as Problem;
     const { errorCode, errorMessage } = problems.get(each) ?? ofTopic;
     return { partitionIndex: each.partitionIndex, errorCode, errorMessage };

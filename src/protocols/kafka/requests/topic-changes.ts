@@ -52,7 +52,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
 ): Promise<(Outcome & Partial<Result>)[]> {
   const byName = new Map<string, Item | "repeated">();
   for (const item of items) byName.set(item.name, byName.has(item.name) ? "repeated" : item);
-  return answerEach(byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
+  return answerEach(call, byName, async ([name, item]): Promise<Outcome & Partial<Result>> => {
     try {
       if (item === "repeated") {
         throw refusal(KAFKA_ERROR.invalidRequest, "the request has this name more than once");

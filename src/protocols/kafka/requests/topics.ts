@@ -69,7 +69,7 @@ export async function createTopics(
   if (validateOnly) return { topics: created };
   await call.catchUp();
   return {
-    topics: await answerEach(created, (topic) =>
+    topics: await answerEach(call, created, (topic) =>
       topic.errorCode === KAFKA_ERROR.none
         ? { ...topic, topicId: call.topicId(topic.name) }
         : topic,
@@ -156,6 +156,7 @@ export async function deleteRecords(
 ): Promise<ResponseOf<typeof DELETE_RECORDS>> {
   const access = call.access();
   const answers = await answerPartitions(
+    call,
     lastOfEach(topics),
     async ({ partitionIndex, offset }, { name }) => {
       const log = call.partition(name, partitionIndex, access);

@@ -67,7 +67,7 @@ export async function addPartitionsToTxn(
   const access = call.access();
   const isProducer = call.isAllowedSomewhere;
   const partitions: TopicPartition[] = [];
-  const topics = await answerPartitions(request.topics, (partitionIndex, { name: topic }) => {
+  const topics = await answerPartitions(call, request.topics, (partitionIndex, { name: topic }) => {
     const errorCode = isProducer
       ? partitionError(call, topic, call.partition(topic, partitionIndex, access))
       : KAFKA_ERROR.transactionalIdDenied;
