@@ -125,7 +125,7 @@ function limitAsSetting(limit: unknown, name: string): string {
 
 /** The names of settings are data, so only the partitions are renamed. */
 function topicToJson(topic: TopicInfo): object {
-  return { ...topic, partitions: topic.partitions.map(snakeCased) };
+  return Object.assign({}, topic, { partitions: topic.partitions.map(snakeCased) });
 }
 
 function snakeCased(answer: object): object {

@@ -227,9 +227,9 @@ function release(
   const results = leases.map(({ lease, records }): WorkResult => {
     return { lease, offset: records[0]?.offset ?? 0, outcome: "release" };
   });
-  const nothingMore = { maxLeases: 0, runRecords: 0, waitMs: 0 };
+  const onlyResults = { topicEpoch, results, maxLeases: 0, runRecords: 0, waitMs: 0 };
   // If this fails, the leases expire.
-  control.work({ ...request, ...nothingMore, topicEpoch, results }, { subject }).catch(failureOf);
+  control.work(Object.assign({}, request, onlyResults), { subject }).catch(failureOf);
 }
 
 /** The port counts the bytes of the request. A few of them can decode to an object. */
