@@ -60,15 +60,33 @@ function refused(sentence: string): ProglogError {
 }
 
 const MOMENT =
-  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:(Z)|([+-]\d\d):?(\d\d))?)?$/i;
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?: ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?))?)?$/i;
+
+const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? /;
+/** What follows the weekday in `git log` and in patches. Without a zone, git prints local time, which is rejected. */
+const GIT_LOG = /^(?<month>\w{3}) (?<day>\d\d?) (?<time>[\d:]+) (?<year>\d{4}) (?<zone>[+-]\d{4})$/;
+const RFC_2822 =
+  /^(?<day>\d\d?) (?<month>\w{3}) (?<year>\d{4}) (?<time>[\d:]+) (?<zone>[+-]\d{4})$/;
+
+/** Rewrites `Sat Jan 31 12:00:00 2026 +0200` for `MOMENT`. An unknown month becomes 00, which does not exist. */
+function withNumericDate(text: string): string {
+  const rest = text.replace(WEEKDAY, "");
+  const parts = (GIT_LOG.exec(rest) ?? RFC_2822.exec(rest))?.groups;
+  if (parts === undefined) return text;
+  const { year, month = "", day = "", time, zone } = parts;
+  const monthNumber = String(MONTHS.indexOf(month) + 1);
+  return `${year}-${monthNumber.padStart(2, "0")}-${day.padStart(2, "0")} ${time}${zone}`;
+}
 
 /**
- * Parses a date with an optional time (RFC 3339) and returns milliseconds since 1970. The default
- * time is 00:00, and the default zone is UTC on every machine. Returns undefined for anything else,
- * including days that do not exist: `Date.parse` would treat 30 February as 2 March.
+ * Parses a date with an optional time, as in RFC 3339 or as PostgreSQL and git print it, and returns
+ * milliseconds since 1970. The default time is 00:00, and the default zone is UTC on every machine.
+ * Returns undefined for anything else, including days that do not exist: `Date.parse` would treat
+ * 30 February as 2 March.
  */
 export function parseMoment(text: string): number | undefined {
-  const match = MOMENT.exec(text);
+  const match = MOMENT.exec(withNumericDate(text));
   if (match === null) return undefined;
   const [, day = "", time = "00:00", seconds = "00", fraction = "0", , hours, minutes = "00"] =
     match;

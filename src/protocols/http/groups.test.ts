@@ -128,6 +128,7 @@ describe("the routes about consumer groups", () => {
       ["end", "end"],
       [5, 5],
       ["5", 5],
+      ["2026-01-31 12:00:00+02", new Date("2026-01-31T10:00:00Z")],
       ["2026-01-31T12:00:00+02:00", new Date("2026-01-31T10:00:00Z")],
     ] as const;
     const request = { group: ODD_NAME, topic: "orders", partition: 1 };

@@ -6,8 +6,8 @@ import type { Query } from "./exchange.ts";
 
 export type Position = "start" | "end" | number | Date;
 
-/** A date, or a time with a zone, as in RFC 3339. */
-const TIME = /^\d{4}-\d\d-\d\d(T\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:\d\d))?$/;
+/** A date alone, or the zone at the end of a time. */
+const DATE_OR_ZONE = /^\d{4}-\d\d-\d\d$|(?:Z|UTC|[+-]\d\d(?::?\d\d)?)$/;
 
 /**
  * Reads a position in a partition, in the words of the command line: `start`, `end`, an offset or a
@@ -18,7 +18,7 @@ export function readPosition(value: unknown, name: string): Position {
   if (typeof value === "number") return asWholeNumber(value, name);
   const text = typeof value === "string" ? value : "";
   if (/^\d+$/.test(text)) return asWholeNumber(text, name);
-  const timestampMs = TIME.test(text) ? parseMoment(text) : undefined;
+  const timestampMs = DATE_OR_ZONE.test(text) ? parseMoment(text) : undefined;
   if (timestampMs !== undefined) return new Date(timestampMs);
   throw invalid(
     `"${name}" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not ${describe(value)}`,
