@@ -28,8 +28,8 @@ test("the commands about groups, from the list to the deletion", async () => {
   };
   assert.equal(
     await run("list"),
-    "group    state  members  lag  bytes  owner  kind   waiting  dead\n" +
-      "readers  Empty        0    2     55  -      kafka        0     0\n",
+    "group    state  members  lag  bytes  owner  kind   stuck keys  dead\n" +
+      "readers  Empty        0    2     55  -      kafka           0     0\n",
   );
   assert.equal(
     await run("list", "read", "--json"),

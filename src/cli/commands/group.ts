@@ -29,7 +29,7 @@ const GROUP_HEADINGS = [
   "bytes",
   "owner",
   "kind",
-  "waiting",
+  "stuck keys",
   "dead",
 ];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
@@ -76,7 +76,7 @@ export function define(command: Command, run: Run): void {
   );
   add(
     "describe",
-    "show the members, offsets, stuck records and dead letters of a group",
+    "show the members, offsets, stuck keys and dead letters of a group",
     async (context, cluster, options, group) => {
       const details = await cluster.ask("DescribeGroup", { group }, { signal: context.signal });
       const held = await heldInGroup(context, options, details);
@@ -86,7 +86,7 @@ export function define(command: Command, run: Run): void {
     .argument("<group>", "name of the group")
     .addHelpText(
       "after",
-      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA lane is the records that must keep their order: those of one key, or of one partition.",
+      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record waits for another attempt.\nWith the order partition, a whole partition counts as one key.",
     );
   add("reset", "change the committed offsets or the order of a group without members", reset)
     .argument("<group>", "name of the group")
@@ -123,7 +123,11 @@ export function define(command: Command, run: Run): void {
       "after",
       "\nThe workers can keep running. They get each dead letter after the newer records of its key.",
     );
-  add("skip", "make a stuck record a dead letter now, so that later ones continue", skip)
+  add(
+    "skip",
+    "make the first record of a stuck key a dead letter now, so that later ones continue",
+    skip,
+  )
     .argument("<group>", "name of the group")
     .addOption(topicOption(ONLY_TOPIC))
     .option(
@@ -132,10 +136,10 @@ export function define(command: Command, run: Run): void {
       wholeNumber(0, UINT32_MAX),
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
-    .option("--redriven", "the record is a dead letter that is handled again")
+    .option("--redriven", "the record is a dead letter that was redriven")
     .addHelpText(
       "after",
-      "\nThe record must be the first one of its lane. proglog group describe shows these records.",
+      "\nproglog group describe shows the partition and the offset of these records.",
     );
 }
 

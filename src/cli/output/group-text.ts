@@ -59,7 +59,7 @@ function figuresOf(group: GroupTopic): string {
   const { topic, order, workers, leasedRecords, waitingLanes, deadRecords, skippedRecords } = group;
   const figures = [
     counted(leasedRecords, "leased record"),
-    counted(waitingLanes, "waiting lane"),
+    counted(waitingLanes, "stuck key"),
     counted(deadRecords, "dead letter"),
   ];
   const lines = [
@@ -83,7 +83,7 @@ function lanesOf({ lanes }: GroupTopic): string[] {
       ...[String(lane.failures), String(lane.expiries), duration(lane.ageMs), lane.error || NONE],
     ]);
   const more = lanes.length - rows.length;
-  const rest = more > 0 ? `\n--json shows ${counted(more, "newer lane")} too` : "";
+  const rest = more > 0 ? `\n--json shows ${counted(more, "newer record")} too` : "";
   return [table([LANE_HEADINGS, ...rows]) + rest];
 }
 
@@ -123,7 +123,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
     advice.push([
       `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The headers have the errors:`,
       command("consume", `--topic ${deadTopic} --last ${deadRecords} --json`),
-      "When the cause is corrected, let the group try again:",
+      "When the cause is corrected, redrive the dead letters:",
       command("group redrive", `--topic ${topic}`, name),
     ]);
   }

@@ -127,7 +127,7 @@ test("the commands that describe suggests show the stuck record, free its key an
   const [, again = ""] =
     /^ {2}proglog (group skip .* --redriven .*)$/m.exec(await run(describe)) ?? [];
   await run(again.split(" "));
-  assert.match(await run(describe), /0 leased records, 0 waiting lanes, 1 dead letter\n/);
+  assert.match(await run(describe), /0 leased records, 0 stuck keys, 1 dead letter\n/);
 });
 
 test("a server without a Kafka port resets, reorders and deletes a group without leases", async () => {
