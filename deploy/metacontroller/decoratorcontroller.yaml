@@ -52,7 +52,8 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: hook
-          image: ghcr.io/proglog/proglog:0.4.0-dev
+          # Replace this with the image that you have built for the chart.
+          image: registry.invalid/proglog:0.4.0-dev
           command: [/nodejs/bin/node, /hook/hook.ts]
           ports: [{ name: http, containerPort: 8080 }]
           securityContext:

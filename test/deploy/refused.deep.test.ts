@@ -21,6 +21,7 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["default", "tls.mode=maybe", /'\/tls\/mode': value must be one of 'csi'/],
   ["default", "ports.rpc=70000", /'\/ports\/rpc': maximum: got 70,?000, want 65,?535/],
   ["default", "heapPercent=90", /'\/heapPercent': maximum: got 90, want 75/],
+  ["default", "image.repository=", /image\.repository: .*docker build .* --set image\.repository=/],
   ["default", "image.tag=latest", /image\.tag: with latest, .*: set a version/],
   ["default", "fullnameOverride=Log", /'\/fullnameOverride': 'Log' does not match pattern/],
   ["default", "podManagementPolicy=OrderedReady", /properties 'podManagementPolicy' not allowed/],

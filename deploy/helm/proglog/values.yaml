@@ -5,7 +5,8 @@
 fullnameOverride: ""
 
 image:
-  repository: ghcr.io/proglog/proglog
+  # Required, because no image is published: build deploy/Dockerfile, and push it to a registry of your own.
+  repository: ""
   # Default: the chart's appVersion. Never "latest": a restart must not change the version.
   tag: ""
   # sha256:…; used instead of the tag.

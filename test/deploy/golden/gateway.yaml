@@ -109,7 +109,7 @@ spec:
     - name: registry
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog@sha256:0000000000000000000000000000000000000000000000000000000000000000
+      image: registry.invalid/proglog@sha256:0000000000000000000000000000000000000000000000000000000000000000
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -489,7 +489,7 @@ spec:
           value: log
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog@sha256:0000000000000000000000000000000000000000000000000000000000000000
+          image: registry.invalid/proglog@sha256:0000000000000000000000000000000000000000000000000000000000000000
           imagePullPolicy: IfNotPresent
           args:
             - agent

@@ -42,7 +42,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.4.0-dev
+      image: registry.invalid/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -301,7 +301,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.4.0-dev
+          image: registry.invalid/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

@@ -1,4 +1,5 @@
 # cert-manager without its CSI driver, and a load balancer for each server.
+image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls:
   mode: certificates

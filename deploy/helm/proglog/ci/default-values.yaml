@@ -1,4 +1,5 @@
 # The usual case: cert-manager's CSI driver, an access list, and defaults.
+image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls: { issuer: { name: proglog } }
 acl:

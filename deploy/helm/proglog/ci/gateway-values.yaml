@@ -14,6 +14,7 @@ priorityClassName: log
 persistence: { size: 100Gi, storageClass: premium-rwo }
 image:
   {
+    repository: registry.invalid/proglog,
     digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000",
     pullSecrets: [registry],
   }

@@ -1,4 +1,5 @@
 # metacontroller creates the external Services.
+image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: secret, existingSecret: proglog-tls }
 smoke: { existingSecret: proglog-root }

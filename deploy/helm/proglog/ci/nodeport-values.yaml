@@ -1,4 +1,5 @@
 # For kind: plaintext, on ports of the machine.
+image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: disabled, insecure: true }
 ports: { kafka: 9092 }

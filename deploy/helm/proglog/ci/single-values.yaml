@@ -1,5 +1,6 @@
 # One server, with files made with proglog certs, and an archive.
 replicas: 1
+image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: secret, existingSecret: proglog-tls }
 smoke: { existingSecret: proglog-root }

@@ -45,6 +45,9 @@ solution.
 {{- if gt (len $name) 40 -}}
 {{- fail (printf "the name %s has %d characters, and labels of Kubernetes allow 40 here: use a shorter release name, or set fullnameOverride" $name (len $name)) -}}
 {{- end -}}
+{{- if not .Values.image.repository -}}
+{{- fail (printf "image.repository: no image is published: build one with docker build -f deploy/Dockerfile -t REGISTRY/proglog:%s . and push it, then add --set image.repository=REGISTRY/proglog" (default .Chart.AppVersion .Values.image.tag)) -}}
+{{- end -}}
 {{- if eq .Values.image.tag "latest" -}}
 {{- fail "image.tag: with latest, a restart could change the version: set a version, or remove it to use the chart's" -}}
 {{- end -}}
