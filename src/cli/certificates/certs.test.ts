@@ -84,6 +84,44 @@ describe("certs", () => {
     },
   );
 
+  test(
+    "with an RSA authority, the advice for a client's certificate between servers works",
+    skipUnless(commandExists("openssl"), "the program openssl"),
+    async (t) => {
+      const dir = makeFolder(t);
+      const openssl = (line: string) => spawnSync("openssl", line.split(" "), { cwd: dir }).status;
+      const certs = (line: string) => runCli([...line.split(" "), "--dir", dir]);
+      const request =
+        "req -x509 -newkey rsa:2048 -nodes -keyout ca-key.pem -out ca.pem -subj /CN=ca";
+      assert.equal(
+        openssl(`${request} -addext subjectKeyIdentifier=0102 -addext authorityKeyIdentifier=none`),
+        0,
+      );
+      await certs("certs issue --kind server --name localhost");
+      await certs("certs issue --kind client --name root");
+      const files = (role: string, name: string) => [
+        `--${role}-tls-cert-file=${join(dir, `${name}.pem`)}`,
+        `--${role}-tls-key-file=${join(dir, `${name}-key.pem`)}`,
+        `--${role}-tls-ca-file=${join(dir, "ca.pem")}`,
+      ];
+      const agent = ["agent", "--data-dir", join(dir, "data"), ...files("server", "localhost")];
+      const { stderr } = await runCli([...agent, ...files("peer", "root")], { env: FREE_PORTS });
+      const advice = (/certs issue .*/.exec(stderr)?.[0] ?? "")
+        .replace("<node name>", "a")
+        .replace("<cluster name>", "c")
+        .replace("<address>", "127.0.0.1");
+      assert.equal((await certs(advice)).code, 0, stderr);
+      for (const purpose of ["sslclient", "sslserver"]) {
+        assert.equal(
+          openssl(`verify -CAfile ca.pem -purpose ${purpose} -verify_ip 127.0.0.1 a.pem`),
+          0,
+        );
+      }
+      const { subjectAltName } = new X509Certificate(readFileSync(join(dir, "a.pem")));
+      assert.match(String(subjectAltName), /URI:spiffe:\/\/c\/node\/a,/);
+    },
+  );
+
   test("--host accepts lists, URLs and capital letters", async (t) => {
     const dir = makeFolder(t);
     await runCli(["certs", "init", "--dir", dir]);

@@ -2,7 +2,7 @@ import { createPrivateKey, randomBytes, webcrypto } from "node:crypto";
 import type { KeyObject } from "node:crypto";
 import { isIP } from "node:net";
 import type * as X509 from "@peculiar/x509";
-import { ProglogError } from "#base";
+import { misconfigured } from "#base";
 import { ANY_PEER, peerUri } from "./identity.ts";
 import { readAnyPair } from "./pem.ts";
 
@@ -35,6 +35,8 @@ export interface IssueOptions extends ValidityOptions {
 }
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+/** Only for the keys of authorities that other tools have made. */
+const RSA_ALGORITHM = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3_650;
 const DAYS = 365;
@@ -51,6 +53,7 @@ export async function createAuthority(
     ...common(options, AUTHORITY_DAYS),
     name: [{ CN: [name] }],
     keys,
+    signingAlgorithm: ALGORITHM,
     extensions: [
       new x509.BasicConstraintsExtension(true, undefined, true),
       new x509.KeyUsagesExtension(
@@ -69,6 +72,7 @@ export async function issueCertificate(options: IssueOptions): Promise<KeyPairPe
   const { authority, kind, name, clusterName = "" } = options;
   const signer = readSigner(authority);
   const issuer = new x509.X509Certificate(signer.certificate.toString());
+  const issuerKeyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const keys = await newKeys();
   const names = alternativeNames(kind, name, options.hosts ?? [], clusterName);
   const { clientAuth, serverAuth } = x509.ExtendedKeyUsage;
@@ -78,12 +82,16 @@ export async function issueCertificate(options: IssueOptions): Promise<KeyPairPe
     subject: [{ CN: [name] }],
     issuer: issuer.subjectName,
     publicKey: keys.publicKey,
+    signingAlgorithm: algorithmOf(signer.key),
     signingKey: await importSigningKey(signer.key),
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.ExtendedKeyUsageExtension(usages[kind]),
-      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      // Tools derive this id in different ways, and OpenSSL finds the issuer only by the issuer's own.
+      issuerKeyId === undefined
+        ? await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey)
+        : new x509.AuthorityKeyIdentifierExtension(issuerKeyId),
       ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ],
   });
@@ -119,7 +127,6 @@ function common(
     notBefore,
     notAfter: new Date(Math.min(end, latest?.getTime() ?? end)),
     serialNumber: serial.toString("hex"),
-    signingAlgorithm: ALGORITHM,
   };
 }
 
@@ -147,7 +154,7 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
 }
 
 /**
- * Reads an authority, also one made by other tools: the key may be in SEC 1 or PKCS #8. Throws
+ * Reads an authority, also one made by other tools: the key may be in SEC 1, PKCS #1 or PKCS #8. Throws
  * `CONFIGURATION`.
  */
 function readSigner({ cert, key }: KeyPairPem) {
@@ -155,16 +162,20 @@ function readSigner({ cert, key }: KeyPairPem) {
     { name: "the authority's certificate", bytes: Buffer.from(cert) },
     { name: "the authority's key", bytes: Buffer.from(key) },
   );
-  const problem = !pair.certificate.ca
-    ? "the authority's certificate belongs to a server or a client"
-    : pair.key.asymmetricKeyDetails?.namedCurve !== "prime256v1"
-      ? "the authority's key must use the curve P-256"
-      : undefined;
-  if (problem !== undefined) throw new ProglogError("CONFIGURATION", problem);
+  if (!pair.certificate.ca)
+    throw misconfigured("the authority's certificate belongs to a server or a client");
   return pair;
+}
+
+function algorithmOf(key: KeyObject): typeof ALGORITHM | typeof RSA_ALGORITHM {
+  if (key.asymmetricKeyType === "rsa") return RSA_ALGORITHM;
+  if (key.asymmetricKeyDetails?.namedCurve === "prime256v1") return ALGORITHM;
+  throw misconfigured(
+    "the authority's key must use RSA or the curve P-256: create another authority with proglog certs init",
+  );
 }
 
 function importSigningKey(key: KeyObject): Promise<webcrypto.CryptoKey> {
   const der = key.export({ format: "der", type: "pkcs8" });
-  return webcrypto.subtle.importKey("pkcs8", der, ALGORITHM, false, ["sign"]);
+  return webcrypto.subtle.importKey("pkcs8", der, algorithmOf(key), false, ["sign"]);
 }

@@ -32,6 +32,12 @@ const USAGES: Readonly<Record<TlsRole, readonly string[]>> = {
   server: [SERVER_AUTH],
   peer: [SERVER_AUTH, CLIENT_AUTH],
 };
+const WRONG_USAGE: Readonly<Record<TlsRole, string>> = {
+  server: "servers: create one with proglog certs issue --kind server --name <host>",
+  peer:
+    "both ends of a connection: for --peer-tls-cert-file, create one for each server with " +
+    "proglog certs issue --kind peer --name <node name> --cluster-name <cluster name> --host <address>",
+};
 
 /** Opens the files, and reads them again when they change. Rejects with `CONFIGURATION`. */
 export function openTlsFiles(
@@ -92,6 +98,5 @@ function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): 
   // Deno has the names of the basic usages there. A wrong certificate then fails at the handshake.
   const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
   if (isUnknown === true || isValidFor(certificate, USAGES[role])) return;
-  const ends = role === "server" ? "servers" : "both ends of a connection";
-  throw misconfigured(`${file} has a certificate that is not valid for ${ends}`);
+  throw misconfigured(`${file} has a certificate that is not valid for ${WRONG_USAGE[role]}`);
 }
