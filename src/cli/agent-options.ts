@@ -2,19 +2,27 @@ import { Option } from "commander";
 import type { Command } from "commander";
 import { keyOf, loadConfig, SETTINGS } from "#server/agent";
 import type { AgentConfig, Setting } from "#server/agent";
+import { OTHER_SETTINGS } from "./help.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
-/** Adds a flag for each setting in `SETTINGS`. `defaults`: texts that replace those of the table. */
+/**
+ * Adds a flag for each setting in `SETTINGS`. The help shows the `usual` ones first. `defaults`: texts that replace
+ * those of the table.
+ */
 export function addAgentOptions(
   command: Command,
-  defaults: Readonly<Record<string, string>>,
+  usual: readonly (keyof AgentConfig)[],
+  defaults: Readonly<Record<string, string>> = {},
 ): void {
   command.option(
     "--config-file <file>",
     "YAML or JSON file with settings, named like the flags without -- (default: PROGLOG_CONFIG_FILE)",
   );
-  for (const [name, setting] of Object.entries(SETTINGS) as [string, Setting<unknown>][]) {
+  for (const [name, setting] of Object.entries(SETTINGS) as [
+    keyof AgentConfig,
+    Setting<unknown>,
+  ][]) {
     const argument = setting.argument ?? "[true|false]";
     const text = defaults[name] ?? setting.fallbackText ?? String(setting.fallback());
     const option = new Option(
@@ -23,8 +31,13 @@ export function addAgentOptions(
     );
     // A list can be given in one flag or in several.
     if (LISTS.includes(argument)) option.argParser(joinLists);
+    if (!usual.includes(name)) option.helpGroup(OTHER_SETTINGS);
     command.addOption(option);
   }
+}
+
+export function isAgentFlag(flag: string): boolean {
+  return ["configFile", ...Object.keys(SETTINGS)].some((name) => flag === `--${keyOf(name)}`);
 }
 
 /** Placeholders of the flags that take lists. */

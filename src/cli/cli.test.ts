@@ -17,10 +17,31 @@ describe("the command line", () => {
     assert.equal(help.stderr, "");
   });
 
+  test("the help of a server begins with the usual options", async () => {
+    for (const [command, first] of [
+      ["dev", /Options:\n +--replicas[^]*--secure[^]*--data-dir/],
+      ["agent", /Options:\n +--config-file[^]*--data-dir[^]*--start-join-addrs </],
+    ] as const) {
+      const { stdout } = await runCli([command, "--help"]);
+      const [usual = "", others = ""] = stdout.split("Other settings:");
+      assert.match(usual, first);
+      assert.match(others, /--segment-bytes </);
+    }
+  });
+
+  test("a server ignores the variables of clients", async () => {
+    const env = { PROGLOG_PARTITION: "all" };
+    const { stderr } = await runCli(["agent", "--rpc-port", "x"], { env });
+    assert.equal(stderr, 'proglog: --rpc-port: "x" is not a port: 0 to 65535\n');
+  });
+
   test("a wrong command, flag or argument is a usage error that names a correction", async () => {
     for (const [args, meant] of [
       [["agnt"], /did you mean agent/i],
       [["agent", "--rpc-prt", "1"], /did you mean --rpc-port/i],
+      [["--config-file", "a.yaml"], /use proglog agent --config-file\)/],
+      [["--data-dir=a"], /use proglog agent --data-dir\)/],
+      [["--versoin"], /did you mean --version/i],
       [["log", "vrify"], /did you mean verify/i],
       [["consume", "--from", "tomorrow"], /--from.*a time like/i],
       [["consume", "--from", "2026-02-30"], /--from.*a time like/i],

@@ -14,6 +14,7 @@ import { connect } from "#clients/node";
 import type { Client, ClientTls, Position, Topic } from "#clients/node";
 import { CONNECTION_OPTIONS } from "./help.ts";
 import * as limits from "./limits.ts";
+import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context } from "./run.ts";
 import { pathVariable, typedPath, variable } from "./user-input.ts";
 
@@ -90,6 +91,26 @@ export function partitionsOption(text: string): Option {
     if (/^\d+$/.test(value)) return wholeNumber(0, UINT32_MAX)(value);
     throw new InvalidArgumentError(`Give a whole number of at least 0, or ${ALL_PARTITIONS}.`);
   });
+}
+
+/**
+ * Applies `PROGLOG_PARTITION` to a named topic without `--partition`. Only `produce` and `consume` do so: what a
+ * command copies or destroys must not depend on a variable that was set for another program.
+ */
+export function withDefaultPartition<Options extends PartitionsChoice>(
+  context: Context,
+  options: Options,
+): Options {
+  const { topic = DEFAULT_TOPIC, partition } = options;
+  const value = variable(context.env, "PROGLOG_PARTITION");
+  if (value === undefined || partition !== undefined || topic === DEFAULT_TOPIC) return options;
+  if (value === ALL_PARTITIONS) return { ...options, partition: value };
+  // No error, because a script may use the name for itself.
+  notice(
+    context,
+    `PROGLOG_PARTITION is ignored: it can only be "all", not ${JSON.stringify(value)}`,
+  );
+  return options;
 }
 
 /** Earlier names of formats. They are accepted, and not shown. */

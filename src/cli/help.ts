@@ -5,6 +5,9 @@ import type { Command, HelpConfiguration, Option } from "commander";
 /** The heading of the options that say how to reach a server. */
 export const CONNECTION_OPTIONS = "Connection options:";
 
+/** The heading of the settings that most servers do not need. */
+export const OTHER_SETTINGS = "Other settings:";
+
 const COMMON_FLAGS: readonly string[] = ["--json", "--help"];
 
 /** A command's own options come first, in whatever order they were added. */
@@ -20,6 +23,6 @@ export const HELP: HelpConfiguration = {
 };
 
 function rankOf({ helpGroupHeading, long = "" }: Option): number {
-  if (helpGroupHeading === CONNECTION_OPTIONS) return 2;
+  if (helpGroupHeading === CONNECTION_OPTIONS || helpGroupHeading === OTHER_SETTINGS) return 2;
   return COMMON_FLAGS.includes(long) ? 1 : 0;
 }

@@ -29,6 +29,27 @@ export async function* readTextLines(
 }
 
 /**
+ * Passes on the chunks. Calls `onOnlyReturns` if they had a carriage return and no newline, as some spreadsheets
+ * export text. It does so also if the reader stops early, because such a text is often too long for one line.
+ */
+export async function* watchLineEnds(
+  chunks: AsyncIterable<Uint8Array>,
+  onOnlyReturns: () => void,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  let hasNewline = false;
+  let hasReturn = false;
+  try {
+    for await (const chunk of chunks) {
+      hasNewline ||= chunk.includes(NEWLINE);
+      if (!hasNewline) hasReturn ||= chunk.includes(RETURN);
+      yield chunk;
+    }
+  } finally {
+    if (hasReturn && !hasNewline) onOnlyReturns();
+  }
+}
+
+/**
  * Splits a stream into lines without their newline. The bytes are not decoded, so a line can have any. The last line
  * needs no newline. Throws `RECORD_TOO_LARGE` as soon as a line is longer than `lineBytesMax`.
  */

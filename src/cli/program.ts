@@ -42,7 +42,7 @@ const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     load: () => import("./commands/topic.ts"),
   },
   group: {
-    description: "show and change consumer groups, their stuck records and dead letters",
+    description: "show and change consumer groups, their stuck keys and dead letters",
     load: () => import("./commands/group.ts"),
   },
   transaction: {
@@ -110,18 +110,26 @@ const KCAT_HINTS: ReadonlyMap<string, string> = new Map([
   ["-b", "(Did you mean --address? It takes the gRPC port, 8400 by default, not the Kafka port.)"],
 ]);
 
+/** Advice by unknown option. The book's server takes its settings without a command. */
+async function hintsFor([first = ""]: readonly string[]): Promise<ReadonlyMap<string, string>> {
+  const [flag = ""] = first.split("=", 1);
+  if (!flag.startsWith("--") || flag === "--version" || flag === "--help") return KCAT_HINTS;
+  const { isAgentFlag } = await import("./agent-options.ts");
+  return new Map(isAgentFlag(flag) ? [[flag, `(To run a server, use proglog agent ${flag})`]] : []);
+}
+
 /**
  * Formats commander's message about a wrong command line: a sentence, and sometimes a suggestion on its own line. The
  * sentence quotes arguments. The value of an unknown flag is removed, because it may be a secret whose flag is misspelt.
  */
-function usageError(text: string): string {
+function usageError(text: string, hints: ReadonlyMap<string, string>): string {
   const suggestion = /\n\(Did you mean [\w ,-]+\?\)\n?$/.exec(text)?.[0].trim();
   const sentence = (suggestion === undefined ? text : text.slice(0, text.lastIndexOf(suggestion)))
     .replace(/\n$/, "")
     .replace(/^error: /, "proglog: ")
     .replace(/^(proglog: unknown option '--[\w-]+)=.*'$/s, "$1'");
   const hint =
-    KCAT_HINTS.get(/^proglog: unknown option '(-\w)'/.exec(sentence)?.[1] ?? "") ?? suggestion;
+    hints.get(/^proglog: unknown option '([\w-]+)'/.exec(sentence)?.[1] ?? "") ?? suggestion;
   return [sentence, ...(hint === undefined ? [] : [hint])]
     .map((line) => `${printable(line)}\n`)
     .join("");
@@ -133,6 +141,7 @@ async function buildProgram(
   help: Output,
   run: Run,
 ): Promise<Command> {
+  const hints = await hintsFor(args);
   const program = new Command("proglog")
     .description("A distributed commit log.")
     .version(version(), "-V, --version", "print the version")
@@ -141,7 +150,7 @@ async function buildProgram(
     .configureOutput({
       writeOut: (text) => help.write(text),
       writeErr: (text) => host.stderr.write(text),
-      outputError: (text, write) => write(usageError(text)),
+      outputError: (text, write) => write(usageError(text, hints)),
     })
     .showHelpAfterError("(--help lists commands and options)");
   const requested = args.find((arg) => !arg.startsWith("-") && arg !== "help");

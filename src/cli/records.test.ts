@@ -8,8 +8,8 @@ import { partitionOfKey } from "#base";
 
 type Cli = (line: string, input?: string) => Promise<CliResult>;
 
-async function withOrders(t: TestContext): Promise<Cli> {
-  const env = { PROGLOG_ADDRESS: (await startServer(t)).rpcAddress };
+async function withOrders(t: TestContext, variables = {}): Promise<Cli> {
+  const env = { ...variables, PROGLOG_ADDRESS: (await startServer(t)).rpcAddress };
   const cli: Cli = (line, input = "") => runCli(line.split(" "), { env, input });
   await cli("topic create orders -p 4 --retention 7d");
   return cli;
@@ -42,6 +42,37 @@ test("without a partition, commands say once that they use partition 0", async (
     assert.equal(stderr.match(/only partition 0 of 4 of orders: .*--partition all/g)?.length, 1);
   }
   assert.deepEqual(await cli("consume orders -p 0"), { code: 0, stdout: "1\n2\n", stderr: "" });
+});
+
+test("PROGLOG_PARTITION is the default of --partition for named topics", async (t) => {
+  const cli = await withOrders(t, { PROGLOG_PARTITION: "all" });
+  const { stderr } = await cli("produce orders -k customer-1 --value a");
+  assert.equal(stderr, "proglog: 1 record appended to partition 1, offsets 0 to 0\n");
+  await cli("produce orders -p 0 -k customer-1 --value b");
+  assert.deepEqual(sorted(await cli("consume orders")), ["a", "b"]);
+  assert.deepEqual(sorted(await cli("consume orders -p 0")), ["b"]);
+  assert.match((await cli("produce orders --delete customer-1")).stderr, /to partition 1,/);
+  assert.doesNotMatch((await cli("produce --value c --json")).stdout, /partition/);
+});
+
+test("a misspelt PROGLOG_PARTITION gets a warning", async (t) => {
+  const cli = await withOrders(t, { PROGLOG_PARTITION: "al" });
+  const { code, stderr } = await cli("produce orders --value a");
+  assert.equal(code, 0);
+  assert.match(stderr, /PROGLOG_PARTITION is ignored[^]*only partition 0/);
+});
+
+test("produce warns of CR as the only line end, and of an empty last line with -K", async (t) => {
+  const cli = await withOrders(t);
+  assert.match((await cli("produce", "a\rb\r")).stderr, /only CR.*\nproglog: 1 record appended/);
+  assert.equal((await cli("consume")).stdout, "a\rb\n");
+  assert.match((await cli("produce", "a\r".repeat(600_000))).stderr, /only CR[^]*is longer than/);
+  const { stderr } = await cli("produce -K :", "a:1\n\n");
+  assert.match(stderr, /line 2, the last one, is empty.*\nproglog: 2 records appended/);
+  for (const input of ["a:1\r\nb:2\r\n", "a:1\rb\n", "a:1", "a:1\n\nb:2\n"]) {
+    assert.doesNotMatch((await cli("produce -K :", input)).stderr, /only CR|the last one/);
+  }
+  assert.match((await cli("produce", "a\n\n")).stderr, /^proglog: 2 records appended/);
 });
 
 test("--last and --from apply to each partition", async (t) => {

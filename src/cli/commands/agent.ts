@@ -7,8 +7,29 @@ interface AgentOptions extends CommonOptions {
   readonly configFile?: string;
 }
 
+/** What a first cluster needs. */
+const USUAL_SETTINGS = [
+  "dataDir",
+  "nodeName",
+  "bindAddr",
+  "rpcPort",
+  "healthPort",
+  "kafkaPort",
+  "console",
+  "serverTlsCertFile",
+  "serverTlsKeyFile",
+  "serverTlsCaFile",
+  "peerTlsCertFile",
+  "peerTlsKeyFile",
+  "aclPolicyFile",
+  "bootstrapExpect",
+  "startJoinAddrs",
+  "gossipKey",
+  "archive",
+] as const;
+
 export function define(command: Command, run: Run): void {
-  addAgentOptions(command, {});
+  addAgentOptions(command, USUAL_SETTINGS);
   command
     .option("--json", "print messages and log events as JSON lines")
     .addHelpText(

@@ -33,6 +33,7 @@ import {
   POSITIONS,
   topicOf,
   wholeNumber,
+  withDefaultPartition,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { consumeGroup } from "../consume-group.ts";
@@ -76,7 +77,9 @@ export function define(command: Command, run: Run): void {
   addTopicArgument(command);
   command
     .addOption(
-      partitionsOption("partition of the topic, from 0; all: the whole topic (default: 0)"),
+      partitionsOption(
+        "partition of the topic, from 0; all: the whole topic (default: PROGLOG_PARTITION, else 0)",
+      ),
     )
     .addOption(
       new Option(
@@ -135,7 +138,7 @@ export function define(command: Command, run: Run): void {
       const { group } = options;
       await run(options, (context) =>
         group === undefined
-          ? consume(context, options, format)
+          ? consume(context, withDefaultPartition(context, options), format)
           : consumeGroup(context, group, options, format),
       );
     });

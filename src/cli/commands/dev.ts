@@ -21,14 +21,6 @@ const HTTP_PORT = 8080;
 const REPLICAS_MAX = 9;
 
 export function define(command: Command, run: Run): void {
-  addAgentOptions(command, {
-    httpPort: String(HTTP_PORT),
-    console: "true",
-    kafkaPort: "if-free",
-    kafkaCreateTopics: "true",
-    kafkaGroupDelay: "0",
-    dataDir: "a temporary directory, deleted at the end",
-  });
   command
     .option(
       "--replicas <number>",
@@ -38,7 +30,16 @@ export function define(command: Command, run: Run): void {
     .option(
       "--secure",
       "create certificates and an access list, with one client that has all permissions (root) and one that has none",
-    )
+    );
+  addAgentOptions(command, ["dataDir", "rpcPort", "httpPort", "kafkaPort", "logLevel"], {
+    httpPort: String(HTTP_PORT),
+    console: "true",
+    kafkaPort: "if-free",
+    kafkaCreateTopics: "true",
+    kafkaGroupDelay: "0",
+    dataDir: "a temporary directory, deleted at the end",
+  });
+  command
     .option("--json", "print messages and log events as JSON lines")
     .action((options: DevOptions & Readonly<Record<string, unknown>>) =>
       run(options, async (context) => {

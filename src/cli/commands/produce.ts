@@ -14,12 +14,13 @@ import {
   keySeparatorOption,
   partitionsOption,
   topicOf,
+  withDefaultPartition,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
 import * as limits from "../limits.ts";
-import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
-import { noticeOnce } from "../output/notice.ts";
+import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
+import { notice, noticeOnce } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
@@ -53,7 +54,7 @@ export function define(command: Command, run: Run): void {
     .description("append one record for each --value, or for each line of standard input")
     .addOption(
       partitionsOption(
-        "partition of the topic, from 0; all: the key chooses it, as in Kafka's Java client (default: 0)",
+        "partition of the topic, from 0; all: the key chooses it, as in Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
       ),
     )
     .option(
@@ -94,7 +95,7 @@ export function define(command: Command, run: Run): void {
       if (options.keySeparator !== undefined && options.format === "json") {
         command.error("error: --format json has the keys: leave out --key-separator");
       }
-      await run(options, (context) => produce(context, options));
+      await run(options, (context) => produce(context, withDefaultPartition(context, options)));
     });
 }
 
@@ -192,15 +193,28 @@ async function* recordsOf(
   const read = readerOf(context, options.format, options.keySeparator);
   let lineNumber = 0;
   let isText = true;
-  const input = addAbortSignal(signal, context.stdin());
+  let isLastEmpty = false;
+  const input = watchLineEnds(addAbortSignal(signal, context.stdin()), () =>
+    notice(
+      context,
+      "the input has only CR as line ends, so it is read as one line: convert it with tr '\\r' '\\n'",
+    ),
+  );
   for await (const line of readTextLines(input, "standard input", LINE_BYTES_MAX[options.format])) {
     lineNumber += 1;
+    isLastEmpty = line.length === 0;
     if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {
       isText = false;
       warnOfEncoding(context, lineNumber);
     }
     const record = read(line, `line ${lineNumber}`);
     if (record !== undefined) yield withCommon(record, common);
+  }
+  if (isLastEmpty && options.keySeparator !== undefined) {
+    notice(
+      context,
+      `line ${lineNumber}, the last one, is empty: it becomes a record with an empty value and no key of its own`,
+    );
   }
 }
 

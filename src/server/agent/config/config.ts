@@ -35,6 +35,8 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_CONFIG_FILE",
   // The server that client commands connect to.
   "PROGLOG_ADDRESS",
+  // Whether clients use whole topics.
+  "PROGLOG_PARTITION",
   // The certificates that client commands use.
   "PROGLOG_TLS_CA_FILE",
   "PROGLOG_TLS_CERT_FILE",
