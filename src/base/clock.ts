@@ -20,9 +20,7 @@ export const systemClock: Clock = {
       unref?: () => void;
     };
     timer.unref?.();
-    return () => {
-      clearTimeout(timer as unknown as Parameters<typeof clearTimeout>[0]);
-    };
+    return () => clearTimeout(timer as unknown as Parameters<typeof clearTimeout>[0]);
   },
 };
 

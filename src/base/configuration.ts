@@ -1,4 +1,4 @@
-import { ProglogError } from "./errors.ts";
+import { unsupportedFormat } from "./errors.ts";
 
 /** A replica in the log's configuration: a unique id and a stable name. */
 export interface ConfigurationMember {
@@ -24,13 +24,7 @@ export interface Configuration {
 
 /** A configuration with one voter, as on a single server. */
 export function soleVoter(member: ConfigurationMember): Configuration {
-  return {
-    voters: [member],
-    votersOutgoing: [],
-    learners: [],
-    learnersNext: [],
-    autoLeave: false,
-  };
+  return { ...NO_MEMBERS, voters: [member] };
 }
 
 /** Whether a replica commits without any other one. */
@@ -70,7 +64,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
   try {
     value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (cause) {
-    throw new ProglogError("UNSUPPORTED_FORMAT", "a configuration is not JSON", { cause });
+    throw unsupportedFormat("a configuration is not JSON", cause);
   }
   const record = value as Record<string, unknown> | null;
   const valid =
@@ -78,7 +72,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
     record !== null &&
     typeof record["autoLeave"] === "boolean" &&
     GROUPS.every((group) => isMemberList(record[group]));
-  if (!valid) throw new ProglogError("UNSUPPORTED_FORMAT", "a configuration is invalid");
+  if (!valid) throw unsupportedFormat("a configuration is invalid");
   // Copies only these fields, because a configuration entry has more in the same object.
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = value as Configuration;
   return { voters, votersOutgoing, learners, learnersNext, autoLeave };

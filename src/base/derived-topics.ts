@@ -6,7 +6,7 @@
  * holds for the topics of 0.3.0. Settings add what a name cannot show. Older servers keep and ignore them.
  */
 import { hashBytes } from "./consumer/hash.ts";
-import { ProglogError } from "./errors.ts";
+import { rejected } from "./errors.ts";
 import { topicNameCharsMax } from "./limits.ts";
 import type { TopicLookup, TopicSettings } from "./topic.ts";
 
@@ -133,7 +133,7 @@ export function settingsOfClient(
   const sources = present?.[isDerived ? SOURCES_SETTING : SHARED];
   if (sources !== undefined && (given[SOURCES_SETTING] || sources) !== sources) {
     const message = `${SOURCES_SETTING} of "${name}" must stay "${sources}": the topic has copies of their records`;
-    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+    throw rejected(message);
   }
   // Tools write back what an older server has shown to them, and remove what they do not know.
   const isKept = (setting: string): boolean =>

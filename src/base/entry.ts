@@ -69,7 +69,7 @@ export interface Entry {
   readonly recordCount: number;
   /**
    * For `records`: exactly one RecordBatch, with base offset and leader epoch. The payloads of
-   * topics are in `log/format/topic-entry.ts`.
+   * topics are in `storage/log/format/topic-entry.ts`.
    */
   readonly payload: Uint8Array;
 }

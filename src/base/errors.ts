@@ -1,92 +1,60 @@
 import { AssertionError } from "./assert.ts";
 import { errorTextCharsMax } from "./limits.ts";
 
-export type ErrorCode =
-  | "INVALID_ARGUMENT"
-  | "RECORD_TOO_LARGE"
-  | "BATCH_TOO_LARGE"
-  | "CORRUPT_BATCH"
-  | "UNSUPPORTED_COMPRESSION"
-  | "UNKNOWN_LOG"
-  | "TOPIC_EXISTS"
-  | "UNKNOWN_GROUP"
-  | "GROUP_IN_USE"
-  | "LEASE_LOST"
-  | "UNKNOWN_METHOD"
-  | "OFFSET_OUT_OF_RANGE"
-  | "OFFSET_MISMATCH"
-  | "UNKNOWN_PRODUCER"
-  | "PRODUCER_FENCED"
-  | "SEQUENCE_GAP"
-  | "DUPLICATE_SEQUENCE"
-  | "TOO_MANY_IN_FLIGHT"
-  | "UNAUTHENTICATED"
-  | "PERMISSION_DENIED"
-  | "NOT_LEADER"
-  | "UNAVAILABLE"
-  | "RESOURCE_EXHAUSTED"
-  | "DEADLINE_EXCEEDED"
-  | "CANCELLED"
-  | "CLOSED"
-  | "DATA_LOSS"
-  | "STORAGE_FAILED"
-  | "UNSUPPORTED_FORMAT"
-  | "LOCKED"
-  | "ADDRESS_IN_USE"
-  | "REMOVED"
-  | "CONFIGURATION"
-  | "INTERNAL";
+const CODES = {
+  // The request is invalid; a retry cannot succeed.
+  INVALID_ARGUMENT: { retryable: false },
+  RECORD_TOO_LARGE: { retryable: false },
+  BATCH_TOO_LARGE: { retryable: false },
+  CORRUPT_BATCH: { retryable: false },
+  UNSUPPORTED_COMPRESSION: { retryable: false },
+  UNKNOWN_LOG: { retryable: false },
+  TOPIC_EXISTS: { retryable: false },
+  // Consumer groups. One in use has members.
+  UNKNOWN_GROUP: { retryable: false },
+  GROUP_IN_USE: { retryable: false },
+  /** The lease of a record has ended, or was never given. Another worker may have the record. */
+  LEASE_LOST: { retryable: false },
+  UNKNOWN_METHOD: { retryable: false },
+  OFFSET_OUT_OF_RANGE: { retryable: false },
+  /** `expected_offset` was not the next offset. */
+  OFFSET_MISMATCH: { retryable: false },
+  // Idempotent producers (stamps of id, epoch and sequence).
+  UNKNOWN_PRODUCER: { retryable: false },
+  PRODUCER_FENCED: { retryable: false },
+  SEQUENCE_GAP: { retryable: false },
+  DUPLICATE_SEQUENCE: { retryable: false },
+  TOO_MANY_IN_FLIGHT: { retryable: true },
+  // Authentication and authorisation.
+  UNAUTHENTICATED: { retryable: false },
+  PERMISSION_DENIED: { retryable: false },
+  // The state of the service.
+  NOT_LEADER: { retryable: true },
+  UNAVAILABLE: { retryable: true },
+  RESOURCE_EXHAUSTED: { retryable: true },
+  DEADLINE_EXCEEDED: { retryable: true },
+  CANCELLED: { retryable: false },
+  CLOSED: { retryable: false },
+  // Storage.
+  DATA_LOSS: { retryable: false },
+  STORAGE_FAILED: { retryable: false },
+  UNSUPPORTED_FORMAT: { retryable: false },
+  LOCKED: { retryable: false },
+  ADDRESS_IN_USE: { retryable: false },
+  /** This server was removed from its cluster. */
+  REMOVED: { retryable: false },
+  CONFIGURATION: { retryable: false },
+  INTERNAL: { retryable: false },
+};
+
+export type ErrorCode = keyof typeof CODES;
 
 /**
- * All error codes. Each code has a gRPC status and an HTTP status (`api/status.ts`), and states
+ * All error codes. Each code has a gRPC status and an HTTP status (`protocols/api/status.ts`), and states
  * whether the same call may be retried.
  */
 export const ERROR_CODES: Readonly<Record<ErrorCode, { readonly retryable: boolean }>> =
-  Object.freeze({
-    // The request is invalid; a retry cannot succeed.
-    INVALID_ARGUMENT: { retryable: false },
-    RECORD_TOO_LARGE: { retryable: false },
-    BATCH_TOO_LARGE: { retryable: false },
-    CORRUPT_BATCH: { retryable: false },
-    UNSUPPORTED_COMPRESSION: { retryable: false },
-    UNKNOWN_LOG: { retryable: false },
-    TOPIC_EXISTS: { retryable: false },
-    // Consumer groups. One in use has members.
-    UNKNOWN_GROUP: { retryable: false },
-    GROUP_IN_USE: { retryable: false },
-    /** The lease of a record has ended, or was never given. Another worker may have the record. */
-    LEASE_LOST: { retryable: false },
-    UNKNOWN_METHOD: { retryable: false },
-    OFFSET_OUT_OF_RANGE: { retryable: false },
-    /** `expected_offset` was not the next offset. */
-    OFFSET_MISMATCH: { retryable: false },
-    // Idempotent producers (stamps of id, epoch and sequence).
-    UNKNOWN_PRODUCER: { retryable: false },
-    PRODUCER_FENCED: { retryable: false },
-    SEQUENCE_GAP: { retryable: false },
-    DUPLICATE_SEQUENCE: { retryable: false },
-    TOO_MANY_IN_FLIGHT: { retryable: true },
-    // Authentication and authorisation.
-    UNAUTHENTICATED: { retryable: false },
-    PERMISSION_DENIED: { retryable: false },
-    // The state of the service.
-    NOT_LEADER: { retryable: true },
-    UNAVAILABLE: { retryable: true },
-    RESOURCE_EXHAUSTED: { retryable: true },
-    DEADLINE_EXCEEDED: { retryable: true },
-    CANCELLED: { retryable: false },
-    CLOSED: { retryable: false },
-    // Storage.
-    DATA_LOSS: { retryable: false },
-    STORAGE_FAILED: { retryable: false },
-    UNSUPPORTED_FORMAT: { retryable: false },
-    LOCKED: { retryable: false },
-    ADDRESS_IN_USE: { retryable: false },
-    /** This server was removed from its cluster. */
-    REMOVED: { retryable: false },
-    CONFIGURATION: { retryable: false },
-    INTERNAL: { retryable: false },
-  });
+  Object.freeze(CODES);
 
 /** Codes of invalid, refused or cancelled requests. The server worked correctly. */
 const CAUSED_BY_CLIENTS: ReadonlySet<ErrorCode> = new Set([
@@ -206,8 +174,13 @@ export function misconfigured(message: string, cause?: unknown): ProglogError {
   return new ProglogError("CONFIGURATION", message, { cause });
 }
 
+/** The error for stored data that is malformed, or that a newer version has written. */
+export function unsupportedFormat(message: string, cause?: unknown): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", message, { cause });
+}
+
 /** The offsets in the log, from `lowestOffset` to `highWatermark - 1`, if they are known. */
-export interface OffsetRange {
+export interface LogBounds {
   readonly lowestOffset?: number | undefined;
   readonly highWatermark?: number | undefined;
 }
@@ -218,7 +191,7 @@ export function outOfRangeMessage(offset: number | bigint | string): string {
 }
 
 /** Creates an `OFFSET_OUT_OF_RANGE` error. `offset` may be above 2^53−1 and stays exact. */
-export function offsetOutOfRange(offset: number | bigint, range: OffsetRange = {}): ProglogError {
+export function offsetOutOfRange(offset: number | bigint, range: LogBounds = {}): ProglogError {
   const { lowestOffset: lowest, highWatermark: next } = range;
   const details = {
     offset: String(offset),

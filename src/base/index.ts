@@ -13,6 +13,7 @@ export * from "./abort.ts";
 export { Arena, type Piece } from "./arena.ts";
 export * from "./assert.ts";
 export * from "./bytes.ts";
+export { cached } from "./cached.ts";
 export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
@@ -32,59 +33,11 @@ export { nearest } from "./input/nearest.ts";
 export * from "./observer.ts";
 export * from "./random.ts";
 export { endByError, readError, reading } from "./read-error.ts";
-export {
-  admitBatch,
-  checkBatchChecksum,
-  PiecewiseCheck,
-  validateBatch,
-  validateBatchHeader,
-} from "./records/batch-check.ts";
-export {
-  type DecodedRecord,
-  decodeBatch,
-  RecordCursor,
-  unsupportedCompression,
-} from "./records/batch-read.ts";
+export * from "./records/batch-check.ts";
+export * from "./records/batch-read.ts";
 export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./records/batch-time.ts";
-export {
-  BatchBuilder,
-  checkRecord,
-  encodeBatch,
-  portableBatch,
-  recordBytes,
-  recordSize,
-  replaceRecords,
-  setInt64,
-} from "./records/batch-write.ts";
-export {
-  BATCH_ATTRIBUTES,
-  BATCH_CODEC,
-  BATCH_MAGIC,
-  BATCH_OVERHEAD_BYTES,
-  BATCH_PREFIX_BYTES,
-  batchBaseOffset,
-  batchCodec,
-  batchEndOffset,
-  batchHasGaps,
-  type BatchHeader,
-  batchProducerId,
-  batchRecordCount,
-  batchSizeAt,
-  claimedInflatedBytes,
-  emptyBatch,
-  formerBatchBytes,
-  hasErasedRecords,
-  type InflateInPieces,
-  type InflateInPiecesOptions,
-  isCompactedAway,
-  isCompressed,
-  isEmptiedBatch,
-  isIncompleteBatch,
-  readBatchHeader,
-  type RecordHeader,
-  splitBatches,
-  stampBatch,
-} from "./records/batch.ts";
+export * from "./records/batch-write.ts";
+export * from "./records/batch.ts";
 export { CopyBatchBuilder, gapBatches } from "./records/copy-batch.ts";
 export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
@@ -107,28 +60,7 @@ export * from "./topic.ts";
 export * from "./retention.ts";
 export * from "./transactions.ts";
 export * from "./compaction/settings.ts";
-export {
-  allowsDeletion,
-  checkNewTopicSettings,
-  checkTopicSettings,
-  DEFAULT_PARTITIONS,
-  EFFECTIVE_SETTINGS,
-  hasAppendTimes,
-  hasCompactPolicy,
-  isCompactionSetting,
-  isDeletedWhenEmpty,
-  retentionOf,
-  settingInteger,
-  settingItems,
-  settingOf,
-  settingsFromStore,
-  settingsToStore,
-  topicSettingNames,
-  topicSettingNotices,
-  unknownTopicSetting,
-  type StoredSettingName,
-  type TopicRetentionRule,
-} from "./topic-settings.ts";
+export * from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { unknownOptions } from "./input/unknown-options.ts";

@@ -1,3 +1,5 @@
+import { cached } from "./cached.ts";
+
 /** The interface through which the inner layers report logs and metrics. */
 export type LogLevel = "debug" | "info" | "warn" | "error";
 export type Fields = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -32,15 +34,7 @@ export const silentObserver: Observer = {
 
 /** Returns the same labels object for the same value. For a small, fixed set of values. */
 export function labelsBy(name: string): (value: string) => Labels {
-  const known = new Map<string, Labels>();
-  return (value) => {
-    let labels = known.get(value);
-    if (labels === undefined) {
-      labels = { [name]: value };
-      known.set(value, labels);
-    }
-    return labels;
-  };
+  return cached((value) => ({ [name]: value }));
 }
 
 /** A span of a trace. Most calls are not sampled and have none. */

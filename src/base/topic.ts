@@ -1,4 +1,4 @@
-import { invalid, ProglogError, rejected } from "./errors.ts";
+import { hasCode, invalid, ProglogError, rejected } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
 import { topicNameCharsMax, topicPartitionsMax, topicsNamedMax } from "./limits.ts";
 
@@ -257,8 +257,7 @@ export function otherPartitionCount(topic: string, placedFor: number, count: num
 
 /** The present number of partitions, if the error is an `otherPartitionCount` for `topic`. */
 export function partitionCountIn(error: unknown, topic: string): number | undefined {
-  if (!(error instanceof ProglogError) || error.code !== "UNKNOWN_LOG") return undefined;
-  if (error.details["placed_for"] === undefined) return undefined;
+  if (!hasCode(error, "UNKNOWN_LOG") || error.details["placed_for"] === undefined) return undefined;
   const count = Number(error.details["partitions"]);
   const isValid = Number.isInteger(count) && count >= 1 && count <= topicPartitionsMax;
   return isValid && error.details["topic"] === topic ? count : undefined;

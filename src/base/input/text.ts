@@ -3,6 +3,7 @@
  * (the Unicode Standard, section 23.8). Anything else is refused with the reason, because a guess
  * could store or apply something different from what an editor shows.
  */
+import { concatBytes } from "../bytes.ts";
 import { ProglogError } from "../errors.ts";
 import type { ErrorCode } from "../errors.ts";
 import { getUtf8, isUtf8 } from "../utf8.ts";
@@ -41,7 +42,7 @@ export class TextBytes {
   /** Converts a chunk. The result may be empty; the text then follows with a later call. */
   push(chunk: Uint8Array): Uint8Array {
     if (this.#start === undefined) return this.#utf8(chunk, true);
-    const start = this.#start.length === 0 ? chunk : joined(this.#start, chunk);
+    const start = this.#start.length === 0 ? chunk : concatBytes([this.#start, chunk]);
     // A short line is returned at once, because an interactive user may type nothing else for now.
     const isLine = start.includes(NEWLINE) && !start.includes(0);
     if (start.length < START_BYTES && !isLine) {
@@ -54,7 +55,7 @@ export class TextBytes {
   /** Returns the remaining text. */
   end(): Uint8Array {
     const start = this.#start === undefined ? NOTHING : this.#begin(this.#start);
-    return this.#utf16 === undefined ? start : joined(start, this.#utf8(NOTHING, false));
+    return this.#utf16 === undefined ? start : concatBytes([start, this.#utf8(NOTHING, false)]);
   }
 
   #begin(start: Uint8Array): Uint8Array {
@@ -111,7 +112,7 @@ export function textBytes(bytes: Uint8Array, name: string, code?: TextErrorCode)
   const text = new TextBytes(name, code);
   const start = text.push(bytes);
   const rest = text.end();
-  return rest.length === 0 ? start : joined(start, rest);
+  return rest.length === 0 ? start : concatBytes([start, rest]);
 }
 
 /**
@@ -207,12 +208,4 @@ function isUnmarkedUtf16(bytes: Uint8Array): boolean {
 function isLatin(byte: number): boolean {
   const isSpace = byte === 0x09 || byte === NEWLINE || byte === 0x0d;
   return isSpace || (byte >= 0x20 && byte < 0x7f) || byte >= 0xa0;
-}
-
-function joined(a: Uint8Array, b: Uint8Array): Uint8Array {
-  if (a.length === 0) return b;
-  const both = new Uint8Array(a.length + b.length);
-  both.set(a);
-  both.set(b, a.length);
-  return both;
 }

@@ -3,7 +3,7 @@
  * YAML argument lists keep quotes, and only a shell replaces `~` and variables. Used literally,
  * such a path would name a different folder.
  */
-import { ProglogError } from "../errors.ts";
+import { misconfigured } from "../errors.ts";
 
 /** Removes surrounding white space and quotes. */
 export function asMeant(typed: string): string {
@@ -30,20 +30,22 @@ const CONTROL = /\p{Cc}/u;
  */
 export function pathAsMeant(typed: string, { home, exists }: Places): string {
   // The message must not contain the key.
-  if (typed.includes("-----BEGIN")) throw refused("this is the text of a PEM file: give its path");
+  if (typed.includes("-----BEGIN"))
+    throw misconfigured("this is the text of a PEM file: give its path");
   if (typed === "" || exists(typed)) return typed;
   const path = asMeant(typed);
   const [variable] = VARIABLE.exec(path) ?? [];
   if (variable !== undefined) {
     const name = variable.replace(/^[\\/]/, "");
-    throw refused(
+    throw misconfigured(
       `${JSON.stringify(path)} has ${name}, which only a shell replaces; write the full path`,
     );
   }
-  if (CONTROL.test(path)) throw refused(`${JSON.stringify(path)} has a control character`);
+  if (CONTROL.test(path)) throw misconfigured(`${JSON.stringify(path)} has a control character`);
   if (!/^~(?:[\\/]|$)/.test(path)) return path;
   const folder = homeOf(home);
-  if (folder === "") throw refused(`${JSON.stringify(path)}: this user has no home directory`);
+  if (folder === "")
+    throw misconfigured(`${JSON.stringify(path)}: this user has no home directory`);
   return `${folder}${path.slice(1)}`;
 }
 
@@ -53,10 +55,6 @@ function homeOf(home: () => string): string {
   } catch {
     return "";
   }
-}
-
-function refused(sentence: string): ProglogError {
-  return new ProglogError("CONFIGURATION", sentence);
 }
 
 const MOMENT =

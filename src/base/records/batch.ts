@@ -119,6 +119,10 @@ export function corrupt(sentence: string): ProglogError {
   return new ProglogError("CORRUPT_BATCH", sentence);
 }
 
+function tooShort(bytes: number): ProglogError {
+  return corrupt(`a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes}`);
+}
+
 export function recordTooLarge(bytes: number): ProglogError {
   return new ProglogError(
     "RECORD_TOO_LARGE",
@@ -133,11 +137,7 @@ export function tooManyHeaders(count: number): ProglogError {
 
 /** Reads the header of the batch at `at`. Checks only that there are enough bytes. */
 export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
-  if (bytes.length - at < BATCH_OVERHEAD_BYTES) {
-    throw corrupt(
-      `a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes.length - at}`,
-    );
-  }
+  if (bytes.length - at < BATCH_OVERHEAD_BYTES) throw tooShort(bytes.length - at);
   const view = new DataView(bytes.buffer, bytes.byteOffset + at, BATCH_OVERHEAD_BYTES);
   return {
     baseOffset: getInt64(view, 0),
@@ -161,11 +161,7 @@ export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
  */
 export function batchSizeAt(bytes: Uint8Array, at: number): number {
   const available = bytes.length - at;
-  if (available < BATCH_OVERHEAD_BYTES) {
-    throw corrupt(
-      `a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${available}`,
-    );
-  }
+  if (available < BATCH_OVERHEAD_BYTES) throw tooShort(available);
   const size = BATCH_PREFIX_BYTES + getInt32(bytes, at + 8);
   if (size < BATCH_OVERHEAD_BYTES || size > available) {
     throw corrupt(`a record batch has ${available} bytes, but its header says ${size}`);

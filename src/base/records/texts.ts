@@ -8,8 +8,7 @@ type Utf8 = (text: string) => Uint8Array;
 
 /**
  * Encodes the record's strings as UTF-8, and its headers as a list. Returns the same object if nothing
- * changes. Throws
- * `INVALID_ARGUMENT`.
+ * changes. Throws `INVALID_ARGUMENT`.
  */
 export function encodeTexts(record: ProducerRecord, utf8: Utf8): RecordInput {
   checkShape(record);
