@@ -2,12 +2,11 @@ import { assert, Deque, errorText, hasCode, ProglogError } from "#base";
 import type { Entry } from "#base";
 import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
 import type { DiskFile } from "./disk/disk.ts";
-import type { FilePool } from "./disk/file-pool.ts";
 import { controlAfter } from "./format/control-entries.ts";
 import type { Control, SideState } from "./format/control-entries.ts";
 import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./format/entry.ts";
-import type { Side } from "./format/side-file.ts";
-import type { StateFile, SyncedMark } from "./format/state-file.ts";
+import { markerAt, type PrefixMarker } from "./format/side-file.ts";
+import { type StateFile, type SyncedMark, syncedMarkAt } from "./format/state-file.ts";
 import * as limits from "./limits.ts";
 import type { ResolvedLogOptions } from "./options.ts";
 import type { TailCache } from "./read/tail-cache.ts";
@@ -23,7 +22,7 @@ import type { ZerosAheadDeps } from "./zeros-ahead.ts";
  * `.side`.
  */
 interface Roll {
-  readonly roll: Omit<Side, "previousFirstIndex" | "previousBytes" | "salt">;
+  readonly roll: PrefixMarker;
 }
 
 interface Waiter {
@@ -35,7 +34,6 @@ interface Waiter {
 export interface AppenderDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
-  readonly files: FilePool;
   readonly stateFile: StateFile;
   readonly tail: TailCache;
   readonly space: ZerosAheadDeps["space"];
@@ -63,7 +61,6 @@ export interface AppenderDeps {
 export class Appender {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
-  readonly #files: FilePool;
   readonly #stateFile: StateFile;
   readonly #tail: TailCache;
   readonly #zeros: ZerosAhead;
@@ -102,7 +99,6 @@ export class Appender {
   constructor(deps: AppenderDeps) {
     this.#options = deps.options;
     this.#segments = deps.segments;
-    this.#files = deps.files;
     this.#stateFile = deps.stateFile;
     this.#tail = deps.tail;
     this.#zeros = new ZerosAhead({
@@ -232,16 +228,9 @@ export class Appender {
   }
 
   /** The synced mark for the current state. */
-  markAt(segmentBytes: number, clean: boolean): SyncedMark {
-    return {
-      index: this.#durable.index - 1,
-      term: this.#durable.term,
-      nextOffset: this.#durable.offset,
-      segment: this.#segments.active.firstIndex,
-      segmentBytes,
-      clean,
-      cutting: false,
-    };
+  get mark(): SyncedMark {
+    const { firstIndex, sizeBytes } = this.#segments.active;
+    return syncedMarkAt(this.#durable, firstIndex, sizeBytes);
   }
 
   get file(): DiskFile {
@@ -287,17 +276,8 @@ export class Appender {
     if (this.#appended.index === this.#plannedFirstIndex) return;
     this.#plannedFirstIndex = this.#appended.index;
     this.#plannedBytes = 0;
-    this.#queue.push({
-      roll: {
-        ...this.#control,
-        firstIndex: this.#appended.index,
-        previousTerm: this.#appended.term,
-        nextOffset: this.#appended.offset,
-        appendedAt: this.#appended.appendedAt,
-        commitIndex: this.#commitIndex,
-        state: this.#state.encode(),
-      },
-    });
+    const roll = markerAt(this.#appended, this.#control, this.#commitIndex, this.#state.encode());
+    this.#queue.push({ roll });
   }
 
   /** Resolves when all queued entries are written. */
@@ -476,9 +456,7 @@ export class Appender {
 
   async #saveMark(): Promise<void> {
     this.#markedAt = this.#options.clock.monotonic();
-    const { active } = this.#segments;
-    const mark = this.markAt(active.sizeBytes, false);
-    await durably(this.#stateFile.saveMark(mark));
+    await durably(this.#stateFile.saveMark(this.mark));
   }
 
   async #roll({ roll }: Roll): Promise<void> {
@@ -486,8 +464,7 @@ export class Appender {
     // Recovery compares the length of the file with that in the next segment's `.side`.
     await this.#cutZeros();
     const ended = this.#segments.active;
-    const place = { ...this.#options, files: this.#files };
-    const { segment, file } = await createSegment(place, {
+    const { segment, file } = await createSegment(this.#options, {
       ...roll,
       previousFirstIndex: ended.firstIndex,
       previousBytes: ended.sizeBytes,

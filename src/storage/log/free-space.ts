@@ -4,14 +4,14 @@ import { isDiskFull } from "./disk/disk-errors.ts";
 import type { Disk, DiskFile } from "./disk/disk.ts";
 import { callsOf } from "./disk/disk.ts";
 import * as limits from "./limits.ts";
-import type { ResolvedLogOptions } from "./options.ts";
+import type { LogOptions } from "./options.ts";
 
 /**
  * Monitors the free disk space. Below a reserve, appends are refused before the disk is full. Reads
  * continue, and appends are accepted again when there is enough space.
  */
 export class SpaceGuard {
-  readonly #options: ResolvedLogOptions;
+  readonly #options: Required<LogOptions>;
   readonly reserveBytes: number;
   #freeBytes = Number.POSITIVE_INFINITY;
   #askedAt = Number.NEGATIVE_INFINITY;
@@ -20,7 +20,7 @@ export class SpaceGuard {
   #asking: Promise<void> | undefined;
   #isShort = false;
 
-  constructor(options: ResolvedLogOptions) {
+  constructor(options: Required<LogOptions>) {
     this.#options = options;
     this.reserveBytes = Math.max(options.freeBytesMin, options.segmentBytesMax);
   }

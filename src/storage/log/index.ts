@@ -29,7 +29,7 @@
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "#base";
 export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
-export { nextAppendedAt, SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
+export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
@@ -81,7 +81,6 @@ export {
   encodeRemovals,
   encodeTopicChange,
   type Erasure,
-  hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
   type PartitionId,
@@ -95,7 +94,6 @@ export {
   decodeTransaction,
   encodeTransaction,
   NEW_PRODUCER_ID,
-  type TransactionChange,
 } from "./format/transaction-entry.ts";
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
@@ -137,10 +135,9 @@ export {
   type Topic,
   TopicTable,
 } from "./topics/topic-table.ts";
-export { encodeEnd, type EndOptions, successorOf } from "./topics/transaction-end.ts";
+export { encodeEnd, successorOf } from "./topics/transaction-end.ts";
 export {
   OPEN_BYTES,
-  type OpenPartition,
   type OpenTransaction,
   type TransactionRow,
   transactionRowBytes,

@@ -17,13 +17,14 @@ import { FilePool } from "./disk/file-pool.ts";
 import type { Control } from "./format/control-entries.ts";
 import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
 import type { LogStart } from "./format/log-start.ts";
-import { cursorOfMarker, decodeSide, markerOf, type PrefixMarker } from "./format/side-file.ts";
-import type { HardState, StateFile } from "./format/state-file.ts";
+import { decodeSide, markerOf, type PrefixMarker } from "./format/side-file.ts";
+import { type HardState, type StateFile, syncedMarkAt } from "./format/state-file.ts";
 import { DEFAULT_PARTITION, type Removal } from "./format/topic-entry.ts";
 import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
 import type { LogOptions, ResolvedLogOptions } from "./options.ts";
+import type { LogParts } from "./parts.ts";
 import { CommittedPartition } from "./read/committed-partition.ts";
 import { Reader, readTwice } from "./read/reader.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
@@ -53,11 +54,16 @@ import {
 import type { EntrySource, InTurn, RebuildOptions } from "./recovery/repair.ts";
 import { Scrub } from "./recovery/scrub.ts";
 import { forgetFront, installMarker, writeBeforeCut } from "./recovery/truncation.ts";
-import { Indexes } from "./segment/indexes.ts";
 import type { Cursor, DamagedRange } from "./segment/scan.ts";
 import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "./segment/segment-files.ts";
 import { SegmentList } from "./segment/segment-list.ts";
-import { closingSide, newSalt, Segment, writeClosingSide } from "./segment/segment.ts";
+import {
+  closingSide,
+  emptySegment,
+  newSalt,
+  type Segment,
+  writeClosingSide,
+} from "./segment/segment.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
 import { withoutErased } from "./topics/erasures.ts";
 import { LogState } from "./topics/log-state.ts";
@@ -71,7 +77,6 @@ import type { Partition, TopicTable } from "./topics/topic-table.ts";
  */
 export class Log implements AsyncDisposable {
   readonly #options: ResolvedLogOptions;
-  readonly #files: FilePool;
   readonly #stateFile: StateFile;
   readonly #segments: SegmentList;
   readonly #ages: SegmentAges;
@@ -100,17 +105,11 @@ export class Log implements AsyncDisposable {
   /** For backups and archives. */
   readonly committedEntries: CommittedEntries;
 
-  private constructor(
-    options: ResolvedLogOptions,
-    state: LogState,
-    files: FilePool,
-    found: Recovered,
-  ) {
+  private constructor(options: ResolvedLogOptions, state: LogState, found: Recovered) {
     this.#options = options;
     this.#state = state;
-    this.#files = files;
     this.#stateFile = found.stateFile;
-    this.#segments = new SegmentList(found.segments, limits.indexCacheBytesMax);
+    this.#segments = new SegmentList(found.segments);
     this.#segments.markIndexesUsed(this.#segments.active);
     this.#ages = new SegmentAges(options, this.#segments.active.end.appendedAt);
     this.#tail = new TailCache(options.tailCacheBytesMax);
@@ -127,25 +126,23 @@ export class Log implements AsyncDisposable {
     this.#appender = new Appender({
       ...found,
       options,
-      files,
       segments: this.#segments,
       tail: this.#tail,
       space: this.#space,
       replay: () => this.#replay(),
     });
     const hold = (this.#hold = new Hold(this.#segments, this.#space, options.observer));
-    const parts = { segments: this.#segments, committed: this.#committed, reader: this.#reader };
-    this.committedEntries = new CommittedEntries({ ...parts, hold, log: this });
+    const stored = { segments: this.#segments, committed: this.#committed };
+    const parts: LogParts = { ...stored, log: this, reader: this.#reader, hold };
+    this.committedEntries = new CommittedEntries(parts);
     this.#reclaim = new Reclaim({
       ...parts,
       options,
-      hold,
-      erased: new ErasedSegments({ ...parts, batchFinder: this.#batchFinder, log: this }),
+      erased: new ErasedSegments({ ...parts, batchFinder: this.#batchFinder }),
       awaitsRepair: () => this.#awaitsRepair,
       endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
       space: this.#space,
-      log: this,
       sync: () => durably(this.#appender.file.sync()),
       onFailed: (error) => this.#appender.fail("rewriting a segment failed", error),
     });
@@ -158,13 +155,13 @@ export class Log implements AsyncDisposable {
   static async open(options: LogOptions): Promise<Log> {
     const given = resolveLogOptions(options);
     const state = new LogState(given.state);
-    const resolved = { ...given, state };
-    const files = new FilePool(resolved.disk, limits.openSegmentsMax);
-    const found = await recover({ options: resolved, files }).catch(async (error: unknown) => {
+    const files = new FilePool(given.disk, limits.openSegmentsMax);
+    const resolved = { ...given, state, files };
+    const found = await recover(resolved).catch(async (error: unknown) => {
       await files.close();
       throw isDiskError(error) ? directoryError(options.directory, error) : error;
     });
-    const log = new Log(resolved, state, files, found);
+    const log = new Log(resolved, state, found);
     reportRecovery(resolved.observer, found);
     await log.#space.refresh();
     log.#scrub.start();
@@ -654,12 +651,10 @@ export class Log implements AsyncDisposable {
   }
 
   async #replaceAll(marker: PrefixMarker): Promise<void> {
-    const { disk, directory, random } = this.#options;
+    const { disk, random } = this.#options;
     const side = { ...marker, salt: newSalt(random), previousFirstIndex: 0, previousBytes: 0 };
     await installMarker(this.#options, this.#stateFile, side);
-    const parts = { disk, files: this.#files, directory, head: side, sizeBytes: 0 };
-    const segment = new Segment({ ...parts, end: cursorOfMarker(side) });
-    segment.useIndexes(new Indexes(side.previousTerm));
+    const segment = emptySegment(this.#options, side);
     for (const old of this.#segments.replaceAll(segment)) await old.forgetFiles();
     this.#segments.markIndexesUsed(segment);
     this.#tail.clear();
@@ -704,7 +699,7 @@ export class Log implements AsyncDisposable {
     try {
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();
     } finally {
-      await this.#files.close();
+      await this.#options.files.close();
       await this.#stateFile.close();
     }
   }
@@ -715,7 +710,7 @@ export class Log implements AsyncDisposable {
     try {
       await active.writeIndexes(this.control.featureLevel);
       await writeClosingSide(this.#options, active, this);
-      await durably(this.#stateFile.saveMark(this.#appender.markAt(active.sizeBytes, true)));
+      await durably(this.#stateFile.saveMark({ ...this.#appender.mark, clean: true }));
     } catch (error) {
       // Without this state, the next start reads the last segment. No data is lost.
       if (!isDiskFull(error)) throw error;
@@ -755,10 +750,8 @@ export class Log implements AsyncDisposable {
    * damage.
    */
   #lowerMark(segment: Segment, end: Cursor, segmentBytes = 0, cutting = false): Promise<void> {
-    const { index, term, offset: nextOffset } = end;
-    const { firstIndex } = segment;
-    const mark = { index: index - 1, term, nextOffset, segment: firstIndex, segmentBytes };
-    return durably(this.#stateFile.lowerMark({ ...mark, clean: false, cutting }));
+    const mark = syncedMarkAt(end, segment.firstIndex, segmentBytes);
+    return durably(this.#stateFile.lowerMark({ ...mark, cutting }));
   }
 
   /**

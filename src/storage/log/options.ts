@@ -1,6 +1,14 @@
-import { ProglogError, silentObserver, soleVoter, systemClock, systemRandom } from "#base";
+import {
+  misconfigured,
+  type ProglogError,
+  silentObserver,
+  soleVoter,
+  systemClock,
+  systemRandom,
+} from "#base";
 import type { Clock, Configuration, Observer, Random } from "#base";
 import type { Disk } from "./disk/disk.ts";
+import type { FilePool } from "./disk/file-pool.ts";
 import { realDisk } from "./disk/real-disk.ts";
 import { noSideState } from "./format/control-entries.ts";
 import type { SideState } from "./format/control-entries.ts";
@@ -50,14 +58,17 @@ export interface LogOptions {
   readonly onFailure?: (error: ProglogError) => void;
 }
 
-export type ResolvedLogOptions = Required<LogOptions>;
+/** The options with their defaults, and the open files that all parts of a log share. */
+export interface ResolvedLogOptions extends Required<LogOptions> {
+  readonly files: FilePool;
+}
 
 /** Throws `CONFIGURATION` if the segment size is invalid. */
-export function resolveLogOptions(options: LogOptions): ResolvedLogOptions {
+export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
   const { segmentBytesMax = limits.segmentBytesMax } = options;
   if (!(segmentBytesMax > 0 && segmentBytesMax <= limits.segmentBytesHighest)) {
     const message = `the segment size must be between 1 and ${limits.segmentBytesHighest} bytes, not ${segmentBytesMax}`;
-    throw new ProglogError("CONFIGURATION", message);
+    throw misconfigured(message);
   }
   const given = Object.fromEntries(
     Object.entries(options).filter(([, value]) => value !== undefined),

@@ -6,16 +6,14 @@ import {
   isEmptiedBatch,
   ProglogError,
 } from "#base";
-import type { Control } from "../format/control-entries.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import type { LogParts } from "../parts.ts";
 import { readRun } from "../read/batch-finder.ts";
-import type { Reader } from "../read/reader.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Erasures } from "../topics/erasures.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
@@ -25,12 +23,8 @@ const READ_BYTES = 256 * 1024;
 /** Errors of reads after which the rest of a range can still be looked at. */
 const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
 
-export interface ErasedSegmentsDeps {
-  readonly segments: SegmentList;
-  readonly committed: CommittedTopics;
-  readonly reader: Reader;
+export interface ErasedSegmentsDeps extends LogParts {
   readonly batchFinder: BatchFinder;
-  readonly log: { readonly control: Control };
 }
 
 /** One search through all ranges of erased records. */

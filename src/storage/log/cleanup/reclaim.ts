@@ -1,18 +1,15 @@
 import { errorText, hasCode, isError, ProglogError, TOPICS_LEVEL, untilAborted } from "#base";
 import type { ReclaimStatus } from "#base";
-import type { Hold } from "../copy/hold.ts";
-import type { Control } from "../format/control-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
 import { changedMeanwhile } from "../recovery/repair.ts";
 import type { RepairLock } from "../recovery/repair.ts";
 import type { Pause } from "../segment/replacement.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
 import { isRemovedIn, removedBytesIn } from "./reclaimable.ts";
@@ -24,15 +21,11 @@ const LOOKS_MS_MAX = 20;
 /** Looking for work uses at most this share of the time. */
 const LOOKS_SHARE_MAX = 0.05;
 
-export interface ReclaimDeps {
+export interface ReclaimDeps extends LogParts {
   readonly options: ResolvedLogOptions;
-  readonly segments: SegmentList;
-  readonly committed: CommittedTopics;
   readonly erased: ErasedSegments;
-  readonly hold: Hold;
   readonly repairLock: RepairLock;
   readonly space: SpaceGuard;
-  readonly log: { readonly control: Control; readonly lowestOffset: number };
   /** Whether the active segment must not end before its repair. */
   readonly awaitsRepair: () => boolean;
   /** Ends the active segment, so that it can be rewritten. */
@@ -46,7 +39,7 @@ export interface ReclaimDeps {
 interface Rewriting {
   readonly segment: Segment;
   readonly stop: AbortController;
-  readonly ended: Promise<void>;
+  readonly ended: Promise<unknown>;
 }
 
 /**
@@ -303,10 +296,7 @@ export class Reclaim {
       stop.signal.throwIfAborted();
     };
     const rewritten = this.#rewrite(segment, paced, isErasing);
-    const ended = rewritten.then(
-      () => undefined,
-      () => undefined,
-    );
+    const ended = rewritten.catch(() => undefined);
     this.#rewriting = { segment, stop, ended };
     try {
       return await rewritten;
@@ -350,7 +340,7 @@ export class Reclaim {
     return true;
   }
 
-  /** Uncommitted removals and deletions may be taken back. */
+  /** Uncommitted removals and deletions may be truncated. */
   get #topics(): TopicTable {
     return this.#deps.committed.table;
   }

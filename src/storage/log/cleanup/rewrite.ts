@@ -45,7 +45,6 @@ export async function rewrite(
           onEntry: (entry) => {
             const left = withoutRemoved(entry, isRemoved);
             writer.take(left, entryWithoutErased(left, erasures));
-            return undefined;
           },
         }),
       );

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { expiryOf, isDeletedWhenEmpty, retentionOf } from "#base";
+import { cached, expiryOf, isDeletedWhenEmpty, retentionOf } from "#base";
 import type { Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -108,20 +108,10 @@ export class TopicRetention {
    */
   async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
     const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
-    const oldEnds = new Map<number, number>();
-    const oldEndOf = (retentionMs: number): number => {
-      const known = oldEnds.get(retentionMs);
-      if (known !== undefined) return known;
-      const end = agesMs(retentionMs).findLastIndex((ageMs) => ageMs > retentionMs) + 1;
-      oldEnds.set(retentionMs, end);
-      return end;
-    };
-    const oldTimes = new Map<number, TimeRange>();
-    const oldOf = (retentionMs: number): TimeRange => {
-      const known = oldTimes.get(retentionMs) ?? olderThan(retentionMs);
-      oldTimes.set(retentionMs, known);
-      return known;
-    };
+    const oldEndOf = cached(
+      (limitMs: number) => agesMs(limitMs).findLastIndex((ageMs) => ageMs > limitMs) + 1,
+    );
+    const oldOf = cached(olderThan);
     const states = new Map<Segment, TopicRows | undefined>();
     const removals: Removal[] = [];
     const state = `${all.at(-1)?.firstIndex} ${this.#committed.table.settingsVersion}`;

@@ -5,28 +5,13 @@ import type { SideState } from "../format/control-entries.ts";
 import { markerOf } from "../format/side-file.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
-import type { Reader } from "../read/reader.ts";
+import type { LogParts } from "../parts.ts";
 import { removedBatches } from "../read/removed-batches.ts";
 import type { StoredBatch } from "../read/removed-batches.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { entryWithoutErased } from "../topics/erasures.ts";
-import type { Hold } from "./hold.ts";
 import { ReplayedState } from "./replayed-state.ts";
-
-export interface CommittedEntriesDeps {
-  readonly log: {
-    readonly commitIndex: number;
-    readonly syncedIndex: number;
-    readonly lowestOffset: number;
-  };
-  readonly segments: SegmentList;
-  readonly reader: Reader;
-  readonly committed: CommittedTopics;
-  readonly hold: Hold;
-}
 
 /**
  * The committed entries of a log, for a copy of it. Each step reads by index, so a segment may be
@@ -34,9 +19,9 @@ export interface CommittedEntriesDeps {
  * `DATA_LOSS` for damaged ones.
  */
 export class CommittedEntries {
-  readonly #deps: CommittedEntriesDeps;
+  readonly #deps: LogParts;
 
-  constructor(deps: CommittedEntriesDeps) {
+  constructor(deps: LogParts) {
     this.#deps = deps;
   }
 

@@ -2,7 +2,7 @@ import { assert } from "#base";
 import type { Entry } from "#base";
 import { controlAfter, controlOf, noSideState } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
-import type { PrefixMarker } from "../format/side-file.ts";
+import { markerAt, type PrefixMarker } from "../format/side-file.ts";
 import { cursorOfMarker } from "../format/side-file.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
@@ -43,15 +43,6 @@ export class ReplayedState {
   }
 
   marker(): PrefixMarker {
-    const { index, term, offset, appendedAt } = this.#cursor;
-    return {
-      ...this.#control,
-      firstIndex: index,
-      previousTerm: term,
-      nextOffset: offset,
-      appendedAt,
-      commitIndex: index - 1,
-      state: this.#state.encode(),
-    };
+    return markerAt(this.#cursor, this.#control, this.#cursor.index - 1, this.#state.encode());
   }
 }

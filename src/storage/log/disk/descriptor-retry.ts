@@ -1,7 +1,7 @@
 import { closeSync, openSync } from "node:fs";
 import { devNull } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
-import { isOutOfDescriptors, isShortage, silentObserver, systemClock } from "#base";
+import { isOutOfDescriptors, isShortage, systemClock } from "#base";
 import type { Observer } from "#base";
 import * as limits from "../limits.ts";
 import type { Disk, DiskFile } from "./disk.ts";
@@ -23,33 +23,27 @@ export interface RetryingDiskOptions {
  * descriptors recovers only by a restart. File fsyncs are never repeated.
  */
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
-  const idleFileClosers = new Set<() => boolean>();
-  const patience = new Patience(options, idleFileClosers);
+  const retries = new Retries(options);
   return {
-    idleFileClosers,
+    idleFileClosers: retries.idleFileClosers,
     open: async (path, mode) =>
-      retryingFile(await patience.repeat(() => below.open(path, mode)), patience),
-    list: (directory) => patience.repeat(() => below.list(directory)),
-    makeDirectory: (directory) => patience.repeat(() => below.makeDirectory(directory)),
-    rename: (from, to) => patience.repeat(() => below.rename(from, to)),
-    unlink: (path) => patience.repeat(() => below.unlink(path)),
-    syncDirectory: (directory) => patience.repeat(() => below.syncDirectory(directory)),
-    free: (directory) => patience.repeat(() => below.free(directory)),
+      retryingFile(await retries.repeat(() => below.open(path, mode)), retries),
+    list: (directory) => retries.repeat(() => below.list(directory)),
+    makeDirectory: (directory) => retries.repeat(() => below.makeDirectory(directory)),
+    rename: (from, to) => retries.repeat(() => below.rename(from, to)),
+    unlink: (path) => retries.repeat(() => below.unlink(path)),
+    syncDirectory: (directory) => retries.repeat(() => below.syncDirectory(directory)),
+    free: (directory) => retries.repeat(() => below.free(directory)),
   };
 }
 
-class Patience {
-  readonly #freeSpare: () => boolean;
-  readonly #idleFileClosers: ReadonlySet<() => boolean>;
-  readonly #observer: Observer;
-  readonly #wait: (ms: number) => Promise<void>;
+class Retries {
+  readonly idleFileClosers = new Set<() => boolean>();
+  readonly #options: RetryingDiskOptions;
   #loggedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(options: RetryingDiskOptions, idleFileClosers: ReadonlySet<() => boolean>) {
-    this.#freeSpare = options.freeSpare ?? (() => false);
-    this.#idleFileClosers = idleFileClosers;
-    this.#observer = options.observer ?? silentObserver;
-    this.#wait = options.wait ?? ((ms) => delay(ms));
+  constructor(options: RetryingDiskOptions) {
+    this.#options = options;
   }
 
   async repeat<T>(call: () => Promise<T>): Promise<T> {
@@ -62,15 +56,15 @@ class Patience {
         this.#log(error);
         if (isOutOfDescriptors(error) && this.#freeDescriptor()) continue;
         const pauseMs = Math.min(Math.max(waitedMs, 1), limits.shortagePauseMs);
-        await this.#wait(pauseMs);
+        await (this.#options.wait ?? delay)(pauseMs);
         waitedMs += pauseMs;
       }
     }
   }
 
   #freeDescriptor(): boolean {
-    for (const closeIdleFile of this.#idleFileClosers) if (closeIdleFile()) return true;
-    return this.#freeSpare();
+    for (const closeIdleFile of this.idleFileClosers) if (closeIdleFile()) return true;
+    return this.#options.freeSpare?.() ?? false;
   }
 
   #log(error: unknown): void {
@@ -81,18 +75,18 @@ class Patience {
       ? "raise the limit of open files (ulimit -n, LimitNOFILE)"
       : "give this machine more memory";
     const { message } = error as Error;
-    this.#observer.log("warn", "log.waits-for-system", { error: message, remedy });
+    this.#options.observer?.log("warn", "log.waits-for-system", { error: message, remedy });
   }
 }
 
 /** `openDurable` is not repeated, because the log also works without it. */
-function retryingFile(file: DiskFile, patience: Patience): DiskFile {
+function retryingFile(file: DiskFile, retries: Retries): DiskFile {
   return {
     ...callsOf(file),
-    read: (into, position) => patience.repeat(() => file.read(into, position)),
-    write: (bytes, position) => patience.repeat(() => file.write(bytes, position)),
-    truncate: (length) => patience.repeat(() => file.truncate(length)),
-    size: () => patience.repeat(() => file.size()),
+    read: (into, position) => retries.repeat(() => file.read(into, position)),
+    write: (bytes, position) => retries.repeat(() => file.write(bytes, position)),
+    truncate: (length) => retries.repeat(() => file.truncate(length)),
+    size: () => retries.repeat(() => file.size()),
   };
 }
 

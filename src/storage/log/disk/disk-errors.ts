@@ -33,7 +33,7 @@ export function isDiskFull(error: unknown): boolean {
 }
 
 /** Whether the disk cannot read stored data (`EIO`). */
-export function isUnreadable(error: unknown): boolean {
+export function isIoError(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === "EIO";
 }
 
@@ -90,4 +90,11 @@ export function symbolicLinkError(path: string): ProglogError {
       "data directory itself may be a link",
     { details: { path } },
   );
+}
+
+/** The error for the records from `from` up to but not including `to`. `what` ends the sentence. */
+export function recordsLost(from: number, to: number, what: string, more?: object): ProglogError {
+  const message = `the records at offsets ${from} to ${to - 1} ${what}`;
+  const details = { from_offset: String(from), to_offset: String(to), ...more };
+  return new ProglogError("DATA_LOSS", message, { details });
 }

@@ -1,5 +1,5 @@
 import * as limits from "../limits.ts";
-import { isUnreadable } from "./disk-errors.ts";
+import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 
 /**
@@ -98,7 +98,7 @@ export async function readAround(
   into: Uint8Array,
   position: number,
 ): Promise<ReadAround> {
-  if (!isUnreadable(error)) throw error;
+  if (!isIoError(error)) throw error;
   const holes: Hole[] = [];
   const page = limits.diskPageBytes;
   let length = 0;
@@ -110,7 +110,7 @@ export async function readAround(
     try {
       read = await file.read(bytes, at);
     } catch (again) {
-      if (!isUnreadable(again)) throw again;
+      if (!isIoError(again)) throw again;
       bytes.fill(0);
       holes.push({ position: at, endPosition: at + wanted, error: again });
     }

@@ -2,7 +2,7 @@
  * The payload of an entry of type `compaction`. A round of compaction appends the surviving records
  * of a partition to a hidden partition, the copy. One entry then switches all replicas to it.
  */
-import { FieldReader, FieldWriter, ProglogError } from "#base";
+import { FieldReader, FieldWriter, type ProglogError, unsupportedFormat } from "#base";
 import type { PartitionId } from "./topic-entry.ts";
 
 /** The tombstones below `offset` have been in a copy since a time, in ms since 1970. */
@@ -92,5 +92,5 @@ export function readTombstones(reader: FieldReader): Tombstones | undefined {
 }
 
 function malformed(why: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `an entry of compaction ${why}`);
+  return unsupportedFormat(`an entry of compaction ${why}`);
 }

@@ -5,9 +5,10 @@ import {
   getU32,
   getU64,
   isEmptiedBatch,
-  ProglogError,
+  type ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import type { Entry, EntryType } from "#base";
 import * as limits from "../limits.ts";
@@ -145,5 +146,5 @@ function inflated(payload: Uint8Array): Uint8Array {
 }
 
 function malformed(): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", "a run of emptied entries is malformed");
+  return unsupportedFormat("a run of emptied entries is malformed");
 }

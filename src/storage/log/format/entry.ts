@@ -6,9 +6,9 @@ import {
   FILE_ONLY_TYPES,
   getU32,
   getU64,
-  ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import type { Entry, EntryType } from "#base";
 import * as limits from "../limits.ts";
@@ -115,23 +115,15 @@ export function writeFence(into: Uint8Array, at: number, fence: Fence, salt: Uin
   return at + FENCE_BYTES;
 }
 
-function writeHeader(
-  into: Uint8Array,
-  at: number,
-  end: number,
-  header: Omit<Entry, "payload">,
-): void {
+type Header = Omit<Entry, "payload">;
+
+function writeHeader(into: Uint8Array, at: number, end: number, header: Header): void {
   putHeader(into, at, end - at - AFTER_CHECKSUM, header);
   putU32(into, at + AT.checksum, frameChecksum(into, at, end));
 }
 
 /** Writes all header fields except the checksum. */
-function putHeader(
-  into: Uint8Array,
-  at: number,
-  length: number,
-  header: Omit<Entry, "payload">,
-): void {
+function putHeader(into: Uint8Array, at: number, length: number, header: Header): void {
   putU32(into, at, length);
   putU64(into, at + AT.index, header.index);
   putU64(into, at + AT.term, header.term);
@@ -207,13 +199,12 @@ export function supportedEntry(entry: Entry, bytes: Uint8Array, at: number): Ent
   const { type, index, baseOffset } = entry;
   const flags = getU32(bytes, at + TYPE_AT) >>> 8;
   if (!KNOWN_TYPES.has(type) || FILE_ONLY_TYPES.has(type) || flags !== 0) {
-    throw new ProglogError(
-      "UNSUPPORTED_FORMAT",
+    throw unsupportedFormat(
       `entry ${index} has type ${type} and flags ${flags}, which this version does not support; use a newer version`,
     );
   }
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(baseOffset)) {
-    throw new ProglogError("UNSUPPORTED_FORMAT", "an entry's index or offset is beyond 2^53");
+    throw unsupportedFormat("an entry's index or offset is beyond 2^53");
   }
   if (type === ENTRY_TYPE.featureLevel) checkFeatureLevel(getU32(entry.payload, 0));
   keepChecksum(entry, getU32(bytes, at + AT.checksum));
@@ -236,8 +227,7 @@ export function readFrame(bytes: Uint8Array, at: number, total: number): Entry {
 /** Throws `UNSUPPORTED_FORMAT` for a level that only newer versions support. */
 export function checkFeatureLevel(level: number): void {
   if (level <= FEATURE_LEVEL_MAX) return;
-  throw new ProglogError(
-    "UNSUPPORTED_FORMAT",
+  throw unsupportedFormat(
     `the log has feature level ${level}, and this version of proglog supports level ${FEATURE_LEVEL_MAX}: ` +
       "use the version that wrote it, or a newer one",
   );

@@ -1,4 +1,4 @@
-import { getU64, ProglogError, putU64 } from "#base";
+import { getU64, putU64, unsupportedFormat } from "#base";
 
 /**
  * Where the log starts, and its retention rule. The leader decides it and replicates it as an
@@ -50,7 +50,7 @@ export function readLogStart(bytes: Uint8Array, at: number): LogStart {
 /** Decodes the payload of a `logStart` entry. Throws `UNSUPPORTED_FORMAT` if it is invalid. */
 export function decodeLogStart(payload: Uint8Array): LogStart {
   if (payload.length !== LOG_START_BYTES) {
-    throw new ProglogError("UNSUPPORTED_FORMAT", "a `logStart` entry must have 32 bytes");
+    throw unsupportedFormat("a `logStart` entry must have 32 bytes");
   }
   return readLogStart(payload, 0);
 }

@@ -86,8 +86,6 @@ function malformed(path: string, field: string): ProglogError {
 }
 
 export function unsupported(path: string, reason: string, cause?: unknown): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `${path} is not a proglog file: ${reason}`, {
-    ...(cause === undefined ? {} : { cause }),
-    details: { path },
-  });
+  const message = `${path} is not a proglog file: ${reason}`;
+  return new ProglogError("UNSUPPORTED_FORMAT", message, { cause, details: { path } });
 }

@@ -4,12 +4,13 @@ import {
   encodeConfiguration,
   getU32,
   getU64,
-  ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import type { Configuration } from "#base";
 import type { Cursor } from "../segment/scan.ts";
+import { type Control, controlOf } from "./control-entries.ts";
 import { checkFeatureLevel, SALT_BYTES } from "./entry.ts";
 import { readLogStart, writeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
@@ -59,19 +60,19 @@ export type PrefixMarker = Omit<Side, "salt" | "previousFirstIndex" | "previousB
 
 /** The fields of a `.side` file that are equal on all replicas. */
 export function markerOf(side: Side): PrefixMarker {
-  return {
-    firstIndex: side.firstIndex,
-    previousTerm: side.previousTerm,
-    nextOffset: side.nextOffset,
-    appendedAt: side.appendedAt,
-    logStart: side.logStart,
-    featureLevel: side.featureLevel,
-    commitIndex: side.commitIndex,
-    topicBytes: side.topicBytes,
-    configurationIndex: side.configurationIndex,
-    configuration: side.configuration,
-    state: side.state,
-  };
+  return markerAt(cursorOfMarker(side), side, side.commitIndex, side.state);
+}
+
+/** The marker that replaces all entries before a position. */
+export function markerAt(
+  cursor: Cursor,
+  control: Control,
+  commitIndex: number,
+  state: Uint8Array,
+): PrefixMarker {
+  const { index: firstIndex, term: previousTerm, offset: nextOffset, appendedAt } = cursor;
+  const position = { firstIndex, previousTerm, nextOffset, appendedAt };
+  return { ...position, ...controlOf(control), commitIndex, state };
 }
 
 export const SIDE_HEAD_BYTES = 144;
@@ -117,8 +118,7 @@ export function decodeSideHead(bytes: Uint8Array): SideHead | undefined {
   if (getU32(bytes, 8) !== headChecksum(bytes)) return undefined;
   const version = getU32(bytes, 4);
   if (version !== VERSION) {
-    throw new ProglogError(
-      "UNSUPPORTED_FORMAT",
+    throw unsupportedFormat(
       `a segment's .side file has version ${version}, which this version of proglog does not support`,
     );
   }
@@ -157,9 +157,7 @@ export function decodeSide(bytes: Uint8Array): Side | undefined {
 }
 
 /** The position before the first entry after a marker. */
-export function cursorOfMarker(
-  marker: Omit<SideHead, "salt" | "previousFirstIndex" | "previousBytes">,
-): Cursor {
+export function cursorOfMarker(marker: PrefixMarker | SideHead): Cursor {
   const { firstIndex, nextOffset, previousTerm, appendedAt } = marker;
   return { index: firstIndex, offset: nextOffset, term: previousTerm, appendedAt };
 }

@@ -6,12 +6,13 @@ import {
   equalBytes,
   getU32,
   getU64,
-  ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import type { Configuration } from "#base";
 import type { Disk, DiskFile } from "../disk/disk.ts";
+import type { Cursor } from "../segment/scan.ts";
 import * as limits from "../limits.ts";
 
 /**
@@ -54,6 +55,17 @@ export interface SyncedMark {
    * truncation.
    */
   readonly cutting: boolean;
+}
+
+/** The mark at a position. `segment` is the first index of the segment that ends there. */
+export function syncedMarkAt(
+  end: Omit<Cursor, "appendedAt">,
+  segment: number,
+  segmentBytes: number,
+): SyncedMark {
+  const { index, term, offset: nextOffset } = end;
+  const flags = { clean: false, cutting: false };
+  return { index: index - 1, term, nextOffset, segment, segmentBytes, ...flags };
 }
 
 const CLEAN = 1;
@@ -230,10 +242,7 @@ function decodeCopy(slot: Uint8Array): Omit<Found, "mark"> | undefined {
   refuseOtherVersion(getU32(slot, 4));
   const flags = lengthAndFlags - configurationBytes;
   if (flags !== 0 && flags !== DAMAGED_FLAG) {
-    throw new ProglogError(
-      "UNSUPPORTED_FORMAT",
-      "raft.state has flags that this version of proglog does not support",
-    );
+    throw unsupportedFormat("raft.state has flags that this version of proglog does not support");
   }
   return {
     sequence: getU64(slot, 16),
@@ -285,8 +294,7 @@ function checksum(bytes: Uint8Array): number {
 
 function refuseOtherVersion(version: number): void {
   if (version !== VERSION) {
-    throw new ProglogError(
-      "UNSUPPORTED_FORMAT",
+    throw unsupportedFormat(
       `raft.state has version ${version}, which this version of proglog does not support`,
     );
   }

@@ -14,11 +14,11 @@ import {
   getU32,
   getU64,
   hasErasedRecords,
-  ProglogError,
   putU32,
   putU64,
   settingsFromStore,
   settingsToStore,
+  unsupportedFormat,
 } from "#base";
 import type { Entry, TopicSettings } from "#base";
 import type { OffsetRange } from "./erased-batch.ts";
@@ -164,7 +164,7 @@ export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): U
 export function transactionHeadBytes(payload: Uint8Array): number {
   const bytes = payload.length < 4 ? 0 : getU32(payload, 0);
   if (bytes >= 4 && bytes <= payload.length) return bytes;
-  throw malformed("the entry of a transaction is truncated");
+  throw unsupportedFormat("the entry of a transaction is truncated");
 }
 
 /** The parts from `start` on; batches are views. Throws `UNSUPPORTED_FORMAT` if they are malformed. */
@@ -173,10 +173,10 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   let at = start;
   while (at < payload.length) {
     const batchAt = at + PART_HEAD_BYTES;
-    if (batchAt > payload.length) throw malformed("an entry of topic records is truncated");
+    if (batchAt > payload.length) throw unsupportedFormat("an entry of topic records is truncated");
     const end = batchAt + getU32(payload, at + 12);
     if (end > payload.length || end - batchAt < BATCH_OVERHEAD_BYTES) {
-      throw malformed("an entry of topic records has a batch of an invalid size");
+      throw unsupportedFormat("an entry of topic records has a batch of an invalid size");
     }
     const topicId = safe(getU64(payload, at));
     const partition = getU32(payload, at + 8);
@@ -196,7 +196,7 @@ function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicP
     return { topicId, partition, batch: bytes.subarray(0, formerAt), formerBytes: former };
   }
   const at = formerAt - ORIGIN_BYTES;
-  if (at < BATCH_OVERHEAD_BYTES) throw malformed("a batch of a copy is truncated");
+  if (at < BATCH_OVERHEAD_BYTES) throw unsupportedFormat("a batch of a copy is truncated");
   const origin = {
     topicId: safe(getU64(bytes, at)),
     partition: getU32(bytes, at + 8),
@@ -207,7 +207,7 @@ function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicP
 }
 
 /** The offsets of a batch: that of its first record, and the one after its last. */
-export function offsetsOf(batch: Uint8Array): { readonly from: number; readonly to: number } {
+export function offsetsOf(batch: Uint8Array): OffsetRange {
   return { from: batchBaseOffset(batch), to: batchEndOffset(batch) };
 }
 
@@ -256,11 +256,11 @@ export function encodeTopicChange(change: TopicChange): Uint8Array {
 export function decodeTopicChange(payload: Uint8Array): TopicChange {
   const kind = KINDS[payload[0] ?? KINDS.length];
   if (payload.length < CHANGE_HEAD_BYTES || kind === undefined || payload[1] !== 0) {
-    throw malformed("a topic entry is malformed");
+    throw unsupportedFormat("a topic entry is malformed");
   }
   const nameEnd = CHANGE_HEAD_BYTES + ((payload[2] as number) | ((payload[3] as number) << 8));
   if (nameEnd + getU32(payload, 4) !== payload.length)
-    throw malformed("a topic entry is truncated");
+    throw unsupportedFormat("a topic entry is truncated");
   const topicId = safe(getU64(payload, 8));
   if (kind === "delete") return { kind, topicId };
   const partitions = getU32(payload, 16);
@@ -290,7 +290,7 @@ export function decodeSettings(bytes: Uint8Array): TopicSettings {
   }
   const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
   if (!isObject || Object.values(value as object).some((each) => typeof each !== "string")) {
-    throw malformed("the settings of a topic are malformed");
+    throw unsupportedFormat("the settings of a topic are malformed");
   }
   return settingsFromStore(value as TopicSettings);
 }
@@ -299,7 +299,7 @@ function textOf(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes);
   } catch {
-    throw malformed("the name of a topic is not UTF-8");
+    throw unsupportedFormat("the name of a topic is not UTF-8");
   }
 }
 
@@ -346,7 +346,7 @@ export function decodeRemovals(payload: Uint8Array): {
   readonly removals: readonly Removal[];
   readonly erasures: readonly Erasure[];
 } {
-  if (payload.length % REMOVAL_BYTES !== 0) throw malformed("a removal entry is truncated");
+  if (payload.length % REMOVAL_BYTES !== 0) throw unsupportedFormat("a removal entry is truncated");
   const removals: Removal[] = [];
   const erasures: Erasure[] = [];
   for (let at = 0; at < payload.length; at += REMOVAL_BYTES) {
@@ -359,16 +359,12 @@ export function decodeRemovals(payload: Uint8Array): {
       removals.push({ topicId, partition, offset: first, removedBytes: second });
     else if (kind === REMOVAL_KIND.erasure)
       erasures.push({ topicId, partition, from: first, to: second });
-    else throw malformed("a removal entry has an unknown kind");
+    else throw unsupportedFormat("a removal entry has an unknown kind");
   }
   return { removals, erasures };
 }
 
 function safe(number: number): number {
   if (Number.isSafeInteger(number)) return number;
-  throw malformed("an entry about topics has a number beyond 2^53");
-}
-
-function malformed(sentence: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", sentence);
+  throw unsupportedFormat("an entry about topics has a number beyond 2^53");
 }

@@ -11,8 +11,9 @@ import {
   concatBytes,
   FieldReader,
   FieldWriter,
-  ProglogError,
+  type ProglogError,
   putU32,
+  unsupportedFormat,
 } from "#base";
 import type { Entry, ProducerIdentity, TransactionResult } from "#base";
 import { encodeParts, partsIn, transactionHeadBytes } from "./topic-entry.ts";
@@ -209,5 +210,5 @@ export function readPartition(reader: FieldReader): PartitionId {
 }
 
 function malformed(why: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `the entry of a transaction ${why}`);
+  return unsupportedFormat(`the entry of a transaction ${why}`);
 }

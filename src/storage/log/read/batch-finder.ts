@@ -7,6 +7,7 @@ import {
   ProglogError,
 } from "#base";
 import type { Entry, Isolation } from "#base";
+import { recordsLost } from "../disk/disk-errors.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
@@ -180,7 +181,8 @@ export class BatchFinder {
       if (removedTo !== undefined) removedTo = end;
       break;
     }
-    if (removedTo === undefined) throw lost(offset, end);
+    if (removedTo === undefined)
+      throw recordsLost(offset, end, "are damaged on this server's disk");
     if (isCompacted) throw missingCopy(offset, removedTo);
     throw offsetOutOfRange(offset, { lowestOffset: removedTo });
   }
@@ -464,11 +466,9 @@ const AWAITS = "copy";
 
 /** The error for records that other replicas have compacted, before this one has their copy. */
 export function missingCopy(offset: number, end: number): ProglogError {
-  return new ProglogError(
-    "DATA_LOSS",
-    `the records at offsets ${offset} to ${end - 1} were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead`,
-    { details: { from_offset: String(offset), to_offset: String(end), awaits: AWAITS } },
-  );
+  const what =
+    "were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead";
+  return recordsLost(offset, end, what, { awaits: AWAITS });
 }
 
 /** `OFFSET_OUT_OF_RANGE` for records that are deleted, unless later entries have a copy of them. */
@@ -479,12 +479,4 @@ export function perhapsCompacted({ code, message, details }: ProglogError): Prog
 /** Whether a read must be repeated when the replica has caught up, before a client gets its error. */
 export function awaitsCopy(error: unknown): boolean {
   return error instanceof ProglogError && error.details["awaits"] === AWAITS;
-}
-
-function lost(offset: number, end: number): ProglogError {
-  return new ProglogError(
-    "DATA_LOSS",
-    `the records at offsets ${offset} to ${end - 1} are damaged on this server's disk`,
-    { details: { from_offset: String(offset), to_offset: String(end) } },
-  );
 }

@@ -9,7 +9,7 @@ test("the result of a segment that has changed is dropped, and the budget return
   const all = [0, 1, 2, 3].map((firstIndex) => ({ firstIndex, life: 0, indexMemoryBytes: 0 }));
   const segments = all as unknown as [Segment, Segment, Segment, Segment];
   const budget = new AheadBudget(() => true);
-  const ahead = new SegmentsAhead(new SegmentList(segments, 0), budget, ({ firstIndex }) =>
+  const ahead = new SegmentsAhead(new SegmentList(segments), budget, ({ firstIndex }) =>
     Promise.resolve(firstIndex),
   );
   ahead.widen();

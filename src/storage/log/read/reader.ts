@@ -170,18 +170,14 @@ export class Reader {
     let segment = start ?? this.#segments.first;
     for (;;) {
       const isWanted = search.forEntries === true || segment.end.offset > segment.start.offset;
-      if (isWanted) await this.#searchSegment(segment, search);
+      if (isWanted) await segment.reading(() => this.#searchSegment(segment, search));
       const next = this.#segments.after(segment);
       if (search.hasSome() || next === undefined) return;
       segment = next;
     }
   }
 
-  #searchSegment(segment: Segment, search: Search): Promise<void> {
-    return segment.reading(() => this.#searchNow(segment, search));
-  }
-
-  async #searchNow(segment: Segment, search: Search): Promise<void> {
+  async #searchSegment(segment: Segment, search: Search): Promise<void> {
     const { isLost = () => false } = search;
     const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);

@@ -4,10 +4,8 @@ import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
+import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
-import type { Reader } from "./reader.ts";
 import { readRun } from "./batch-finder.ts";
 import type { FoundBatch } from "./batch-finder.ts";
 
@@ -20,19 +18,12 @@ export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "
   readonly isCopy: boolean;
 }
 
-export interface RemovedBatchesDeps {
-  readonly log: { readonly lowestOffset: number };
-  readonly segments: SegmentList;
-  readonly reader: Reader;
-  readonly committed: CommittedTopics;
-}
-
 /**
  * The deleted and compacted batches of some topics, those of their copies, and those of deleted
  * topics, in no order. Damaged batches are left out. A batch can have records that are not removed.
  */
 export async function* removedBatches(
-  deps: RemovedBatchesDeps,
+  deps: LogParts,
   topicIds: readonly number[],
 ): AsyncGenerator<StoredBatch, void> {
   const { segments, committed } = deps;
@@ -64,7 +55,7 @@ export async function* removedBatches(
   }
 }
 
-async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<StoredBatch, void> {
+async function* removedOfDefault(deps: LogParts): AsyncGenerator<StoredBatch, void> {
   const { log, segments, reader } = deps;
   const limitOffset = log.lowestOffset;
   for (let offset = 0; ;) {

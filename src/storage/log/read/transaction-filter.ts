@@ -6,9 +6,10 @@ import {
   isTransactionalBatch,
   markerResult,
   offsetOutOfRange,
-  ProglogError,
+  type ProglogError,
 } from "#base";
 import type { Isolation, TransactionResult } from "#base";
+import { recordsLost } from "../disk/disk-errors.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -178,9 +179,7 @@ export class TransactionFilter {
 }
 
 function unknownResult({ from, to }: OffsetRange): ProglogError {
-  return new ProglogError(
-    "DATA_LOSS",
-    `the records at offsets ${from} to ${to - 1} belong to a transaction whose result is unknown, because entries are damaged on this server's disk`,
-    { details: { from_offset: String(from), to_offset: String(to) } },
-  );
+  const what =
+    "belong to a transaction whose result is unknown, because entries are damaged on this server's disk";
+  return recordsLost(from, to, what);
 }

@@ -25,7 +25,6 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
     onEntry: (entry) => {
       control = controlAfter(control, entry);
       state.apply(entry);
-      return undefined;
     },
   });
   await skipLostTopics(segment, damage, state);
@@ -77,8 +76,7 @@ export async function lastLogStart(
   segments: SegmentList,
   upToIndex: number,
 ): Promise<LogStart | undefined> {
-  const before = segments.all.filter(({ firstIndex }) => firstIndex <= upToIndex + 1);
-  const segment = before.at(-1) ?? segments.first;
+  const segment = segments.forIndex(upToIndex + 1) ?? segments.first;
   let start = (await segment.readSide())?.logStart;
   await segment.scan({
     onEntry: ({ index, type, payload }) => {
@@ -146,7 +144,6 @@ export async function topicsBefore(
         // Copied, because the payload is a view of a larger buffer.
         else if (changesTopicTable(entry))
           later.push(withPayload(entry, new Uint8Array(entry.payload)));
-        return undefined;
       },
     });
     // The lost entries may have created topics.

@@ -5,10 +5,11 @@ import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
 import { logStartInitial } from "../format/log-start.ts";
-import { StateFile } from "../format/state-file.ts";
+import { markerAt } from "../format/side-file.ts";
+import { StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { HardState, SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { Active, ChainLink, RecoveryContext } from "../segment/open.ts";
+import type { Active, ChainLink } from "../segment/open.ts";
 import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
@@ -47,11 +48,11 @@ export type RecoveryReport = Pick<
  * previous segment. Then the active segment is read, unless a clean stop has left its indexes and
  * closing state.
  */
-export async function recover(context: RecoveryContext): Promise<Recovered> {
-  const found = await listFiles(context.options.disk, context.options.directory);
-  const opened = found.hasState ? await openState(context) : undefined;
+export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
+  const found = await listFiles(options.disk, options.directory);
+  const opened = found.hasState ? await openState(options) : undefined;
   try {
-    return await recoverFrom(context, found, opened);
+    return await recoverFrom(options, found, opened);
   } catch (error) {
     await opened?.close();
     throw error;
@@ -59,32 +60,32 @@ export async function recover(context: RecoveryContext): Promise<Recovered> {
 }
 
 async function recoverFrom(
-  context: RecoveryContext,
+  options: ResolvedLogOptions,
   files: FoundFiles,
   opened: StateFile | undefined,
 ): Promise<Recovered> {
-  const { disk, directory, ifMissing } = context.options;
+  const { disk, directory, ifMissing } = options;
   let found = files;
   const isMissing = opened === undefined && found.firstIndexes.length === 0;
   if (isMissing && ifMissing === "refuse") throw lostLog(directory);
   const isLost = isMissing && ifMissing === "damaged";
   const isFresh = isMissing && !isLost && !found.hasState;
   if ((opened?.hard.installing ?? 0) > 0) {
-    await finishInstall(context.options, opened as StateFile);
+    await finishInstall(options, opened as StateFile);
     found = await listFiles(disk, directory);
   }
   if (opened?.mark?.cutting === true) {
-    await finishCut(context.options, opened, opened.mark);
+    await finishCut(options, opened, opened.mark);
     found = await listFiles(disk, directory);
   }
   const stateFile =
     isFresh || isLost
-      ? await createState(context, isLost ? emptiedHardState(context) : freshHardState(context))
+      ? await createState(options, isLost ? emptiedHardState(options) : freshHardState(options))
       : opened;
-  const chain = await findChain(context, found.firstIndexes, stateFile?.mark);
-  if (chain.length === 0) chain.push(await createFirst(context, stateFile));
-  const { configuration } = stateFile?.hard ?? freshHardState(context);
-  const active = await openActive(context, chain, {
+  const chain = await findChain(options, found.firstIndexes, stateFile?.mark);
+  if (chain.length === 0) chain.push(await createFirst(options, stateFile));
+  const { configuration } = stateFile?.hard ?? freshHardState(options);
+  const active = await openActive(options, chain, {
     mark: stateFile?.mark,
     configuration,
     loseTail: (hole) => loseTail(stateFile, hole),
@@ -94,7 +95,7 @@ async function recoverFrom(
     throw missingSegment(directory, (chain[0] as ChainLink).firstIndex);
   }
   const hard = lostHardState(active.control, active.segment.end.term);
-  const kept = stateFile ?? (await createState(context, hard));
+  const kept = stateFile ?? (await createState(options, hard));
   await sweep(disk, directory, {
     firstIndexes: chain.map((each) => each.firstIndex),
     closingSide: active.clean ? active.segment.end.index : undefined,
@@ -105,12 +106,13 @@ async function recoverFrom(
     await durably(disk.syncDirectory(directory));
     // Writes the mark even if it is unchanged: a killed process may have left it only in the page
     // cache, while the mark on disk still requests a truncation that would delete new entries.
-    await durably(kept.lowerMark(markOf(active.segment)));
+    const { end, firstIndex, sizeBytes } = active.segment;
+    await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
   return {
     ...active,
     stateFile: kept,
-    segments: [...(await sealedSegments(context, chain)), active.segment],
+    segments: [...(await sealedSegments(options, chain)), active.segment],
     end: active.segment.end,
     stateLost: stateFile === undefined || isLost,
   };
@@ -122,27 +124,11 @@ async function recoverFrom(
  * and refuses to start.
  */
 async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
-  const hard = stateFile?.hard;
-  if (stateFile === undefined || hard === undefined || hard.configuration.voters.length < 2) {
-    throw error;
-  }
-  await durably(stateFile.saveHard({ ...hard, damaged: true }));
+  if (stateFile === undefined || stateFile.hard.configuration.voters.length < 2) throw error;
+  await durably(stateFile.saveHard({ ...stateFile.hard, damaged: true }));
 }
 
-function markOf(segment: Segment): SyncedMark {
-  const { index, term, offset } = segment.end;
-  return {
-    index: index - 1,
-    term,
-    nextOffset: offset,
-    segment: segment.firstIndex,
-    segmentBytes: segment.sizeBytes,
-    clean: false,
-    cutting: false,
-  };
-}
-
-function freshHardState({ options }: RecoveryContext): HardState {
+function freshHardState(options: ResolvedLogOptions): HardState {
   const { vote, configuration } = options.initial;
   return { term: 1, vote, configurationIndex: 0, configuration, installing: 0, damaged: false };
 }
@@ -155,8 +141,8 @@ function lostHardState(control: Control, lastTerm: number): HardState {
 }
 
 /** Nothing is left, not even the configuration; the leader will send it. */
-function emptiedHardState(context: RecoveryContext): HardState {
-  return { ...freshHardState(context), vote: 0, configuration: NO_MEMBERS, damaged: true };
+function emptiedHardState(options: ResolvedLogOptions): HardState {
+  return { ...freshHardState(options), vote: 0, configuration: NO_MEMBERS, damaged: true };
 }
 
 function lostLog(directory: string): ProglogError {
@@ -166,17 +152,17 @@ function lostLog(directory: string): ProglogError {
   return new ProglogError("DATA_LOSS", message, { details: { directory } });
 }
 
-function openState({ options }: RecoveryContext): Promise<StateFile | undefined> {
+function openState(options: ResolvedLogOptions): Promise<StateFile | undefined> {
   return StateFile.open(options.disk, join(options.directory, STATE_FILE), options.fsync);
 }
 
-function createState({ options }: RecoveryContext, hard: HardState): Promise<StateFile> {
+function createState(options: ResolvedLogOptions, hard: HardState): Promise<StateFile> {
   return StateFile.create(options.disk, join(options.directory, STATE_FILE), hard, options);
 }
 
 /** The segments of the log, oldest first. Throws if one is missing. */
 async function findChain(
-  { options }: RecoveryContext,
+  options: ResolvedLogOptions,
   firstIndexes: readonly number[],
   mark: SyncedMark | undefined,
 ): Promise<ChainLink[]> {
@@ -231,29 +217,15 @@ async function dropUnbornSegment(
 }
 
 async function createFirst(
-  { options, files }: RecoveryContext,
+  options: ResolvedLogOptions,
   stateFile: StateFile | undefined,
 ): Promise<ChainLink> {
-  const { configuration, configurationIndex } =
-    stateFile?.hard ?? freshHardState({ options, files });
-  const { segment, file } = await createSegment(
-    { ...options, files },
-    {
-      firstIndex: 1,
-      previousTerm: 0,
-      nextOffset: 0,
-      appendedAt: 0,
-      logStart: logStartInitial,
-      featureLevel: 0,
-      previousFirstIndex: 0,
-      previousBytes: 0,
-      commitIndex: 0,
-      topicBytes: 0,
-      configuration,
-      configurationIndex,
-      state: new Uint8Array(0),
-    },
-  );
+  const { configuration, configurationIndex } = stateFile?.hard ?? freshHardState(options);
+  const control = { configuration, configurationIndex, logStart: logStartInitial, featureLevel: 0 };
+  const start = { index: 1, offset: 0, term: 0, appendedAt: 0 };
+  const marker = markerAt(start, control, 0, new Uint8Array(0));
+  const side = { ...marker, topicBytes: 0, previousFirstIndex: 0, previousBytes: 0 };
+  const { segment, file } = await createSegment(options, side);
   await file.close();
   return { firstIndex: 1, head: segment.head, guessed: false, fileBytes: 0 };
 }

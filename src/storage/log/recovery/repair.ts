@@ -214,10 +214,7 @@ async function findGaps(segment: Segment): Promise<Gap[]> {
   const gaps: Gap[] = [];
   let cursor = segment.start;
   await segment.scan({
-    onEntry: (entry) => {
-      cursor = cursorAfter(entry);
-      return undefined;
-    },
+    onEntry: (entry) => (cursor = cursorAfter(entry)),
     onDamage: (range) => {
       const { fromIndex: index, fromOffset: offset } = range;
       gaps.push({ range, before: { ...cursor, index, offset } });

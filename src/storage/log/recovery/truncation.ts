@@ -2,9 +2,9 @@ import { join } from "node:path";
 import { assert } from "#base";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
-import { decodeSide, decodeSideHead } from "../format/side-file.ts";
+import { decodeSide } from "../format/side-file.ts";
 import type { Side } from "../format/side-file.ts";
-import type { StateFile, SyncedMark } from "../format/state-file.ts";
+import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import {
   INSTALL_FILE,
@@ -98,14 +98,8 @@ export async function installMarker(
   // A marker without members is from before the first change of the configuration.
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
-  await durably(
-    stateFile.saveHard({
-      ...stateFile.hard,
-      configuration,
-      configurationIndex,
-      installing: firstIndex,
-    }),
-  );
+  const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
+  await durably(stateFile.saveHard(hard));
   await finishInstall(options, stateFile);
 }
 
@@ -118,17 +112,8 @@ export async function finishInstall(
   const first = stateFile.hard.installing;
   assert(first > 0, "a marker installation has begun");
   const marker = await readMarker(options, first);
-  await durably(
-    stateFile.saveMark({
-      index: first - 1,
-      term: marker?.previousTerm ?? 0,
-      nextOffset: marker?.nextOffset ?? 0,
-      segment: first,
-      segmentBytes: 0,
-      clean: false,
-      cutting: false,
-    }),
-  );
+  const start = { index: first, term: marker?.previousTerm ?? 0, offset: marker?.nextOffset ?? 0 };
+  await durably(stateFile.saveMark(syncedMarkAt(start, first, 0)));
   const isPending = (await readWhole(disk, join(directory, INSTALL_FILE))) !== undefined;
   const { firstIndexes } = await listFiles(disk, directory);
   for (const old of [...firstIndexes].reverse()) {
@@ -147,6 +132,5 @@ async function readMarker(options: ResolvedLogOptions, first: number): Promise<S
   const { disk, directory } = options;
   const pending = await readWhole(disk, join(directory, INSTALL_FILE));
   const bytes = pending ?? (await readWhole(disk, segmentPath(directory, first, "side")));
-  if (bytes === undefined || decodeSideHead(bytes) === undefined) return undefined;
-  return decodeSide(bytes);
+  return bytes && decodeSide(bytes);
 }

@@ -4,7 +4,6 @@ import { assert, type ProglogError, TOPICS_LEVEL } from "#base";
 import type { Configuration } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
-import type { FilePool } from "../disk/file-pool.ts";
 import { readAround } from "../disk/file-window.ts";
 import type { Hole } from "../disk/file-window.ts";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
@@ -29,11 +28,6 @@ import {
 import type { FoundSegment } from "./segment-files.ts";
 import { Segment } from "./segment.ts";
 
-export interface RecoveryContext {
-  readonly options: ResolvedLogOptions;
-  readonly files: FilePool;
-}
-
 export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment["head"]> };
 
 export function unreadableSide(directory: string, firstIndex: number): ProglogError {
@@ -43,15 +37,14 @@ export function unreadableSide(directory: string, firstIndex: number): ProglogEr
 
 /** All segments except the last. Each ends where the next one starts. */
 export async function sealedSegments(
-  { options, files }: RecoveryContext,
+  options: ResolvedLogOptions,
   chain: readonly ChainLink[],
 ): Promise<Segment[]> {
   const sealed: Segment[] = [];
   for (const [i, link] of chain.slice(0, -1).entries()) {
     const next = chain[i + 1] as ChainLink;
     const sizeBytes = await sealedBytes(options, link, next);
-    const place = { ...options, files, head: link.head, sizeBytes };
-    sealed.push(new Segment({ ...place, end: cursorOfMarker(next.head) }));
+    sealed.push(new Segment(options, link.head, sizeBytes, cursorOfMarker(next.head)));
   }
   return sealed;
 }
@@ -98,13 +91,13 @@ export interface Active {
 }
 
 export async function openActive(
-  context: RecoveryContext,
+  options: ResolvedLogOptions,
   chain: readonly ChainLink[],
-  options: ActiveOptions,
+  known: ActiveOptions,
 ): Promise<Active> {
   const link = chain[chain.length - 1] as ChainLink;
-  const { mark, configuration } = options;
-  const { disk, directory } = context.options;
+  const { mark, configuration } = known;
+  const { disk, directory } = options;
   const path = segmentPath(directory, link.firstIndex, "log");
   const file = await disk.open(path, "write");
   try {
@@ -112,11 +105,11 @@ export async function openActive(
       mark?.clean === true &&
       mark.segment === link.firstIndex &&
       mark.segmentBytes === link.fileBytes
-        ? await openClean(context, link, mark)
+        ? await openClean(options, link, mark)
         : undefined;
     if (clean !== undefined) return { ...clean, file };
-    const side = await activeSide(context, chain, configuration);
-    return { ...(await openUnclean(context, link, { ...options, side, file })), file };
+    const side = await activeSide(options, chain, configuration);
+    return { ...(await openUnclean(options, link, { ...known, side, file })), file };
   } catch (error) {
     await file.close();
     throw error;
@@ -125,7 +118,7 @@ export async function openActive(
 
 /** Opens the log after a clean stop, from the closing `.side` file and the indexes. */
 async function openClean(
-  { options, files }: RecoveryContext,
+  options: ResolvedLogOptions,
   link: ChainLink,
   mark: SyncedMark,
 ): Promise<Omit<Active, "file"> | undefined> {
@@ -141,8 +134,7 @@ async function openClean(
   if (parts === undefined) return undefined;
   const indexes = Indexes.decode({ index, time, parts }, link.head.previousTerm, link.fileBytes);
   if (indexes === undefined) return undefined;
-  const place = { disk, files, directory, head: link.head, sizeBytes: link.fileBytes };
-  const segment = new Segment({ ...place, end: cursorOfMarker(side) });
+  const segment = new Segment(options, link.head, link.fileBytes, cursorOfMarker(side));
   segment.useIndexes(indexes);
   options.state.restore(side.state);
   const { commitIndex } = side;
@@ -172,24 +164,21 @@ async function loadParts(
 
 /** Scans the whole active segment and makes its valid part durable. */
 async function openUnclean(
-  { options, files }: RecoveryContext,
+  options: ResolvedLogOptions,
   link: ChainLink,
   { side, file, mark, loseTail }: ActiveOptions & { readonly side: Side; readonly file: DiskFile },
 ): Promise<Omit<Active, "file">> {
-  const { disk, directory } = options;
   const durable = mark?.segment === link.firstIndex ? mark : undefined;
-  const parts = { disk, files, directory, head: side, sizeBytes: link.fileBytes };
-  const segment = new Segment({ ...parts, end: cursorOfMarker(side) });
+  const segment = new Segment(options, side, link.fileBytes, cursorOfMarker(side));
   const indexes = new Indexes(side.previousTerm);
   let control = controlOf(side);
   options.state.restore(side.state);
   const result = await segment.scan({
-    ...(durable === undefined ? { durable: { index: 0, term: 0, nextOffset: 0 } } : { durable }),
+    durable: durable ?? { index: 0, term: 0, nextOffset: 0 },
     onEntry: (entry, position) => {
       control = controlAfter(control, entry);
       options.state.apply(entry);
       indexes.note(entry, position);
-      return undefined;
     },
   });
   indexes.parts?.aborted.noteDamage(result.damage);
@@ -237,11 +226,11 @@ async function settle(file: DiskFile, result: ScanResult, salt: Uint8Array): Pro
 
 /** The `.side` file of the active segment; rebuilt if it is damaged. */
 async function activeSide(
-  context: RecoveryContext,
+  options: ResolvedLogOptions,
   chain: readonly ChainLink[],
   configuration: Configuration,
 ): Promise<Side> {
-  const { disk, directory } = context.options;
+  const { disk, directory } = options;
   const link = chain[chain.length - 1] as ChainLink;
   const path = segmentPath(directory, link.firstIndex, "side");
   const bytes = await readReplaceable(disk, path);
@@ -250,7 +239,7 @@ async function activeSide(
   const rebuilt =
     link.firstIndex === 1
       ? { ...link.head, configuration, configurationIndex: 0, state: new Uint8Array(0) }
-      : await sideFromSegmentBefore(context, chain, configuration);
+      : await sideFromSegmentBefore(options, chain, configuration);
   if (rebuilt === undefined) throw unreadableSide(directory, link.firstIndex);
   await writeSide(disk, path, rebuilt);
   await durably(disk.syncDirectory(directory));
@@ -262,11 +251,11 @@ async function activeSide(
  * would differ from that of other replicas for good.
  */
 async function sideFromSegmentBefore(
-  { options, files }: RecoveryContext,
+  options: ResolvedLogOptions,
   chain: readonly ChainLink[],
   configuration: Configuration,
 ): Promise<Side | undefined> {
-  const before = (await sealedSegments({ options, files }, chain)).pop();
+  const before = (await sealedSegments(options, chain)).pop();
   const control = before && (await replay(before, options.state));
   if (before === undefined || control === undefined) return undefined;
   if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {

@@ -11,7 +11,7 @@ export interface CheckedFile extends NewFile {
   readonly result: ScanResult;
 }
 
-/** Waits between parts of a long work, `bytes` after the last call. Rejects to end the work. */
+/** Called after each step of a long task with its size, to limit the rate. Rejects to end the task. */
 export type Pause = (bytes: number) => Promise<void>;
 
 const atOnce: Pause = () => Promise.resolve();
@@ -37,7 +37,7 @@ export class Replacement {
     this.#file = file;
   }
 
-  /** `purpose` separates the files of different works on one segment. */
+  /** `purpose` is a part of the name, so that a repair and a rewrite use different files. */
   static async open(disk: Disk, segment: Segment, purpose: string): Promise<Replacement> {
     const path = `${segment.path("log")}.${purpose}.tmp`;
     return new Replacement(disk, segment, path, await disk.open(path, "replace"));
@@ -86,10 +86,7 @@ export class Replacement {
           cursor: result?.cursor ?? start,
           bytesMax: limits.replacementStepBytes,
           chunkBytes: limits.replacementStepBytes,
-          onEntry: (entry, at) => {
-            indexes.note(entry, at);
-            return undefined;
-          },
+          onEntry: (entry, at) => indexes.note(entry, at),
         });
         if (result.damage.length > 0) return undefined;
         await pause(result.endPosition - position);

@@ -80,7 +80,7 @@ export interface ScanOptions {
    * Called for each valid entry in order; the payload is a view. Return `true` to end the scan.
    * Emptied entries that are stored together have the same position.
    */
-  readonly onEntry?: (entry: Entry, position: number) => boolean | undefined;
+  readonly onEntry?: (entry: Entry, position: number) => unknown;
   readonly onDamage?: (range: DamagedRange) => void;
   /** Called before more of the file is loaded. Return `true` to end the scan. */
   readonly enough?: () => boolean;
@@ -208,7 +208,7 @@ class Scan {
     } else {
       const entry = supportedEntry(frame, bytes, at);
       this.#cursor = cursorAfter(entry);
-      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) === true;
     }
     this.#position += total;
     return true;
@@ -219,7 +219,7 @@ class Scan {
       this.#unpackedBytes += entry.payload.length + ENTRY_HEADER_BYTES;
       this.#cursor = cursorAfter(entry);
       if (this.#stopped) continue;
-      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) === true;
     }
   }
 
@@ -243,7 +243,7 @@ class Scan {
    * Reports everything from the cursor to the fence as lost durable data, and continues at the
    * fence.
    */
-  #lose(fence: Fence, endPosition: number): void {
+  #lose(fence: Omit<Fence, "commitIndex">, endPosition: number): void {
     this.#report({
       fromIndex: this.#cursor.index,
       toIndex: fence.index + fence.unsynced,
@@ -338,20 +338,6 @@ class Scan {
   #loseWhatWasDurable(): void {
     const { durable, sizeBytes } = this.#options;
     if (durable === undefined || durable.index < this.#cursor.index) return;
-    this.#report({
-      fromIndex: this.#cursor.index,
-      toIndex: durable.index,
-      fromOffset: this.#cursor.offset,
-      toOffset: durable.nextOffset,
-      position: this.#position,
-      endPosition: sizeBytes,
-    });
-    this.#cursor = {
-      index: durable.index + 1,
-      offset: durable.nextOffset,
-      term: durable.term,
-      appendedAt: this.#cursor.appendedAt,
-    };
-    this.#position = sizeBytes;
+    this.#lose({ ...durable, unsynced: 0, appendedAt: this.#cursor.appendedAt }, sizeBytes);
   }
 }

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { equalBytes, ProglogError } from "#base";
-import { durably, isUnreadable } from "../disk/disk-errors.ts";
+import { durably, isIoError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
@@ -44,7 +44,6 @@ export interface FoundSegment {
 }
 
 export interface FoundFiles {
-  readonly names: readonly string[];
   readonly hasState: boolean;
   readonly firstIndexes: readonly number[];
 }
@@ -56,7 +55,7 @@ export async function listFiles(disk: Disk, directory: string): Promise<FoundFil
     .filter((match) => match?.[2] === "log")
     .map((match) => Number(match?.[1]))
     .sort((a, b) => a - b);
-  return { names, hasState: names.includes(STATE_FILE), firstIndexes };
+  return { hasState: names.includes(STATE_FILE), firstIndexes };
 }
 
 export async function findSegment(
@@ -70,7 +69,7 @@ export async function findSegment(
     const sidePath = segmentPath(directory, firstIndex, "side");
     const head = await readHead(disk, sidePath).catch((error: unknown) => {
       // An empty segment has no other source.
-      if (fileBytes === 0 || !isUnreadable(error)) throw error;
+      if (fileBytes === 0 || !isIoError(error)) throw error;
       return undefined;
     });
     if (head?.firstIndex === firstIndex) return { firstIndex, head, guessed: false, fileBytes };
@@ -134,7 +133,7 @@ export async function lastFence(
   try {
     await file.read(bytes, fileBytes - FENCE_BYTES);
   } catch (error) {
-    if (isUnreadable(error)) return undefined;
+    if (isIoError(error)) return undefined;
     throw error;
   } finally {
     await file.close();
@@ -230,7 +229,7 @@ export async function readReplaceable(disk: Disk, path: string): Promise<Uint8Ar
   try {
     return await readWhole(disk, path);
   } catch (error) {
-    if (isUnreadable(error)) return undefined;
+    if (isIoError(error)) return undefined;
     throw error;
   }
 }

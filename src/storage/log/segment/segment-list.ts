@@ -1,4 +1,5 @@
 import { assert, firstIndexWhere } from "#base";
+import { indexCacheBytesMax } from "../limits.ts";
 import type { Segment } from "./segment.ts";
 
 /**
@@ -7,15 +8,13 @@ import type { Segment } from "./segment.ts";
  * written to.
  */
 export class SegmentList {
-  readonly #indexBytesMax: number;
   #segments: Segment[];
   /** Segments with indexes in memory, least recently used first. */
   #indexed = new Set<Segment>();
 
-  constructor(segments: readonly Segment[], indexBytesMax: number) {
+  constructor(segments: readonly Segment[]) {
     assert(segments.length > 0, "a log has at least one segment");
     this.#segments = [...segments];
-    this.#indexBytesMax = indexBytesMax;
   }
 
   get all(): readonly Segment[] {
@@ -91,7 +90,7 @@ export class SegmentList {
     let bytes = 0;
     for (const each of this.#indexed) bytes += each.indexMemoryBytes;
     for (const each of this.#indexed) {
-      if (bytes <= this.#indexBytesMax) return;
+      if (bytes <= indexCacheBytesMax) return;
       if (each === this.active || each === segment) continue;
       bytes -= each.indexMemoryBytes;
       each.dropIndexes();

@@ -1,11 +1,11 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
-import { durably, isDiskFull, isUnreadable } from "../disk/disk-errors.ts";
+import { durably, isDiskFull, isIoError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { Control } from "../format/control-entries.ts";
 import { SALT_BYTES } from "../format/entry.ts";
-import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
+import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -28,16 +28,6 @@ import {
 import type { SegmentExtension } from "./segment-files.ts";
 import { findTopicRow, TopicRows } from "./side-search.ts";
 import type { RowHint } from "./side-search.ts";
-
-export interface SegmentDeps {
-  readonly disk: Disk;
-  readonly files: FilePool;
-  readonly directory: string;
-  readonly head: SideHead;
-  readonly sizeBytes: number;
-  /** The position after its last entry. */
-  readonly end: Cursor;
-}
 
 /** What a segment knows about the file that replaces its own. */
 export interface NewFile {
@@ -69,13 +59,14 @@ export class Segment {
   readonly #gate = new ReadGate();
   #life = 0;
 
-  constructor(deps: SegmentDeps) {
-    this.head = headOnly(deps.head);
-    this.directory = deps.directory;
-    this.#disk = deps.disk;
-    this.#files = deps.files;
-    this.#sizeBytes = deps.sizeBytes;
-    this.#end = deps.end;
+  /** `end` is the position after its last entry. */
+  constructor(options: ResolvedLogOptions, head: SideHead, sizeBytes: number, end: Cursor) {
+    this.head = headOnly(head);
+    this.directory = options.directory;
+    this.#disk = options.disk;
+    this.#files = options.files;
+    this.#sizeBytes = sizeBytes;
+    this.#end = end;
   }
 
   get firstIndex(): number {
@@ -210,10 +201,7 @@ export class Segment {
       const result = await this.scan({
         position,
         cursor,
-        onEntry: (entry, at) => {
-          indexes.note(entry, at);
-          return undefined;
-        },
+        onEntry: (entry, at) => indexes.note(entry, at),
       });
       damage.push(...result.damage);
       position = result.endPosition;
@@ -375,7 +363,7 @@ export class Segment {
     try {
       return await this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint));
     } catch (error) {
-      if (isUnreadable(error)) return undefined;
+      if (isIoError(error)) return undefined;
       throw error;
     }
   }
@@ -496,11 +484,10 @@ function headOnly(head: SideHead): SideHead {
   };
 }
 
-export interface SegmentPlace {
-  readonly disk: Disk;
-  readonly files: FilePool;
-  readonly directory: string;
-  readonly random: Random;
+export function emptySegment(options: ResolvedLogOptions, head: SideHead): Segment {
+  const segment = new Segment(options, head, 0, cursorOfMarker(head));
+  segment.useIndexes(new Indexes(head.previousTerm));
+  return segment;
 }
 
 /**
@@ -520,27 +507,18 @@ export function newSalt(random: Random): Uint8Array {
  * everything is undone.
  */
 export async function createSegment(
-  place: SegmentPlace,
+  options: ResolvedLogOptions,
   side: Omit<Side, "salt">,
 ): Promise<{ readonly segment: Segment; readonly file: DiskFile }> {
-  const { disk, directory, files } = place;
-  const head = { ...side, salt: newSalt(place.random) };
+  const { disk, directory } = options;
+  const head = { ...side, salt: newSalt(options.random) };
   const sidePath = segmentPath(directory, side.firstIndex, "side");
   const logPath = segmentPath(directory, side.firstIndex, "log");
   try {
     await writeSide(disk, sidePath, head);
     const file = await disk.open(logPath, "replace");
     await durably(disk.syncDirectory(directory));
-    const segment = new Segment({
-      disk,
-      files,
-      directory,
-      head,
-      sizeBytes: 0,
-      end: cursorOfMarker(head),
-    });
-    segment.useIndexes(new Indexes(head.previousTerm));
-    return { segment, file };
+    return { segment: emptySegment(options, head), file };
   } catch (error) {
     if (!isDiskFull(error)) throw error;
     await unlinkIfThere(disk, logPath);
@@ -559,18 +537,11 @@ export function closingSide(
   active: Segment,
   { control, commitIndex }: { readonly control: Control; readonly commitIndex: number },
 ): Side {
-  const { end } = active;
   return {
-    ...active.head,
-    ...control,
-    firstIndex: end.index,
-    previousTerm: end.term,
-    nextOffset: end.offset,
-    appendedAt: end.appendedAt,
-    commitIndex,
+    ...markerAt(active.end, control, commitIndex, state.encode()),
+    salt: active.head.salt,
     previousFirstIndex: active.firstIndex,
     previousBytes: active.sizeBytes,
-    state: state.encode(),
   };
 }
 

@@ -1,4 +1,4 @@
-import { ProglogError } from "#base";
+import { ProglogError, rejected } from "#base";
 import type { CompactionStep, CompactionSwitch } from "../format/compaction-entry.ts";
 import * as limits from "../limits.ts";
 import type { Copy, Partition, TopicTable } from "./topic-table.ts";
@@ -52,5 +52,5 @@ function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
 
 function unfitting({ kind, topicId, partition }: CompactionStep, why: string): ProglogError {
   const message = `the compaction of partition ${partition} of topic ${topicId} cannot ${kind}: ${why}`;
-  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  return rejected(message);
 }

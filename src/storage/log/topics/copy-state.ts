@@ -1,4 +1,4 @@
-import { FieldReader, FieldWriter, ProglogError } from "#base";
+import { FieldReader, FieldWriter, type ProglogError, unsupportedFormat } from "#base";
 import { readTombstones, writeTombstones } from "../format/compaction-entry.ts";
 import type { Tombstones } from "../format/compaction-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -72,5 +72,5 @@ export function decodeCopyState(bytes: Uint8Array): {
 }
 
 function malformed(why: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `a copy in the table of topics ${why}`);
+  return unsupportedFormat(`a copy in the table of topics ${why}`);
 }

@@ -216,7 +216,7 @@ export function checkRoomForErasures(erasures: Erasures, count: number): void {
 
 /**
  * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
- * erasure cannot be taken back, so this is tried before it is appended.
+ * erasure cannot be undone, so this is tried before it is appended.
  */
 export async function tryErasure(
   records: {

@@ -7,6 +7,7 @@ import {
   DEFAULT_TOPIC,
   limitError,
   ProglogError,
+  rejected,
   unknownTopic,
   withCompactionState,
 } from "#base";
@@ -82,7 +83,7 @@ function planSettings(
   checkPartitionCount(partitions);
   if (partitions < count) {
     const message = `the topic "${topic.name}" has ${count} partitions, which cannot become fewer`;
-    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+    throw rejected(message);
   }
   checkRoom(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
@@ -122,5 +123,5 @@ function exists(name: string): ProglogError {
 
 function aboutDefault(): ProglogError {
   const message = `every log has the topic "${DEFAULT_TOPIC}": it cannot be created, changed or deleted like other topics. \`proglog cluster set\` changes its retention`;
-  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  return rejected(message);
 }

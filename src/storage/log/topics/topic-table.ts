@@ -7,9 +7,10 @@ import {
   getU64,
   isInternalTopic,
   isMarkerBatch,
-  ProglogError,
+  type ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import type { CompactionRound, Entry, Piece, TopicSettings } from "#base";
 import { decodeCompaction } from "../format/compaction-entry.ts";
@@ -746,5 +747,5 @@ export function topicRowCount(head: Uint8Array): number {
 }
 
 function malformed(what: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `the table of topics ${what}`);
+  return unsupportedFormat(`the table of topics ${what}`);
 }

@@ -7,9 +7,10 @@ import {
   getU64,
   isMarkerBatch,
   isTransactionalBatch,
-  ProglogError,
+  type ProglogError,
   Shares,
   textFieldBytes,
+  unsupportedFormat,
 } from "#base";
 import type { Entry, ProducerIdentity, TransactionResult } from "#base";
 import { offsetsOf, partsStart } from "../format/topic-entry.ts";
@@ -451,5 +452,5 @@ function writeOpen(writer: FieldWriter, open: Open): void {
 }
 
 function malformed(why: string): ProglogError {
-  return new ProglogError("UNSUPPORTED_FORMAT", `the table of transactions ${why}`);
+  return unsupportedFormat(`the table of transactions ${why}`);
 }
