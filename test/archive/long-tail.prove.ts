@@ -53,9 +53,7 @@ export const proof: Proof = {
         env: { AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "secret" },
       });
       const plainMs = await timed(() =>
-        inParallel(keys, {}, async (key) =>
-          buffer(((await store.get(key)) ?? assert.fail()).chunks),
-        ),
+        inParallel(keys, async (key) => buffer(((await store.get(key)) ?? assert.fail()).chunks)),
       );
       isFaulty = true;
       const restoreMs = await timed(async () => {

@@ -84,7 +84,7 @@ async function assertErased(store: MemoryStore, program: Program): Promise<void>
   assert.equal(store.keys("packs/").length, packs.length);
   const entries: Entry[] = [];
   for (const row of packs)
-    await readObject(store, row, { frames: (frames) => void entries.push(...frames.entries) });
+    await readObject({ store }, row, { frames: (frames) => void entries.push(...frames.entries) });
   const values = new Set(await valuesIn(entries));
   for (const erasure of program.erasures.filter((each) => !program.lostErasures.has(each))) {
     for (let offset = erasure.from; offset < erasure.to; offset++)

@@ -5,26 +5,20 @@
  * objects never change, except `head`, which is replaced by compare-and-swap.
  */
 export * as limits from "./limits.ts";
-export type { ListedObject, ObjectBody, ObjectStore, StoredObject } from "./stores/object-store.ts";
+export type { ObjectStore, StoredObject } from "./stores/object-store.ts";
 export { commandText, s3Words, shellWord } from "./stores/advice.ts";
 export { checkConditions } from "./stores/conditions.ts";
-export { openStore, storeKind, type StoreOptions } from "./stores/open-store.ts";
+export { openStore, storeKind } from "./stores/open-store.ts";
 export { retrying, type RetryOptions } from "./stores/retry.ts";
 export { tarFileOutput, type TarOutput, TarWriter } from "./stores/tar.ts";
-export type { Pack } from "./packs/pack.ts";
-export { type BackupSource, logSource, type PackSource, type SourceState } from "./packs/source.ts";
+export { type BackupSource, logSource, type PackSource } from "./packs/source.ts";
 export { receivePack } from "./packs/stream.ts";
 export { firstUploadUnfinished, takeOver, takeOverForStart } from "./catalog/claim.ts";
 export { type Head, isIncomplete, NO_OWNER } from "./catalog/head.ts";
 export { rebuildHead } from "./catalog/rebuild.ts";
 export { type ArchiveView, readArchive } from "./catalog/view.ts";
-export { ArchiveWriter, type ArchiveWriterOptions } from "./writer/archive-writer.ts";
-export {
-  type BackupProgress,
-  type BackupSummary,
-  runBackup,
-  runOneTimeBackup,
-} from "./writer/backup.ts";
+export { ArchiveWriter } from "./writer/archive-writer.ts";
+export { type BackupSummary, runBackup, runOneTimeBackup } from "./writer/backup.ts";
 export type { WriterLimits } from "./writer/limits.ts";
 export { pageKey } from "./catalog/keys.ts";
 export { readArchivedBatches } from "./restore/archived-batches.ts";
@@ -36,7 +30,6 @@ export {
   configurationAtEnd,
   describeArchive,
   planRestore,
-  type RestorableRange,
   type RestorePlan,
   type RestoreTarget,
 } from "./restore/plan.ts";

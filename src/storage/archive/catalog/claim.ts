@@ -97,12 +97,12 @@ async function inspect(
 
 /** With a log, damaged tail objects are skipped: its writer can replace them only after the claim. */
 async function lastRow(
-  { store, signal }: CatalogPorts,
+  ports: CatalogPorts,
   { log }: ClaimRequest,
   { packs, chain }: Listing,
 ): Promise<Row | undefined> {
   for (const object of chain.objects.toReversed()) {
-    const read = (): Promise<Row> => readRow(store, object, { signal });
+    const read = (): Promise<Row> => readRow(ports, object);
     const unlessDamaged = (error: unknown): undefined => {
       if (!hasCode(error, "DATA_LOSS") || isMissingObject(error) || log === undefined) throw error;
     };
@@ -315,7 +315,7 @@ async function epochOfRemains(
     if (key > (newest?.key ?? "")) newest = tail ?? newest;
   }
   if (newest === undefined || newest.epoch === former?.head.epoch) return epoch;
-  const { after } = await readRow(store, newest, { signal });
+  const { after } = await readRow({ store, signal }, newest);
   await log.barrier(signal);
   const cursor = await log.cursorAt(after.index, signal);
   if (cursor !== undefined && isSameCursor(cursor, after)) return epoch;

@@ -10,6 +10,7 @@ import {
   ProglogError,
   putU32,
   putU64,
+  unsupportedFormat,
 } from "#base";
 import { checkFeatureLevel } from "#storage/log";
 import type { KnownErasure } from "#storage/log";
@@ -188,8 +189,7 @@ function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
   const version = getU32(bytes, AT.version);
   const kind = KINDS[bytes[AT.kind] as number];
   if (version !== VERSION || kind === undefined) {
-    throw new ProglogError(
-      "UNSUPPORTED_FORMAT",
+    throw unsupportedFormat(
       `the archive ${place.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
     );
   }

@@ -3,10 +3,9 @@ import { crc32 } from "node:zlib";
 import { concatBytes, ProglogError } from "#base";
 import { decodeRow, encodeRow, ROW_BYTES } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
-import type { ReadableStore } from "../packs/stored.ts";
+import type { ReadAccess } from "../packs/stored.ts";
 import { rebuildSteps } from "../stores/advice.ts";
 import { bytesOf } from "../stores/body.ts";
-import type { CallOptions } from "../stores/object-store.ts";
 import type { PageLink } from "./head.ts";
 import { pageKey } from "./keys.ts";
 
@@ -15,11 +14,7 @@ export interface Page {
   readonly rows: readonly Row[];
 }
 
-export async function readPage(
-  store: ReadableStore,
-  link: PageLink,
-  { signal }: CallOptions,
-): Promise<Page> {
+export async function readPage({ store, signal }: ReadAccess, link: PageLink): Promise<Page> {
   const key = pageKey(link);
   const lost = (what: string): ProglogError =>
     new ProglogError(

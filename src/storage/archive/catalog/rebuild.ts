@@ -45,8 +45,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     if (found === undefined) damaged.add(key);
     return found;
   };
-  const found = await inParallel(objects, ports, (object) =>
-    unlessDamaged(object.key, () => readRow(store, object, { signal })),
+  const found = await inParallel(objects, (object) =>
+    unlessDamaged(object.key, () => readRow(ports, object)),
   );
   const tails = tailEpochs(listed);
   let packs: Row[];
@@ -67,11 +67,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
   const state = emptyState(listed.length > 0 ? "continuous" : "backup", NO_OWNER, random);
   const head = { ...state.head, epoch: lastEpoch + limits.rebuildEpochsSkipped, goalIndex };
-  await new Catalog(ports, { ...state, head }, undefined).update(() => ({
-    packs,
-    tails,
-    erasures,
-  }));
+  const catalog = new Catalog(ports, { ...state, head }, undefined);
+  await catalog.update(() => ({ packs, tails, erasures }));
   for (const key of [...damaged].sort()) options.onLeftOut?.(key);
   return true;
 }
@@ -130,7 +127,7 @@ function choosePacks(
 }
 
 async function erasuresOf(
-  { store, signal }: CatalogPorts,
+  ports: CatalogPorts,
   packs: readonly Row[],
   unlessDamaged: UnlessDamaged,
 ): Promise<readonly KnownErasure[]> {
@@ -138,10 +135,10 @@ async function erasuresOf(
   for (const [at, row] of packs.entries()) {
     const key = keyOf(row);
     if (at > 0 && packs[at - 1]?.after.index !== row.before.index) {
-      const side = await unlessDamaged(key, () => readSide(store, row, { signal }));
+      const side = await unlessDamaged(key, () => readSide(ports, row));
       if (side !== undefined) found.push(erasuresIn(side.state));
     }
-    found.push((await unlessDamaged(key, () => readErasures(store, row, { signal }))) ?? []);
+    found.push((await unlessDamaged(key, () => readErasures(ports, row))) ?? []);
   }
   return erasureTable(found.flat()).all;
 }

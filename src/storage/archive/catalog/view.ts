@@ -1,5 +1,4 @@
 /** Reads an archive while its writer may be changing it. */
-import { setMaxListeners } from "node:events";
 import { hasCode, misconfigured, printable, ProglogError } from "#base";
 import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -73,14 +72,14 @@ export async function readIntactPart(
   store: ListableStore,
   options: CallOptions = {},
 ): Promise<ArchiveView | undefined> {
+  const access = { ...options, store };
   const known = new Map<string, TailFacts>();
   const read = async (object: ListedTail): Promise<TailFacts | ProglogError> => {
+    const earlier = known.get(object.key);
+    if (earlier !== undefined) return earlier;
     try {
-      const row = known.get(object.key)?.row ?? (await readRow(store, object, options));
-      const facts = known.get(object.key) ?? {
-        row,
-        erasures: await readErasures(store, row, options),
-      };
+      const row = await readRow(access, object);
+      const facts = { row, erasures: await readErasures(access, row) };
       known.set(object.key, facts);
       return facts;
     } catch (error) {
@@ -91,7 +90,7 @@ export async function readIntactPart(
   let last: ArchiveView | undefined;
   try {
     return await withListing(store, options, async (listing) => {
-      last = viewOf(store, listing, await inParallel(listing.chain.objects, options, read));
+      last = viewOf(store, listing, await inParallel(listing.chain.objects, read));
       // Only `withListing` can tell a loss from a deletion by the writer.
       if (last.damage !== undefined) throw last.damage;
       return last;
@@ -168,8 +167,8 @@ export async function withListing<T>(
       }
       const { head } = stored;
       options.admit?.(head);
-      const pages = await inParallel(head.pages, options, async (link) => {
-        const page = known.get(pageKey(link)) ?? (await readPage(store, link, options));
+      const pages = await inParallel(head.pages, async (link) => {
+        const page = known.get(pageKey(link)) ?? (await readPage({ ...options, store }, link));
         known.set(pageKey(link), page);
         return page;
       });
@@ -216,11 +215,8 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
 /** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */
 export async function inParallel<T, R>(
   items: readonly T[],
-  { signal }: CallOptions,
   call: (item: T) => Promise<R>,
 ): Promise<R[]> {
-  // Each request listens to the signal, and Node warns of more than ten listeners.
-  if (signal !== undefined) setMaxListeners(0, signal);
   const results: R[] = [];
   let next = 0;
   const work = async (): Promise<void> => {

@@ -16,36 +16,27 @@ import {
 } from "#storage/log";
 import type { Frames, KnownErasure, PrefixMarker, Removed, SideState } from "#storage/log";
 import * as limits from "../limits.ts";
-import type { CallOptions } from "../stores/object-store.ts";
 import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import type { Row } from "./row.ts";
-import { readCopiedRanges, readObject, readSide } from "./stored.ts";
-import type { ReadableStore } from "./stored.ts";
-
-export interface StateOptions extends CallOptions {
-  /** A new state of the component above the log. Without it, that state is left out. */
-  readonly above?: SideState | undefined;
-}
+import { type ReadAccess, readCopiedRanges, readObject, readSide } from "./stored.ts";
 
 /**
  * The topics, the log start and the configuration after the entry `index`. `rows` are packs, then
  * tail objects, and have that entry. Reads at most one pack, and the tail up to the entry.
+ * `above` is a new state of the component above the log. Without it, that state is left out.
  */
 export async function stateAfter(
-  store: ReadableStore,
+  access: ReadAccess,
   rows: readonly Row[],
   index: number,
-  options: StateOptions = {},
+  above?: SideState,
 ): Promise<ReplayedState> {
   const first = rows.findLastIndex(
     ({ kind, before }) => kind === "pack" && before.index <= index + 1,
   );
   assert(first >= 0, "a pack begins at or before the entry");
-  const state = new ReplayedState(
-    await readSide(store, rows[first] as Row, options),
-    options.above,
-  );
+  const state = new ReplayedState(await readSide(access, rows[first] as Row), above);
   const frames = ({ entries }: Frames): void => {
     for (const entry of entries) {
       // A tail object can begin inside the last pack.
@@ -54,7 +45,7 @@ export async function stateAfter(
   };
   for (const row of rows.slice(first)) {
     if (state.cursor.index > index) break;
-    await readObject(store, row, { frames }, options);
+    await readObject(access, row, { frames });
   }
   assert(state.cursor.index === index + 1, "the objects have the entry");
   return state;
@@ -71,15 +62,14 @@ export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
  * entries.
  */
 export async function packsWithErased(
-  store: ReadableStore,
+  access: ReadAccess,
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
-  options: CallOptions = {},
 ): Promise<Map<Row, readonly KnownErasure[]>> {
-  const originals = await packsWithOriginals(store, packs, erasures, options);
+  const originals = await packsWithOriginals(access, packs, erasures);
   const found = new Map<Row, readonly KnownErasure[]>();
   for (const row of packs) {
-    const copied = await erasuresInCopies(store, row, erasures, options);
+    const copied = await erasuresInCopies(access, row, erasures);
     const all = new Set([...(originals.get(row) ?? []), ...copied]);
     if (all.size > 0) found.set(row, [...all]);
   }
@@ -88,10 +78,9 @@ export async function packsWithErased(
 
 /** The erasures whose records compaction may have copied into a pack. */
 async function erasuresInCopies(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
   erasures: readonly KnownErasure[],
-  options: CallOptions,
 ): Promise<readonly KnownErasure[]> {
   if (row.sectionBytes.copies === 0) return [];
   // Copies after an erasure do not get its content.
@@ -100,17 +89,16 @@ async function erasuresInCopies(
       topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index,
   );
   if (sought.length === 0) return [];
-  const copied = await readCopiedRanges(store, row, options).catch(undefinedIfDamaged);
+  const copied = await readCopiedRanges(access, row).catch(undefinedIfDamaged);
   if (copied === undefined) return sought;
   return sought.filter((erasure) => copied.overlaps(erasure, erasure));
 }
 
 /** One binary search for all erasures, over the offsets before each pack. */
 async function packsWithOriginals(
-  store: ReadableStore,
+  access: ReadAccess,
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
-  options: CallOptions = {},
 ): Promise<Map<Row, readonly KnownErasure[]>> {
   const found = new Map<Row, readonly KnownErasure[]>();
   const search = async (from: number, to: number, all: readonly KnownErasure[]): Promise<void> => {
@@ -124,7 +112,7 @@ async function packsWithOriginals(
       return;
     }
     const middle = (from + to) >>> 1;
-    const { earlier, later } = await divide(store, packs[middle] as Row, sought, options);
+    const { earlier, later } = await divide(access, packs[middle] as Row, sought);
     await search(from, middle, earlier);
     await search(middle, to, later);
   };
@@ -134,10 +122,9 @@ async function packsWithOriginals(
 
 /** The erasures that can have records before a pack, and those that can have some from it on. */
 async function divide(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
   erasures: readonly KnownErasure[],
-  options: CallOptions,
 ): Promise<{ readonly earlier: KnownErasure[]; readonly later: KnownErasure[] }> {
   const earlier: KnownErasure[] = [];
   const later: KnownErasure[] = [];
@@ -146,7 +133,7 @@ async function divide(
     if (erasure.topicId === DEFAULT_TOPIC_ID) return row.before.offset;
     if (erasure.topicId >= row.before.index) return 0;
     if (erasure.index <= row.before.index) return erasure.to;
-    topics ??= reliableTopicsBefore(store, row, options);
+    topics ??= reliableTopicsBefore(access, row);
     return (await topics)?.find(erasure)?.nextOffset;
   };
   for (const erasure of erasures) {
@@ -158,12 +145,8 @@ async function divide(
 }
 
 /** Undefined if they are damaged, or if the server computed them without damaged entries. */
-async function reliableTopicsBefore(
-  store: ReadableStore,
-  row: Row,
-  options: CallOptions,
-): Promise<TopicRows | undefined> {
-  const side = await readSide(store, row, options).catch(undefinedIfDamaged);
+async function reliableTopicsBefore(access: ReadAccess, row: Row): Promise<TopicRows | undefined> {
+  const side = await readSide(access, row).catch(undefinedIfDamaged);
   if (side === undefined) return undefined;
   const topics = topicsIn(side.state);
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
@@ -181,16 +164,15 @@ export function undefinedIfDamaged(error: unknown): undefined {
  * over a pack without a next one. Packs below the log start are left out too: they can be deleted.
  */
 export async function* packsWithRemoved(
-  store: ReadableStore,
+  access: ReadAccess,
   packs: readonly Row[],
   state: ReplayedState,
-  options: CallOptions = {},
 ): AsyncGenerator<Row, void, undefined> {
   const { topics, lowestOffset } = removedIn(state);
   let known: { readonly row: Row; readonly topics: TopicRows } | undefined;
   const topicsBefore = async (row: Row): Promise<TopicRows> => {
     if (known?.row !== row)
-      known = { row, topics: new TopicRows(topicsIn((await readSide(store, row, options)).state)) };
+      known = { row, topics: new TopicRows(topicsIn((await readSide(access, row)).state)) };
     return known.topics;
   };
   for (const [at, row] of packs.entries()) {
@@ -212,7 +194,7 @@ export function removedIn({ topics, control }: ReplayedState): Removed {
   return { topics, lowestOffset: control.logStart.offset };
 }
 
-export interface RewriteOptions extends CallOptions {
+export interface RewriteOptions {
   readonly erasures: readonly KnownErasure[];
   /** A state after the pack. Its removed records are emptied, and its index becomes `needs`. */
   readonly removed?: ReplayedState | undefined;
@@ -225,7 +207,7 @@ export interface RewriteOptions extends CallOptions {
  * `UNSUPPORTED_COMPRESSION` for a batch that cannot be stored without some of its records.
  */
 export async function rewritePack(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
   options: RewriteOptions,
 ): Promise<Pack | undefined> {
@@ -255,7 +237,7 @@ export async function rewritePack(
     chunks.push(rewritten.bytes);
     await pause?.(step.bytes.length);
   };
-  await readObject(store, row, { side, frames }, options);
+  await readObject(access, row, { side, frames });
   assert(builder !== undefined, "only packs are rewritten");
   return found.isChanged ? builder.finish(found.needs, () => chunks) : undefined;
 }

@@ -34,7 +34,7 @@ async function packAll(store: MemoryStore, source: PackSource, from = 1): Promis
 async function entriesIn(store: MemoryStore, rows: readonly Row[]): Promise<Entry[]> {
   const all: Entry[] = [];
   for (const row of rows)
-    await readObject(store, row, { frames: ({ entries }) => void all.push(...entries) });
+    await readObject({ store }, row, { frames: ({ entries }) => void all.push(...entries) });
   return all;
 }
 
@@ -176,7 +176,7 @@ describe("a stored object", () => {
       const row = await put(store, await (await serverWith(filled(5))).source()[kind](2, 7));
       const key = keyOf(row);
       const bytes = store.objects.get(key) ?? assert.fail();
-      assert.deepEqual(await readRow(store, { key, sizeBytes: bytes.length }), row);
+      assert.deepEqual(await readRow({ store }, { key, sizeBytes: bytes.length }), row);
       const ranges = SECTIONS.map((section) => rangeOf(row, section)).filter((r) => r.to > r.from);
       assert.equal(ranges.length, kind === "pack" ? 5 : 1);
       const broken = [bytes.subarray(0, -1), concatBytes([bytes, bytes]), new Uint8Array(0)];
@@ -201,7 +201,7 @@ describe("a stored object", () => {
     const row = await put(store, await (await serverWith(filled(5))).source().tail(2, 7));
     const key = keyOf({ ...row, epoch: 2 });
     store.objects.set(key, store.objects.get(keyOf(row)) ?? assert.fail());
-    await assert.rejects(readRow(store, { key, sizeBytes: objectBytes(row) }), /another name/);
+    await assert.rejects(readRow({ store }, { key, sizeBytes: objectBytes(row) }), /another name/);
     const newer = encodeRow(row);
     putU32(newer, 4, 2);
     putU32(newer, ROW_BYTES - 4, crc32(newer.subarray(0, -4)));
@@ -215,7 +215,7 @@ describe("a stored object", () => {
     const [row] = await packAll(store, (await serverWith(program, 100_000)).source());
     assert.ok(row !== undefined && row.sectionBytes.index > 100);
     for (let fromIndex = 1; fromIndex <= 102; fromIndex++) {
-      const entries = await readEntries(store, row, { fromIndex, toIndex: fromIndex + 2 });
+      const entries = await readEntries({ store }, row, { fromIndex, toIndex: fromIndex + 2 });
       assert.deepEqual(entries, program.entries.slice(fromIndex - 1, fromIndex + 2));
     }
   });
@@ -239,16 +239,16 @@ describe("rewriting", () => {
     program.delete(topic);
     const later = await packAll(store, (await server.follow(program)).source(), 75);
     const erasures = [];
-    for (const row of later) erasures.push(...(await readErasures(store, row)));
+    for (const row of later) erasures.push(...(await readErasures({ store }, row)));
     assert.equal(erasures.length, 6);
 
-    const found = await packsWithErased(store, [...rows, ...later], erasures);
+    const found = await packsWithErased({ store }, [...rows, ...later], erasures);
     assert.ok(found.size < rows.length / 2);
     for (const row of found.keys()) {
-      const pack = (await rewritePack(store, row, { erasures })) ?? assert.fail("it has none");
+      const pack = (await rewritePack({ store }, row, { erasures })) ?? assert.fail("it has none");
       const rewritten = await put(store, pack, 1);
       assert.equal(rewritten.needs, 0);
-      assert.equal(await rewritePack(store, rewritten, { erasures }), undefined);
+      assert.equal(await rewritePack({ store }, rewritten, { erasures }), undefined);
       rows[rows.indexOf(row)] = rewritten;
     }
     const erased = erasures.flatMap((each) => [
@@ -284,17 +284,17 @@ describe("rewriting", () => {
     program.removeAll();
     const store = new MemoryStore();
     const rows = await packAll(store, (await serverWith(program)).source());
-    const removed = await stateAfter(store, rows, index);
+    const removed = await stateAfter({ store }, rows, index);
     const wanted = async (): Promise<Row[]> => {
       const found: Row[] = [];
-      for await (const row of packsWithRemoved(store, rows, removed)) found.push(row);
+      for await (const row of packsWithRemoved({ store }, rows, removed)) found.push(row);
       return found;
     };
     const found = await wanted();
     assert.deepEqual(found, rows.slice(0, found.length));
     assert.ok(Math.abs((found.at(-1)?.after.index ?? 0) - 103) < 15);
     for (const row of found) {
-      const pack = (await rewritePack(store, row, { erasures: [], removed })) ?? assert.fail();
+      const pack = (await rewritePack({ store }, row, { erasures: [], removed })) ?? assert.fail();
       assert.equal(pack.facts.needs, index);
       rows[rows.indexOf(row)] = await put(store, pack, 1);
     }

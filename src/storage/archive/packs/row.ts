@@ -1,7 +1,8 @@
 import { crc32 } from "node:zlib";
-import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
+import { getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import { checkFeatureLevel } from "#storage/log";
 import type { Cursor } from "#storage/log";
+import type { ByteRange, ListedObject } from "../stores/object-store.ts";
 
 /** The parts of an object before its row, in their order. A tail object has only `log`. */
 export const SECTIONS = ["side", "log", "index", "time", "parts", "copies"] as const;
@@ -90,11 +91,13 @@ export function objectBytes({ sectionBytes }: RowFacts): number {
   return SECTIONS.reduce((sum, section) => sum + sectionBytes[section], ROW_BYTES);
 }
 
-/** The bytes `[from, to)` of a section in its object. */
-export function rangeOf(
-  { sectionBytes }: RowFacts,
-  section: Section,
-): { readonly from: number; readonly to: number } {
+/** The object as a listing shows it. */
+export function objectOf(row: Row): ListedObject {
+  return { key: keyOf(row), sizeBytes: objectBytes(row) };
+}
+
+/** The place of a section in its object. */
+export function rangeOf({ sectionBytes }: RowFacts, section: Section): ByteRange {
   const earlier = SECTIONS.slice(0, SECTIONS.indexOf(section));
   const from = earlier.reduce((sum, each) => sum + sectionBytes[each], 0);
   return { from, to: from + sectionBytes[section] };
@@ -140,7 +143,7 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
   const kind = KINDS[bytes[AT.kind] as number];
   if (version !== VERSION || kind === undefined) {
     const message = `an object of the archive has version ${version} and kind ${bytes[AT.kind] as number}, which this version of proglog does not support: use a newer one`;
-    throw new ProglogError("UNSUPPORTED_FORMAT", message);
+    throw unsupportedFormat(message);
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
   checkFeatureLevel(featureLevel);

@@ -1,11 +1,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import { ENTRY_TYPE, hasCode, invalid, NOT_RETRYABLE, ProglogError, throwIfAborted } from "#base";
-import { decodeRemovals, entryWithoutErased, Erasures, framesInSteps } from "#storage/log";
+import { decodeRemovals, entryWithoutErased, type Erasures, framesInSteps } from "#storage/log";
 import type { Entry } from "#base";
 import type { Cursor, Frames, Log, SideState } from "#storage/log";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
+import { erasureTable } from "./cleanup.ts";
 import { EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
 import { streamEnd, streamFrames, streamStart } from "./stream.ts";
@@ -38,32 +39,6 @@ export interface BackupSource {
   pack(fromIndex: number, lastIndex: number, options?: CallOptions & PackOptions): Promise<Pack>;
 }
 
-/** What a server needs of its own log, to archive it and to answer backups. */
-export interface PackSource extends BackupSource {
-  readonly clusterId: string;
-  readonly firstIndex: number;
-  /** The first entry that a restore to the present needs. The disk can have earlier ones. */
-  readonly logStartIndex: number;
-  /** The last committed entry on this disk, without a barrier. */
-  readonly commitIndex: number;
-  /**
-   * What is erased of the entries from `fromIndex` on. The log itself forgets an erasure when its start
-   * passes that entry, although a segment with the content can still be on the disk.
-   */
-  erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures>;
-  pack(fromIndex: number, lastIndex: number, options?: LogPackOptions): Promise<Pack>;
-  /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
-  segmentEnds(fromIndex: number): readonly number[];
-  /** The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. */
-  tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack>;
-  /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
-  stream(fromIndex: number, lastIndex: number, signal?: AbortSignal): AsyncIterable<Uint8Array>;
-  /** Keeps deleted records from this index on, while the disk has room. `Infinity` keeps none. */
-  hold(index: number): void;
-  /** An empty state of the kind that the log was opened with. */
-  newState(): SideState;
-}
-
 export interface LogPackOptions extends CallOptions, PackOptions {
   /** Left out too, besides what the log knows to be erased. */
   readonly erased?: Erasures | undefined;
@@ -81,10 +56,11 @@ export interface LogSourceOptions {
 }
 
 export function logSource(log: Log, options: LogSourceOptions): PackSource {
-  return new LogSource(log, options);
+  return new PackSource(log, options);
 }
 
-class LogSource implements PackSource {
+/** What a server needs of its own log, to archive it and to answer backups. */
+export class PackSource implements BackupSource {
   readonly #log: Log;
   readonly #entries: Log["committedEntries"];
   readonly #options: LogSourceOptions;
@@ -103,22 +79,27 @@ class LogSource implements PackSource {
     return this.#log.firstIndex;
   }
 
+  /** The first entry that a restore to the present needs. The disk can have earlier ones. */
   get logStartIndex(): number {
     return this.#log.control.logStart.index;
   }
 
+  /** The last committed entry on this disk, without a barrier. */
   get commitIndex(): number {
     return Math.max(this.#entries.lastIndex, this.firstIndex - 1);
   }
 
+  /** Keeps deleted records from this index on, while the disk has room. `Infinity` keeps none. */
   hold(index: number): void {
     this.#entries.hold(index);
   }
 
+  /** An empty state of the kind that the log was opened with. */
   newState(): SideState {
     return this.#options.newState();
   }
 
+  /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
   segmentEnds(fromIndex: number): readonly number[] {
     return this.#entries.segmentEnds(fromIndex);
   }
@@ -141,9 +122,12 @@ class LogSource implements PackSource {
     });
   }
 
+  /**
+   * What is erased of the entries from `fromIndex` on. The log itself forgets an erasure when its start
+   * passes that entry, although a segment with the content can still be on the disk.
+   */
   async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
-    const erasures = new Erasures();
-    for (const each of this.#log.committedTopics.table.erasures.all) erasures.add(each);
+    const erasures = erasureTable(this.#log.committedTopics.table.erasures.all);
     const toIndex = Math.min(this.logStartIndex - 1, this.commitIndex);
     for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { signal })) {
       for (const { type, payload, index } of steps.flatMap(({ entries }) => entries)) {
@@ -172,6 +156,7 @@ class LogSource implements PackSource {
     return builder.finish(await this.#needsOf(builder.entries, signal), again);
   }
 
+  /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
   async *stream(
     fromIndex: number,
     lastIndex: number,
@@ -187,6 +172,7 @@ class LogSource implements PackSource {
     yield streamEnd(entries.after.index, await this.#needsOf(entries, signal));
   }
 
+  /** The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. */
   async tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
     this.#checkRange(fromIndex, lastIndex);
     const { tailBytesMax = limits.tailObjectBytesMax } = this.#options;

@@ -6,7 +6,7 @@ import type { Entry } from "#base";
 import { cursorOfMarker, decodeSide, FrameReader, markerOf, OffsetIndex } from "#storage/log";
 import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as limits from "../limits.ts";
-import type { CallOptions, GetOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
+import type { ByteRange, CallOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
@@ -16,12 +16,18 @@ import {
   isSameCursor,
   keyOf,
   objectBytes,
+  objectOf,
   rangeOf,
   ROW_BYTES,
 } from "./row.ts";
 import type { Row, Section } from "./row.ts";
 
 export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords">;
+
+/** A store, and the signal that ends the reads. The ports of a catalog and a `Reading` have both. */
+export interface ReadAccess extends CallOptions {
+  readonly store: ReadableStore;
+}
 
 /**
  * Whether an error says that an object does not exist. The writer may have replaced it, so it is lost
@@ -37,11 +43,11 @@ export function damagedObject(store: ReadableStore, key: string, why: string): P
 }
 
 async function open(
-  store: ReadableStore,
+  { store, signal }: ReadAccess,
   { key, sizeBytes }: ListedObject,
-  options: GetOptions,
+  range?: ByteRange,
 ): Promise<ChunkReader> {
-  const object = await store.get(key, options);
+  const object = await store.get(key, { range, signal });
   if (object === undefined) {
     const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
     throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
@@ -54,52 +60,34 @@ async function open(
   throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
 }
 
-function listed(row: Row): ListedObject {
-  return { key: keyOf(row), sizeBytes: objectBytes(row) };
-}
-
 async function readRange(
-  store: ReadableStore,
+  access: ReadAccess,
   object: ListedObject,
-  range: { readonly from: number; readonly to: number },
-  { signal }: CallOptions,
+  range: ByteRange,
 ): Promise<Uint8Array> {
-  const reader = await open(store, object, { range, signal });
+  const reader = await open(access, object, range);
   return reader.bytes(range.to - range.from).finally(() => reader.close());
 }
 
-function readSection(
-  store: ReadableStore,
-  row: Row,
-  section: Section,
-  options: CallOptions,
-): Promise<Uint8Array> {
-  return readRange(store, listed(row), rangeOf(row, section), options);
+function readSection(access: ReadAccess, row: Row, section: Section): Promise<Uint8Array> {
+  return readRange(access, objectOf(row), rangeOf(row, section));
 }
 
 /** The row at the end of an object, with one request. */
-export async function readRow(
-  store: ReadableStore,
-  object: ListedObject,
-  options: CallOptions = {},
-): Promise<Row> {
+export async function readRow(access: ReadAccess, object: ListedObject): Promise<Row> {
   const { key, sizeBytes } = object;
   const range = { from: sizeBytes - ROW_BYTES, to: sizeBytes };
-  const row = range.from > 0 && decodeRow(await readRange(store, object, range, options));
+  const row = range.from > 0 && decodeRow(await readRange(access, object, range));
   if (row === false || row === undefined)
-    throw damagedObject(store, key, "it does not end with a valid row");
+    throw damagedObject(access.store, key, "it does not end with a valid row");
   if (keyOf(row) !== key || objectBytes(row) !== sizeBytes)
-    throw damagedObject(store, key, "its row has another name or size");
+    throw damagedObject(access.store, key, "its row has another name or size");
   return row;
 }
 
 /** The state before the entries of a pack, with one request. */
-export async function readSide(
-  store: ReadableStore,
-  row: Row,
-  options: CallOptions = {},
-): Promise<PrefixMarker> {
-  return sideOf(store, row, await readSection(store, row, "side", options));
+export async function readSide(access: ReadAccess, row: Row): Promise<PrefixMarker> {
+  return sideOf(access.store, row, await readSection(access, row, "side"));
 }
 
 function sideOf(store: ReadableStore, row: Row, bytes: Uint8Array): PrefixMarker {
@@ -110,11 +98,10 @@ function sideOf(store: ReadableStore, row: Row, bytes: Uint8Array): PrefixMarker
 
 /** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
 export async function readCopiedRanges(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
-  options: CallOptions = {},
 ): Promise<CopiedRanges | undefined> {
-  return CopiedRanges.decode(await readSection(store, row, "copies", options));
+  return CopiedRanges.decode(await readSection(access, row, "copies"));
 }
 
 export interface ObjectVisitor {
@@ -126,25 +113,24 @@ export interface ObjectVisitor {
 
 /** Reads and checks every byte of an object. It is intact only if this resolves. */
 export async function readObject(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
   visitor: ObjectVisitor,
-  { signal }: CallOptions = {},
 ): Promise<void> {
-  const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
+  const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
   const { side, log, index, time, parts, copies } = row.sectionBytes;
   const hash = row.kind === "pack" ? createHash("sha256") : undefined;
-  const reader = await open(store, listed(row), { signal });
+  const reader = await open(access, objectOf(row));
   try {
     if (hash !== undefined) {
       const bytes = await reader.bytes(side);
-      for await (const step of inTurns(inSteps(bytes), signal)) hash.update(step);
-      const marker = sideOf(store, row, bytes);
+      for await (const step of inTurns(inSteps(bytes), access.signal)) hash.update(step);
+      const marker = sideOf(access.store, row, bytes);
       await visitor.side?.(marker);
     }
     const decoder = new FrameReader(row.before, damaged);
     for await (const piece of reader.pieces(log)) {
-      for await (const frames of inTurns(decoder.take(piece), signal)) {
+      for await (const frames of inTurns(decoder.take(piece), access.signal)) {
         hash?.update(frames.bytes);
         await visitor.frames(frames);
       }
@@ -174,14 +160,10 @@ async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined):
 }
 
 /** What the entries of an object erase. Needs no request if they erase nothing. */
-export async function readErasures(
-  store: ReadableStore,
-  row: Row,
-  options: CallOptions = {},
-): Promise<readonly KnownErasure[]> {
+export async function readErasures(access: ReadAccess, row: Row): Promise<readonly KnownErasure[]> {
   if (row.erasureCount === 0) return [];
   const entries = new EntryFacts(row.before);
-  await readObject(store, row, { frames: (frames) => entries.add(frames) }, options);
+  await readObject(access, row, { frames: (frames) => entries.add(frames) });
   return entries.erasures.all;
 }
 
@@ -190,21 +172,20 @@ export async function readErasures(
  * the checksums of the entries are checked.
  */
 export async function readEntries(
-  store: ReadableStore,
+  access: ReadAccess,
   row: Row,
   { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
-  options: CallOptions = {},
 ): Promise<Entry[]> {
-  const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
+  const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
   const { from, to } = rangeOf(row, "log");
-  const range = { from: from + (await positionOf(store, row, fromIndex, options)), to };
-  const reader = await open(store, listed(row), { range, signal: options.signal });
+  const range = { from: from + (await positionOf(access, row, fromIndex)), to };
+  const reader = await open(access, objectOf(row), range);
   const decoder = new FrameReader(undefined, damaged);
   const entries: Entry[] = [];
   let bytes = 0;
   try {
     for await (const piece of reader.pieces(range.to - range.from)) {
-      for await (const frames of inTurns(decoder.take(piece), options.signal)) {
+      for await (const frames of inTurns(decoder.take(piece), access.signal)) {
         for (const entry of frames.entries) {
           if (entry.index < fromIndex) continue;
           if (entry.index !== fromIndex + entries.length) throw damaged("its index is wrong");
@@ -222,15 +203,10 @@ export async function readEntries(
 }
 
 /** The position of a frame at or before an entry, in the section `log`. */
-async function positionOf(
-  store: ReadableStore,
-  row: Row,
-  index: number,
-  options: CallOptions,
-): Promise<number> {
+async function positionOf(access: ReadAccess, row: Row, index: number): Promise<number> {
   if (row.kind === "tail" || index === row.before.index) return 0;
-  const bytes = await readSection(store, row, "index", options);
+  const bytes = await readSection(access, row, "index");
   const offsets = OffsetIndex.decode(bytes, row.before.term, row.sectionBytes.log);
-  if (offsets === undefined) throw damagedObject(store, keyOf(row), "its index is invalid");
+  if (offsets === undefined) throw damagedObject(access.store, keyOf(row), "its index is invalid");
   return offsets.rowForIndex(index)?.position ?? 0;
 }

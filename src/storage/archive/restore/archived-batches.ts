@@ -29,7 +29,8 @@ export async function readArchivedBatches(
   take: (batch: StoredBatch) => Promise<void>,
 ): Promise<void> {
   const { owner, signal } = options;
-  const { store } = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
+  const ports = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
+  const { store } = ports;
   const sought = ranges?.map((range) => ({ ...range, index: Infinity }));
   const frames = async ({ entries }: Frames): Promise<void> => {
     for (const entry of entries) {
@@ -49,12 +50,10 @@ export async function readArchivedBatches(
       if (view.head.owner !== owner)
         throw misconfigured(`${store.location} belongs to another cluster`);
       const later = view.packs.filter(({ after }) => after.index > nextIndex);
-      const packs = sought
-        ? (await packsWithErased(store, later, sought, { signal })).keys()
-        : later;
+      const packs = sought ? (await packsWithErased(ports, later, sought)).keys() : later;
       for (const row of [...packs, ...view.tail]) {
         if (row.after.index <= nextIndex) continue;
-        await readObject(store, row, { frames }, { signal });
+        await readObject(ports, row, { frames });
         nextIndex = row.after.index;
         views = 0;
       }

@@ -8,9 +8,7 @@ import { decodeLogStart } from "#storage/log";
 import type { Frames } from "#storage/log";
 import { isSameCursor, keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import { readEntries, readObject } from "../packs/stored.ts";
-import type { ReadableStore } from "../packs/stored.ts";
-import type { CallOptions } from "../stores/object-store.ts";
+import { type ReadAccess, readEntries, readObject } from "../packs/stored.ts";
 
 export interface ArchiveRows {
   readonly packs: readonly Row[];
@@ -39,19 +37,17 @@ export interface IndexRange {
 
 export class Chain {
   readonly links: readonly Link[];
-  readonly #store: ReadableStore;
-  readonly #options: CallOptions;
+  readonly #access: ReadAccess;
 
   /** Throws `DATA_LOSS` if the rows contradict each other. */
-  constructor(store: ReadableStore, { packs, tail }: ArchiveRows, { signal }: CallOptions = {}) {
-    this.#store = store;
-    this.#options = { signal };
+  constructor(access: ReadAccess, { packs, tail }: ArchiveRows) {
+    this.#access = access;
     const links: Link[] = [];
     for (const row of [...packs, ...tail]) {
       const previous = links.at(-1);
       if (row.after.index <= (previous?.row.after.index ?? 0)) continue;
       if (!canFollow(previous?.row, row)) {
-        const message = `${keyOf(row)} in the archive ${store.location} does not continue the objects before it: use another archive`;
+        const message = `${keyOf(row)} in the archive ${access.store.location} does not continue the objects before it: use another archive`;
         throw new ProglogError("DATA_LOSS", message);
       }
       links.push(linkAfter(previous, row));
@@ -81,6 +77,11 @@ export class Chain {
   /** Whether a restore to an entry of the link is exact, given the log start after that entry. */
   isExact(link: Link, index: number, logStart: number): boolean {
     return index >= exactFrom(link, logStart);
+  }
+
+  /** The last link whose end is exact. A link with any exact entry is exact at its end. */
+  get lastExact(): Link | undefined {
+    return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
 
   /** All exact indexes. Reads an object only if its own log start makes it exact. */
@@ -117,7 +118,7 @@ export class Chain {
         if (start !== starts.at(-1)?.start) starts.push({ index, start });
       }
     };
-    await readObject(this.#store, link.row, { frames }, this.#options);
+    await readObject(this.#access, link.row, { frames });
     return starts;
   }
 
@@ -126,7 +127,7 @@ export class Chain {
     const { row, lastIndex } = this.from(index) as Link;
     if (index === lastIndex) return row.after.appendedAt;
     const range = { fromIndex: index, toIndex: index };
-    const [entry] = await readEntries(this.#store, row, range, this.#options);
+    const [entry] = await readEntries(this.#access, row, range);
     return entry?.appendedAt ?? row.after.appendedAt;
   }
 
@@ -147,7 +148,7 @@ export class Chain {
     const frames = ({ entries }: Frames): void => {
       index = entries.findLast(({ appendedAt }) => appendedAt <= timeMs)?.index ?? index;
     };
-    await readObject(this.#store, link.row, { frames }, this.#options);
+    await readObject(this.#access, link.row, { frames });
     return { index, isCertain: true };
   }
 }

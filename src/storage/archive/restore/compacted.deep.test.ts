@@ -125,7 +125,7 @@ test("an erasure reaches former copies in a backup, and downloads no other pack"
   await prices.endSegment();
   await backUp(store, server);
   const erasure = { ...PRICES, from: 30, to: 31, index: server.log.lastIndex };
-  const found = await packsWithErased(store, (await viewOf(store)).packs, [erasure]);
+  const found = await packsWithErased({ store }, (await viewOf(store)).packs, [erasure]);
   // Its original, and the second copy, which spans its offset.
   assert.equal(found.size, 2);
   assert.equal(keysWith(store, priceAt(0)).length, 3);

@@ -31,7 +31,7 @@ export function pointText({ index, appendedAt }: ArchivePoint): string {
  */
 export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint | undefined {
   if (!hasCode(error, "DATA_LOSS")) return undefined;
-  const { view, store } = reading;
+  const { view } = reading;
   const rows = [...view.packs, ...view.tail];
   const count =
     error === view.damage
@@ -40,11 +40,7 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
   if (count <= 0) return undefined;
   const packs = view.packs.slice(0, count);
   const tail = view.tail.slice(0, count - packs.length);
-  const chain = new Chain(store, { packs, tail });
-  // The end of an object needs no request, and an object is exact at its end if it is anywhere.
-  const link = chain.links.findLast((each) =>
-    chain.isExact(each, each.lastIndex, each.logStartAfter),
-  );
+  const link = new Chain(reading, { packs, tail }).lastExact;
   return link && { index: link.lastIndex, appendedAt: link.row.after.appendedAt };
 }
 

@@ -1,10 +1,9 @@
-import { setMaxListeners } from "node:events";
 import { hasCode } from "#base";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CommandOptions } from "../catalog/catalog.ts";
 import { asTail } from "../catalog/keys.ts";
 import * as limits from "../limits.ts";
-import { keyOf, objectBytes } from "../packs/row.ts";
+import { keyOf, objectBytes, objectOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { once } from "../stores/files.ts";
 import type {
@@ -64,7 +63,7 @@ export class Downloads extends ForwardingStore {
 
   /** Begins the download of an object that will be read more than once. */
   keep(row: Row, signal: AbortSignal | undefined): void {
-    this.#fetch({ key: keyOf(row), sizeBytes: objectBytes(row) }, limits.keptBytesMax, signal);
+    this.#fetch(objectOf(row), limits.keptBytesMax, signal);
   }
 
   /**
@@ -76,15 +75,12 @@ export class Downloads extends ForwardingStore {
     signal: AbortSignal,
     read: () => Promise<void>,
   ): Promise<void> {
-    // Each request listens to the signal, and Node warns of more than ten listeners.
-    setMaxListeners(0, signal);
     let aheadBytes = 0;
     for (const row of rows) {
-      const sizeBytes = objectBytes(row);
-      aheadBytes += sizeBytes;
+      aheadBytes += objectBytes(row);
       if (aheadBytes > limits.readAheadBytesMax) break;
       const bytesMax = limits.keptBytesMax + limits.readAheadBytesMax;
-      this.#fetch({ key: keyOf(row), sizeBytes }, bytesMax, signal);
+      this.#fetch(objectOf(row), bytesMax, signal);
     }
     await read();
     if (rows[0] !== undefined) this.#forget(keyOf(rows[0]));

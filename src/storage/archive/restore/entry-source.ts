@@ -24,22 +24,21 @@ export function archiveEntrySource(
   options: ReadOptions & { readonly owner: () => string },
 ): EntrySource {
   const { owner, signal, clock = systemClock } = options;
-  const { store } = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
+  const ports = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
   let known: Known | undefined;
   let pausedUntilMs = Number.NEGATIVE_INFINITY;
 
   const readKnown = async (): Promise<Known | undefined> => {
-    const view = await readIntactPart(store, { signal });
+    const view = await readIntactPart(ports.store, { signal });
     if (view?.head.owner !== owner()) return undefined;
-    const chain = new Chain(store, view, { signal });
-    return { chain, readAtMs: clock.monotonic() };
+    return { chain: new Chain(ports, view), readAtMs: clock.monotonic() };
   };
 
   const read = async (fromIndex: number, toIndex: number): Promise<Entry[]> => {
     if (known === undefined || clock.monotonic() - known.readAtMs >= limits.repairPauseMs)
       known = await readKnown();
     const row = known?.chain.with(fromIndex)?.row;
-    return row === undefined ? [] : readEntries(store, row, { fromIndex, toIndex }, { signal });
+    return row === undefined ? [] : readEntries(ports, row, { fromIndex, toIndex });
   };
 
   return async (fromIndex, toIndex) => {

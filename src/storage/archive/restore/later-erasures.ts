@@ -13,7 +13,7 @@ import {
 import type { KnownErasure, Log } from "#storage/log";
 import { erasureTable } from "../packs/cleanup.ts";
 import { readErasures, readSide } from "../packs/stored.ts";
-import type { Chain, Link } from "./chain.ts";
+import type { Link } from "./chain.ts";
 import type { RestorePlan } from "./plan.ts";
 import { Reading } from "./reading.ts";
 import type { ReadOptions } from "./reading.ts";
@@ -75,10 +75,7 @@ async function erasuresAfter(
   for (let next = index + 1; next < view.nextIndex;) {
     const readNext = async (): Promise<void> => {
       const link = reading.chain.from(next);
-      if (link !== undefined)
-        found.push(
-          await erasuresUpTo(link, next, reading.chain, { ...options, store: reading.store }),
-        );
+      if (link !== undefined) found.push(await erasuresUpTo(reading, link, next));
     };
     // Damage after the target does not prevent a restore.
     await reading.run(readNext).catch((error: unknown) => {
@@ -92,23 +89,21 @@ async function erasuresAfter(
 
 /** The erasures in a pack, and those of a gap between `fromIndex` and the pack. */
 async function erasuresUpTo(
+  reading: Reading,
   { row, firstIndex, logStartAfter }: Link,
   fromIndex: number,
-  chain: Chain,
-  options: ReadOptions,
 ): Promise<readonly KnownErasure[]> {
-  const { store } = options;
+  const { chain } = reading;
   // The view has those of the tail.
   if (row.kind !== "pack") return [];
-  const inGap =
-    firstIndex > fromIndex ? erasuresIn((await readSide(store, row, options)).state) : [];
+  const inGap = firstIndex > fromIndex ? erasuresIn((await readSide(reading, row)).state) : [];
   if (row.erasureCount === 0) return inGap;
   // The state before the next pack is much shorter than this one. It has the erasures from the log start on.
   const next = chain.with(row.after.index)?.row;
   const own =
     next?.kind === "pack" && logStartAfter <= firstIndex
-      ? erasuresIn((await readSide(store, next, options)).state)
-      : await readErasures(store, row, options);
+      ? erasuresIn((await readSide(reading, next)).state)
+      : await readErasures(reading, row);
   return [...inGap, ...own];
 }
 

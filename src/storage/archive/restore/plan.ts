@@ -49,7 +49,7 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
   const { target, allowLostErasures = false } = options;
   const reading = await Reading.open({ ...options, store: Downloads.of(options) });
   const planFor = (target: RestoreTarget): Promise<RestorePlan> =>
-    reading.run(() => planIn(reading, { ...options, target }));
+    reading.run(() => planIn(reading, target));
   const plan = await withAdvice(reading, () =>
     planFor(target).catch((error: unknown) => {
       // The search for the time of an object's last entry reads the next object.
@@ -63,7 +63,7 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
   throw erasuresUnknown(damage, lastPointBefore(reading, damage) ?? plan);
 }
 
-async function planIn(reading: Reading, { target }: PlanOptions): Promise<RestorePlan> {
+async function planIn(reading: Reading, target: RestoreTarget): Promise<RestorePlan> {
   const { view, chain } = reading;
   const { location } = reading.store;
   const end = chain.links.at(-1)?.lastIndex;

@@ -29,15 +29,17 @@ export interface Progress {
 /** An archive that is read while its writer may replace objects, and its store may fail. */
 export class Reading {
   readonly store: Downloads;
+  readonly signal: AbortSignal | undefined;
   readonly #options: ReadOptions;
   #view: ArchiveView;
   #chain: Chain;
 
   constructor(options: ReadOptions, view: ArchiveView) {
     this.store = Downloads.of(options);
+    this.signal = options.signal;
     this.#options = { ...options, store: this.store };
     this.#view = view;
-    this.#chain = new Chain(this.store, view, options);
+    this.#chain = new Chain(this, view);
   }
 
   /** Throws `CONFIGURATION` if there is no archive. */
@@ -55,11 +57,10 @@ export class Reading {
 
   /** The state of the log after an entry. Its objects stay in memory for the restore. */
   stateAfter(index: number): Promise<ReplayedState> {
-    const { signal } = this.#options;
     const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
     if (this.#chain.with(index) === undefined) throw overtaken(this.store);
-    this.store.keep(rows.findLast(({ kind }) => kind === "pack") as Row, signal);
-    return stateAfter(this.store, rows, index, { signal });
+    this.store.keep(rows.findLast(({ kind }) => kind === "pack") as Row, this.signal);
+    return stateAfter(this, rows, index);
   }
 
   /**
@@ -84,7 +85,7 @@ export class Reading {
       await this.store.inOrder(rows, stop.signal, () => read(row));
       next = row.after.index;
     };
-    const release = onAbort(this.#options.signal, (error) => stop.abort(error));
+    const release = onAbort(this.signal, (error) => stop.abort(error));
     try {
       while (next <= lastIndex) await this.run(readNext);
     } finally {
@@ -113,7 +114,7 @@ export class Reading {
         // A tail that has lost its last object looks like a shorter one.
         if (view.nextIndex < this.#view.nextIndex) throw error;
         this.#view = view;
-        this.#chain = new Chain(this.#options.store, view, this.#options);
+        this.#chain = new Chain(this, view);
       }
     }
   }

@@ -138,7 +138,7 @@ class Restore {
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
     const side = (marker: PrefixMarker): Promise<void> => this.#takeSide(row, marker);
-    await readObject(this.#reading.store, row, { side, frames }, this.#options);
+    await readObject(this.#reading, row, { side, frames });
     this.#doneBytes += objectBytes(row);
     await this.#reclaim();
   }
@@ -251,7 +251,7 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
   for (const { partitions } of topics.all)
     for (const each of partitions) keptBytes += each.sizeBytes;
   const batchBytes = sum((row) => row.batchBytes);
-  const totalBytes = sum(objectBytes);
+  const totalBytes = sizeOf(rows);
   const keptShare = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
   // An entry without its records has about the size of a header until its segment is rewritten.
   const emptied = sum(({ before, after }) => after.index - before.index) * (1 - keptShare);

@@ -2,7 +2,7 @@ import { assert, ProglogError } from "#base";
 import { encodeLogStart, flagsOfTable, ReplayedState, topicsIn } from "#storage/log";
 import type { Control, Frames, PrefixMarker, TopicTable } from "#storage/log";
 import { isIncomplete } from "../catalog/head.ts";
-import { keyOf, objectBytes, PACK_PREFIX } from "../packs/row.ts";
+import { keyOf, objectBytes, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { damagedObject, readObject, readRow } from "../packs/stored.ts";
 import type { ReadableStore } from "../packs/stored.ts";
@@ -51,7 +51,7 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
       const index = state.cursor.index - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
-    await readObject(store, row, { side, frames }, options);
+    await readObject(reading, row, { side, frames });
     doneBytes += objectBytes(row);
   };
   await withAdvice(reading, async () => {
@@ -70,18 +70,17 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
  * description trust `head`, and this costs only a listing. It does not find changed bytes.
  */
 export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Promise<void> {
-  const { signal } = options;
   const reading = await Reading.open(options);
-  const { store } = reading;
+  const { store, signal } = reading;
   const check = async (): Promise<void> => {
     const sizes = new Map<string, number>();
     for await (const { key, sizeBytes } of store.list(PACK_PREFIX, { signal }))
       sizes.set(key, sizeBytes);
     for (const row of reading.view.packs) {
-      const pack = { key: keyOf(row), sizeBytes: objectBytes(row) };
+      const pack = objectOf(row);
       // A listing can lag, so the object itself decides.
       if (row.after.index > fromIndex && sizes.get(pack.key) !== pack.sizeBytes)
-        await readRow(store, pack, { signal });
+        await readRow(reading, pack);
     }
   };
   await withAdvice(reading, () => reading.run(check));

@@ -3,7 +3,7 @@ import { open } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { isError, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
 import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
-import type { GetOptions } from "./object-store.ts";
+import type { ByteRange, GetOptions } from "./object-store.ts";
 
 /** Like a data directory: for the owner and the group only. */
 export const FILE_MODE = 0o640;
@@ -47,7 +47,7 @@ export function unlessMissing(error: unknown): undefined {
 }
 
 /** The requested range of an object, cut to its size. */
-export function rangeIn(sizeBytes: number, { range }: GetOptions): { from: number; to: number } {
+export function rangeIn(sizeBytes: number, { range }: GetOptions): ByteRange {
   const to = Math.min(range?.to ?? sizeBytes, sizeBytes);
   return { from: Math.min(range?.from ?? 0, to), to };
 }
@@ -56,7 +56,7 @@ export function rangeIn(sizeBytes: number, { range }: GetOptions): { from: numbe
 export async function* fileChunks(
   location: string,
   path: string,
-  { from, to }: { from: number; to: number },
+  { from, to }: ByteRange,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array> {
   const changed = (): ProglogError =>

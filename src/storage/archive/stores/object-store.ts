@@ -47,9 +47,15 @@ export interface ListOptions extends CallOptions {
   readonly repeat?: Retry | undefined;
 }
 
+/** The bytes `[from, to)`. */
+export interface ByteRange {
+  readonly from: number;
+  readonly to: number;
+}
+
 export interface GetOptions extends CallOptions {
-  /** The bytes `[from, to)`. Default: all. */
-  readonly range?: { readonly from: number; readonly to: number } | undefined;
+  /** Default: the whole object. */
+  readonly range?: ByteRange | undefined;
 }
 
 export interface StoredObject {

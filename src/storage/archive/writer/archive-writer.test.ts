@@ -300,7 +300,7 @@ describe("the continuous writer", () => {
     await assertRestores(store, program, archived);
     await assertRestores(store, program);
     const { packs } = await viewOf(store);
-    const side = await readSide(store, packs[1] ?? assert.fail());
+    const side = await readSide({ store }, packs[1] ?? assert.fail());
     assert.deepEqual([...side.state], [...state]);
   });
 

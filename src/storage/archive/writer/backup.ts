@@ -5,6 +5,7 @@ import { claim } from "../catalog/claim.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
+import { sizeOf } from "../restore/reading.ts";
 import { bodyOf } from "../stores/body.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
@@ -141,7 +142,7 @@ class BackupRun {
       clusterId: catalog.head.owner,
       lastIndex: end.index - 1,
       lastAppendedAt: end.appendedAt,
-      totalBytes: catalog.packs.reduce((sum, row) => sum + objectBytes(row), 0),
+      totalBytes: sizeOf(catalog.packs),
       gaps,
     };
   }

@@ -62,12 +62,12 @@ export class Cleaner {
   /** Replaces the packs with records of the erasures in `head`. */
   async erase(): Promise<void> {
     const { catalog, onErased } = this.#options;
-    const { store, signal, retry } = catalog.ports;
+    const { ports } = catalog;
     if (catalog.head.erasures.length === 0) return;
     await catalog.settle();
     const { packs } = catalog;
     const pending = catalog.head.erasures;
-    const found = await retry(() => packsWithErased(store, packs, pending, { signal }));
+    const found = await ports.retry(() => packsWithErased(ports, packs, pending));
     const failures = await this.#rewriteAll(found.keys(), undefined);
     // Otherwise one bad pack would keep all erasures pending, until `head` has no room for more.
     const done = new Set(pending);
@@ -120,15 +120,13 @@ export class Cleaner {
     // The last element stands for the active segment, which has no age.
     const agesMs = this.#ages.of([...ends, { end: last.after }], clock.now(), retentionMs);
     const old = packs.filter((_, at) => (agesMs[at] ?? 0) > retentionMs);
-    const chain = new Chain(catalog.ports.store, { packs: old, tail: [] });
-    return chain.links.findLast((link) => chain.isExact(link, link.lastIndex, link.logStartAfter))
-      ?.row;
+    return new Chain(catalog.ports, { packs: old, tail: [] }).lastExact?.row;
   }
 
   /** Continues the pass through the packs with the state after the entry `index`. */
   async #reclaim(index: number): Promise<void> {
     const { catalog, examinedPacksMax } = this.#options;
-    const { store, signal, retry } = catalog.ports;
+    const { ports } = catalog;
     if (this.#pass.nextIndex === Infinity) {
       if (this.#pass.stateIndex === index) return;
       this.#pass = { stateIndex: index, nextIndex: 0 };
@@ -137,10 +135,10 @@ export class Cleaner {
     const left = packs.filter(({ before }) => before.index >= this.#pass.nextIndex);
     // A pack is compared with the next one.
     const part = left.slice(0, examinedPacksMax + 1);
-    const state = await retry(() => stateAfter(store, packs, index, { signal }));
-    const rows = await retry(async () => {
+    const state = await ports.retry(() => stateAfter(ports, packs, index));
+    const rows = await ports.retry(async () => {
       const found: Row[] = [];
-      for await (const row of packsWithRemoved(store, part, state, { signal })) found.push(row);
+      for await (const row of packsWithRemoved(ports, part, state)) found.push(row);
       return found;
     });
     const nextIndex = left[examinedPacksMax]?.before.index ?? Infinity;
@@ -167,13 +165,13 @@ export class Cleaner {
 
   async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<void> {
     const { catalog, clock, bytesPerSecond, onRewritten } = this.#options;
-    const { store, signal, retry } = catalog.ports;
+    const { ports } = catalog;
     const pause =
       bytesPerSecond === Infinity
         ? undefined
-        : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, signal);
-    const options = { erasures: catalog.head.erasures, removed, pause, signal };
-    const pack = await retry(() => rewritePack(store, former, options));
+        : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, ports.signal);
+    const options = { erasures: catalog.head.erasures, removed, pause };
+    const pack = await ports.retry(() => rewritePack(ports, former, options));
     if (pack === undefined) return;
     const row = await catalog.upload(pack);
     const end = this.#ends.get(former);

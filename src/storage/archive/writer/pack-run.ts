@@ -1,18 +1,16 @@
 import { hasCode, ProglogError } from "#base";
 import type { Clock } from "#base";
-import type { Frames, KnownErasure } from "#storage/log";
+import type { Frames, KnownErasure, SideState } from "#storage/log";
 import { encodeFrames } from "#storage/log";
 import type { Catalog } from "../catalog/catalog.ts";
 import { readIntactPart } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
-import type { StateOptions } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
 import { PackBuilder } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
-import { readObject } from "../packs/stored.ts";
-import type { ReadableStore } from "../packs/stored.ts";
+import { type ReadAccess, readObject } from "../packs/stored.ts";
 
 /** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
 export interface Gap {
@@ -201,12 +199,12 @@ export async function tailErasures(
  * entries that the log no longer has.
  */
 export async function packOfTail(
-  store: ReadableStore,
+  access: ReadAccess,
   last: Row,
   tail: readonly Row[],
-  options: StateOptions,
+  above: SideState,
 ): Promise<Pack> {
-  const state = await stateAfter(store, [last], last.after.index - 1, options);
+  const state = await stateAfter(access, [last], last.after.index - 1, above);
   const builder = await PackBuilder.after(state.marker());
   const chunks: Uint8Array[] = [];
   const frames = ({ entries }: Frames): void => {
@@ -221,7 +219,7 @@ export async function packOfTail(
   for (const row of tail) {
     const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
     if (isFull && chunks.length > 0) break;
-    await readObject(store, row, { frames }, options);
+    await readObject(access, row, { frames });
     needs = Math.max(needs, row.needs);
   }
   return builder.finish(needs, () => chunks);

@@ -55,7 +55,7 @@ export async function repair(
   { fromIndex, end, lost, key }: Repair,
 ): Promise<readonly Row[]> {
   const { store, signal } = catalog.ports;
-  const cursor = await source.cursorAt(end.index, signal);
+  const cursor = await source.cursorAt(end.index);
   if (cursor !== undefined && !isSameCursor(cursor, end)) {
     const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. Use another location`;
     throw misconfigured(message);

@@ -6,7 +6,7 @@ import { PAGE_PREFIX, pageKey } from "../catalog/keys.ts";
 import { readPage } from "../catalog/pages.ts";
 import type { Page } from "../catalog/pages.ts";
 import { inParallel } from "../catalog/view.ts";
-import { keyOf, objectBytes, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
+import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
@@ -24,7 +24,7 @@ export interface Loss extends Needed {
 }
 
 export function neededFor(row: Row): Needed {
-  return { key: keyOf(row), sizeBytes: objectBytes(row), row };
+  return { ...objectOf(row), row };
 }
 
 export interface ScrubberOptions {
@@ -94,7 +94,7 @@ export class Scrubber {
     if (keys.length === 0) return;
     const sought = new Set(keys);
     for (const object of this.#needed().filter(({ key }) => sought.has(key)))
-      await this.#examine([object], () => this.#readAll(object, undefined));
+      await this.#examine([object], () => this.#readAll(object));
   }
 
   /** Reads the next object that is due, at the limited rate. Returns false at the end of a round. */
@@ -149,7 +149,7 @@ export class Scrubber {
     const { catalog, clock, onLost, lostAgainMs } = this.#options;
     const { signal } = catalog.ports;
     const failing = async (some: readonly Needed[]): Promise<Loss[]> => {
-      const results = await inParallel(some, { signal }, async (object): Promise<Loss[]> => {
+      const results = await inParallel(some, async (object): Promise<Loss[]> => {
         try {
           await read(object);
           this.#losses.delete(object.key);
@@ -179,21 +179,18 @@ export class Scrubber {
 
   /** Shows with one small request that an object exists, and has its size. */
   #readEnd(object: Needed): Promise<unknown> {
-    const { store, signal } = this.#options.catalog.ports;
+    const { ports } = this.#options.catalog;
     const { page } = object;
-    return page ? readPage(store, page.link, { signal }) : readRow(store, object, { signal });
+    return page ? readPage(ports, page.link) : readRow(ports, object);
   }
 
-  async #readAll(
-    object: Needed,
-    pause: ((bytes: number) => Promise<void>) | undefined,
-  ): Promise<void> {
-    const { store, signal } = this.#options.catalog.ports;
+  async #readAll(object: Needed, pause?: (bytes: number) => Promise<void>): Promise<void> {
+    const { ports } = this.#options.catalog;
     if (object.page !== undefined) {
       await this.#readEnd(object);
       return;
     }
-    const row = object.row ?? (await readRow(store, object, { signal }));
-    await readObject(store, row, { frames: ({ bytes }) => pause?.(bytes.length) }, { signal });
+    const row = object.row ?? (await readRow(ports, object));
+    await readObject(ports, row, { frames: ({ bytes }) => pause?.(bytes.length) });
   }
 }

@@ -271,7 +271,7 @@ export class Session {
         const { packs, tail } = reading.view;
         const last = packs.at(-1);
         if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
-        return packOfTail(reading.store, last, tail, { above: source.newState(), signal });
+        return packOfTail(reading, last, tail, source.newState());
       });
     } catch (error) {
       undefinedIfDamaged(error);

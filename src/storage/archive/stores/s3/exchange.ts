@@ -100,15 +100,11 @@ class Exchange {
           status: response.statusCode ?? 0,
           headers: response.headers,
           chunks: this.#download(response),
-          discard: () => {
-            this.#end();
-          },
+          discard: () => this.#end(),
         });
       });
       this.#expectProgress();
-      this.#upload(asksFirst).catch((error: unknown) => {
-        this.#fail(error);
-      });
+      this.#upload(asksFirst).catch((error: unknown) => this.#fail(error));
     });
   }
 
@@ -153,9 +149,7 @@ class Exchange {
     this.#expectProgress();
     await new Promise<void>((resolve) => {
       this.#wake = resolve;
-      this.#request.write(piece, () => {
-        resolve();
-      });
+      this.#request.write(piece, () => resolve());
     });
     // The time that the source takes is not the store's.
     if (this.#response === undefined) this.#stopTimer();
