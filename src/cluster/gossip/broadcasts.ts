@@ -10,7 +10,7 @@ export interface Broadcast {
   /** A newer broadcast with the same subject replaces this one. */
   readonly subject?: string;
   /** Called when the broadcast was sent often enough, replaced or dropped. */
-  readonly onFinished?: () => void;
+  readonly onFinished?: (() => void) | undefined;
 }
 
 interface Queued {

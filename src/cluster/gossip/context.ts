@@ -1,3 +1,4 @@
+import { below } from "#base";
 import type { Random } from "#base";
 import { Awareness } from "./lifeguard.ts";
 import { MemberList } from "./member.ts";
@@ -5,7 +6,7 @@ import type { Address, Versions } from "./message.ts";
 import { type GossipOptions, VERSIONS } from "./options.ts";
 import type { Codec } from "./options.ts";
 import { Outbox } from "./ready.ts";
-import { Schedule } from "./schedule.ts";
+import { Schedule, type Task } from "./schedule.ts";
 import type { Profile } from "./timing-profile.ts";
 
 /** Shared by the parts of the core: identity, time, randomness and output. */
@@ -35,6 +36,17 @@ export class Context {
 
   get now(): number {
     return this.schedule.now;
+  }
+
+  /** Runs a task once, after this time in whole ticks. */
+  after(ms: number, run: () => void): Task {
+    return this.schedule.after(this.ticks(ms), run);
+  }
+
+  /** Runs a task at an interval. The first run is at a random time, so that members do not act together. */
+  repeat(intervalMs: () => number, run: () => void): void {
+    const interval = (): number => this.ticks(intervalMs());
+    this.schedule.every(1 + below(this.random, interval()), interval, run);
   }
 
   ticks(ms: number): number {

@@ -1,11 +1,19 @@
 import { below, chance, ProglogError } from "#base";
 import { Context } from "./context.ts";
 import * as limits from "./limits.ts";
-import type { Address, KeyResponse, PacketMessage, StreamMessage, Tags } from "./message.ts";
+import { isMemberName } from "./member.ts";
+import type {
+  Address,
+  KeyResponse,
+  Member,
+  PacketMessage,
+  StreamMessage,
+  Tags,
+} from "./message.ts";
 import type { Clocks, GossipOptions, JoinOptions, QueryOptions } from "./options.ts";
-import { Prober } from "./probe.ts";
+import { ackOf, Prober } from "./probe.ts";
 import { PushPuller } from "./push-pull.ts";
-import type { IncomingQuery, Input, Member, Ready } from "./ready.ts";
+import type { IncomingQuery, Input, Ready } from "./ready.ts";
 import { Sender } from "./sender.ts";
 import { Serf } from "./serf.ts";
 import { MemberStates } from "./states.ts";
@@ -55,19 +63,7 @@ export class Gossip {
     const meta = this.#encodeTags(options.tags);
     this.#states = new MemberStates(context, this.#sender, this.#serf, meta);
     this.#streams = new Streams(context);
-    this.#prober = new Prober(
-      context,
-      this.#sender,
-      this.#states,
-      (to, ping, timeoutMs, answered) => {
-        this.#streams.open(to, ping, timeoutMs, {
-          replied: (message) => {
-            if (message.kind === "ack" && message.sequence === ping.sequence) answered();
-          },
-          failed: () => undefined,
-        });
-      },
-    );
+    this.#prober = new Prober(context, this.#sender, this.#states, this.#streams);
     this.#pushPuller = new PushPuller(context, this.#states, this.#streams, this.#serf);
     this.#start();
   }
@@ -78,21 +74,15 @@ export class Gossip {
       case "packet":
         for (const message of input.messages) this.#packet(message, input.from);
         return;
-      case "stream": {
-        this.#context.outbox.reply({
-          stream: input.stream,
-          message: this.#answer(input.message),
-        });
+      case "stream":
+        this.#context.outbox.reply({ stream: input.stream, message: this.#answer(input.message) });
         return;
-      }
-      case "stream-reply": {
-        this.#streams.replied(input.stream, input.message);
+      case "stream-reply":
+        this.#streams.take(input.stream)?.replied(input.message);
         return;
-      }
-      case "stream-failed": {
-        this.#streams.failed(input.stream, input.text);
+      case "stream-failed":
+        this.#streams.take(input.stream)?.failed(input.text);
         return;
-      }
     }
   }
 
@@ -132,7 +122,6 @@ export class Gossip {
     const membersByStatus = { alive: 0, leaving: 0, left: 0, failed: 0 };
     for (const { status } of this.#serf.roster.values()) membersByStatus[status] += 1;
     const { members, events, queries } = this.#sender.queues;
-    const { clocks } = this.#serf;
     return {
       membersByStatus,
       healthScore: this.#context.awareness.score,
@@ -143,11 +132,7 @@ export class Gossip {
       intentQueueLength: this.#sender.queues.intents.length,
       eventQueueLength: events.length,
       queryQueueLength: queries.length,
-      clocks: {
-        time: clocks.members.time,
-        eventTime: clocks.events.time,
-        queryTime: clocks.queries.time,
-      },
+      clocks: this.#serf.times,
       phase: this.#serf.phase,
     };
   }
@@ -158,8 +143,7 @@ export class Gossip {
    */
   join(to: Address, options: JoinOptions = {}): number {
     const { outbox } = this.#context;
-    let join = 0;
-    join = this.#pushPuller.join(to, options.ignoreOld ?? false, {
+    const join: number = this.#pushPuller.join(to, options.ignoreOld ?? false, {
       done: (membersCount) => {
         this.#serf.announceJoin();
         outbox.event({ kind: "joined", join, membersCount });
@@ -200,7 +184,7 @@ export class Gossip {
   }
 
   respondKey(query: IncomingQuery, response: KeyResponse): void {
-    this.#serf.respondKey(query, response);
+    this.respond(query, this.#context.codec.encodeSerf(response));
   }
 
   /** Announces that a failed member has left. Returns false if it is unknown. */
@@ -209,56 +193,61 @@ export class Gossip {
   }
 
   #start(): void {
-    const { schedule, profile, random } = this.#context;
+    const context = this.#context;
     this.#states.start();
     this.#prober.start();
     this.#pushPuller.start();
-    const gossip = this.#context.ticks(profile.gossipIntervalMs);
-    schedule.every(
-      1 + below(random, gossip),
-      () => gossip,
-      () => this.#sender.gossip(),
-    );
-    startCaretaker(this.#context, this.#states, this.#serf, (to) => {
-      const ignore = (): void => undefined;
-      this.#pushPuller.join(to, false, { done: ignore, failed: ignore });
+    const gossipMs = (): number => context.profile.gossipIntervalMs;
+    context.repeat(gossipMs, () => this.#sender.gossip());
+    const reapTicks = (): number => context.ticks(limits.gossipReapIntervalMs);
+    context.schedule.every(reapTicks(), reapTicks, () => {
+      this.#serf.roster.sweep();
+      this.#states.tombstones.sweep();
     });
+    const reconnectMs = (): number => limits.gossipReconnectIntervalMs;
+    context.repeat(reconnectMs, () => this.#reconnect());
+  }
+
+  /** Contacts a failed member, because the sides of a healed partition no longer send to each other. */
+  #reconnect(): void {
+    if (this.#states.self.leaving) return;
+    const { random } = this.#context;
+    const failed = this.#serf.roster.with("failed");
+    const target = failed[below(random, failed.length)];
+    if (target === undefined) return;
+    // Together, all members contact each failed one about once per interval.
+    const alive = Math.max(1, this.#serf.roster.with("alive", "leaving").length);
+    if (!chance(random, failed.length / alive)) return;
+    const ignore = (): void => undefined;
+    this.#pushPuller.join(target.address, false, { done: ignore, failed: ignore });
   }
 
   #packet(message: PacketMessage, from: Address): void {
     switch (message.kind) {
-      case "ping": {
+      case "ping":
         this.#prober.ping(message, from);
         return;
-      }
-      case "indirect-ping": {
+      case "indirect-ping":
         this.#prober.indirectPing(message, from);
         return;
-      }
-      case "ack": {
+      case "ack":
         this.#prober.ack(message);
         return;
-      }
-      case "nack": {
+      case "nack":
         this.#prober.nack(message);
         return;
-      }
-      case "alive": {
+      case "alive":
         this.#states.alive(message);
         return;
-      }
-      case "suspect": {
+      case "suspect":
         this.#states.suspect(message);
         return;
-      }
-      case "dead": {
+      case "dead":
         this.#states.dead(message);
         return;
-      }
-      case "user": {
+      case "user":
         this.#serf.take(message.message);
         return;
-      }
     }
   }
 
@@ -270,7 +259,7 @@ export class Gossip {
       case "ping": {
         const { name, sequence } = message;
         if (name !== "" && name !== this.#context.name) return undefined;
-        return { kind: "ack", sequence, payload: null };
+        return ackOf(sequence);
       }
       case "user":
         this.#serf.take(message.message);
@@ -293,38 +282,7 @@ export class Gossip {
 }
 
 function checkName(name: string): void {
-  if (name !== "" && name.length <= limits.gossipNameCharsMax) return;
+  if (isMemberName(name)) return;
   const sentence = `a member name must have 1 to ${limits.gossipNameCharsMax} characters, not ${name.length}`;
   throw new ProglogError("INVALID_ARGUMENT", sentence);
-}
-
-/**
- * Two periodic tasks of Serf: contacting failed members, because both sides of a healed partition
- * have stopped communicating; and removing members that have been gone for a day.
- */
-function startCaretaker(
-  context: Context,
-  states: MemberStates,
-  serf: Serf,
-  join: (to: Address) => void,
-): void {
-  const { schedule, random } = context;
-  const reap = context.ticks(limits.gossipReapIntervalMs);
-  const sweep = (): void => {
-    serf.roster.sweep();
-    states.tombstones.sweep();
-  };
-  schedule.every(reap, () => reap, sweep);
-
-  const reconnect = context.ticks(limits.gossipReconnectIntervalMs);
-  const ask = (): void => {
-    if (states.self.leaving) return;
-    const failed = serf.roster.with("failed");
-    const target = failed[below(random, failed.length)];
-    if (target === undefined) return;
-    // Together, all members contact each failed one about once per interval.
-    const alive = Math.max(1, serf.roster.with("alive", "leaving").length);
-    if (chance(random, failed.length / alive)) join(target.address);
-  };
-  schedule.every(1 + below(random, reconnect), () => reconnect, ask);
 }

@@ -14,5 +14,6 @@ export { matchesExpression } from "./expression.ts";
 export { Gossip, type GossipStatus } from "./gossip.ts";
 export type * from "./message.ts";
 export { type Clocks, type GossipOptions, type QueryOptions, VERSIONS } from "./options.ts";
+export { keyQueryName } from "./serf.ts";
 export { type Profile, PROFILES } from "./timing-profile.ts";
 export type * from "./ready.ts";

@@ -45,11 +45,11 @@ export class Leave {
     const sendFinal = once(() => this.#sendFinalMessage());
     this.#sendToSome({ kind: "user", message: intent });
     this.#sender.broadcastSerf("intents", intent, () => schedule.after(pause, sendFinal));
-    schedule.after(this.#context.ticks(limits.gossipLeaveTimeoutMs), sendFinal);
+    this.#context.after(limits.gossipLeaveTimeoutMs, sendFinal);
   }
 
   #sendFinalMessage(): void {
-    const { name, schedule } = this.#context;
+    const { name } = this.#context;
     const { self } = this.#states;
     const { incarnation } = self;
     self.leaving = true;
@@ -58,11 +58,8 @@ export class Leave {
     this.#sender.farewell = [{ kind: "user", message: this.#intent() }, finalMessage];
     this.#states.dead(finalMessage, end);
     this.#sendToSome(finalMessage);
-    if (!this.#hasOthers()) {
-      end();
-      return;
-    }
-    schedule.after(this.#context.ticks(limits.gossipLeaveTimeoutMs), end);
+    if (this.#hasOthers()) this.#context.after(limits.gossipLeaveTimeoutMs, end);
+    else end();
   }
 
   /**
@@ -70,10 +67,9 @@ export class Leave {
    * quickly.
    */
   #sendToSome(message: PacketMessage): void {
-    const { members, codec } = this.#context;
-    const bytes = codec.encodePacket(message);
+    const { members } = this.#context;
     const receivers = members.deal(limits.gossipFarewellsMax, (member) => this.#isOther(member));
-    for (const { address, name } of receivers) this.#sender.sendParts(address, name, [bytes]);
+    for (const { address, name } of receivers) this.#sender.sendOnly(address, name, message);
   }
 
   #intent(): LeaveIntent {
@@ -81,8 +77,8 @@ export class Leave {
   }
 
   #finishLater(): void {
-    const { schedule, outbox, profile } = this.#context;
-    schedule.after(this.#context.ticks(profile.leaveAnswerMs), () => {
+    const { outbox, profile } = this.#context;
+    this.#context.after(profile.leaveAnswerMs, () => {
       this.phase = "left";
       outbox.event({ kind: "left" });
     });

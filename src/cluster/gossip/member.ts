@@ -1,7 +1,7 @@
 import { below, equalBytes, type Random } from "#base";
 import type { Suspicion } from "./lifeguard.ts";
 import * as limits from "./limits.ts";
-import type { Address, MemberState, Versions } from "./message.ts";
+import type { Address, MemberRow, MemberState, Versions } from "./message.ts";
 import type { Task } from "./schedule.ts";
 
 /** The state of a member in SWIM. */
@@ -38,6 +38,11 @@ function shortest(ip: Uint8Array): Uint8Array {
     ip.length === 16 &&
     ip.subarray(0, MAPPED_AT).every((byte, at) => byte === (at < MAPPED_AT - 2 ? 0 : 0xff));
   return isMapped ? ip.subarray(MAPPED_AT) : ip;
+}
+
+/** A copy of the member for a push/pull. */
+export function rowOf({ name, address, meta, incarnation, state, versions }: MemberRow): MemberRow {
+  return { name, address, meta, incarnation, state, versions };
 }
 
 export function isAddress({ ip, port }: Address): boolean {

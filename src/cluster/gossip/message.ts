@@ -205,17 +205,20 @@ export interface Relay {
   readonly message: Exclude<SerfMessage, Relay>;
 }
 
+/** The public view of a member. */
+export interface Member {
+  readonly name: string;
+  readonly address: Address;
+  readonly tags: Tags;
+  readonly status: MemberStatus;
+  readonly versions: Versions;
+}
+
 /** The payload of an answer to `_serf_conflict`. */
 export interface ConflictResponse {
   readonly kind: "conflict-response";
   /** Null if the member is unknown. */
-  readonly member: {
-    readonly name: string;
-    readonly address: Address;
-    readonly tags: Tags;
-    readonly status: MemberStatus;
-    readonly versions: Versions;
-  } | null;
+  readonly member: Member | null;
 }
 
 /**

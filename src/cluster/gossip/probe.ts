@@ -1,12 +1,12 @@
-import { below } from "#base";
 import type { Context } from "./context.ts";
 import type { Suspicion } from "./lifeguard.ts";
 import * as limits from "./limits.ts";
 import { sameAddress, type SwimMember } from "./member.ts";
-import type { Ack, Address, IndirectPing, Nack, PacketMessage, Ping, Source } from "./message.ts";
+import type { Ack, Address, IndirectPing, Nack, Ping, Source, Suspect } from "./message.ts";
 import type { Task } from "./schedule.ts";
 import type { Sender } from "./sender.ts";
 import type { MemberStates } from "./states.ts";
+import type { Streams } from "./streams.ts";
 
 /** The memberlist protocol versions from which a peer supports nacks and TCP pings. */
 const NACK_VERSION = 4;
@@ -14,7 +14,7 @@ const TCP_PING_VERSION = 3;
 /** The number of direct pings per probe timeout while other members also probe. */
 const PINGS_PER_TIMEOUT = 4;
 
-/** A probe outside the regular rounds: is a member with this name at the address? */
+/** A ping outside the regular rounds: for another member, or in a name conflict. */
 interface Call {
   readonly kind: "call";
   readonly answered: () => void;
@@ -31,24 +31,6 @@ interface Probe {
   readonly tasks: Task[];
 }
 
-/** A probe on behalf of another member. */
-interface RelayedProbe {
-  readonly kind: "relayed";
-  readonly requester: Address;
-  readonly requesterName: string;
-  /** The sequence number of the requester. */
-  readonly sequence: number;
-  readonly task: Task | undefined;
-}
-
-/** Opens a TCP ping. `answered` is called if the expected member answers. */
-export type OpenTcpPing = (
-  to: Address,
-  ping: Ping,
-  timeoutMs: number,
-  answered: () => void,
-) => void;
-
 /**
  * The failure detector. It probes one member at a time. If the member does not answer, other
  * members probe it too, and a TCP ping is tried. The member is suspected only if nothing succeeds
@@ -59,8 +41,8 @@ export class Prober {
   readonly #context: Context;
   readonly #sender: Sender;
   readonly #states: MemberStates;
-  readonly #openTcpPing: OpenTcpPing;
-  readonly #waiting = new Map<number, Probe | RelayedProbe | Call>();
+  readonly #streams: Streams;
+  readonly #waiting = new Map<number, Probe | Call>();
   /** Suspicions that this member shares and reminds the suspect of. */
   readonly #reminded = new WeakSet<Suspicion>();
   #sequence: number;
@@ -68,23 +50,18 @@ export class Prober {
   #late = false;
   #relaysCount = 0;
 
-  constructor(context: Context, sender: Sender, states: MemberStates, openTcpPing: OpenTcpPing) {
+  constructor(context: Context, sender: Sender, states: MemberStates, streams: Streams) {
     this.#context = context;
     this.#sender = sender;
     this.#states = states;
-    this.#openTcpPing = openTcpPing;
+    this.#streams = streams;
     this.#sequence = context.random.u32();
     states.countdown.pingAgain = (member) => this.#accuse(member, this.#newPing(member));
   }
 
   start(): void {
-    const interval = this.#context.ticks(this.#context.profile.probeIntervalMs);
-    const first = 1 + below(this.#context.random, interval);
-    this.#context.schedule.every(
-      first,
-      () => interval,
-      () => this.#probeNext(),
-    );
+    const intervalMs = (): number => this.#context.profile.probeIntervalMs;
+    this.#context.repeat(intervalMs, () => this.#probeNext());
   }
 
   ping(ping: Ping, from: Address): void {
@@ -94,48 +71,34 @@ export class Prober {
     if (this.#isOurs(ping.source)) return;
     const to = ping.source ?? from;
     const name = ping.source?.name ?? "";
-    const ack = {
-      kind: "ack",
-      sequence: ping.sequence,
-      payload: null,
-    } as const;
+    const ack = ackOf(ping.sequence);
     const { farewell } = this.#sender;
     if (farewell.length === 0) this.#sender.send(to, name, ack);
-    else
-      this.#sender.sendParts(
-        to,
-        name,
-        [ack, ...farewell].map((each) => this.#encode(each)),
-      );
+    else this.#sender.sendOnly(to, name, ack, ...farewell);
   }
 
   indirectPing(request: IndirectPing, from: Address): void {
-    const { schedule, profile, outbox } = this.#context;
+    const { profile, outbox } = this.#context;
     if (this.#relaysCount >= limits.gossipRelaysMax) {
       outbox.count("relay_limit");
       return;
     }
-    const requester = request.source ?? from;
-    const requesterName = request.source?.name ?? "";
+    const { source, target, name } = request;
+    const answer = (message: Ack | Nack): void =>
+      this.#sender.send(source ?? from, source?.name ?? "", message);
     const sequence = this.#nextSequence();
     this.#relaysCount += 1;
-    const task = schedule.after(this.#context.ticks(profile.probeTimeoutMs), () => {
+    const timeout = this.#context.after(profile.probeTimeoutMs, () => {
       if (!this.#waiting.delete(sequence)) return;
       this.#relaysCount -= 1;
-      if (!request.nack) return;
-      this.#sender.send(requester, requesterName, {
-        kind: "nack",
-        sequence: request.sequence,
-      });
+      if (request.nack) answer({ kind: "nack", sequence: request.sequence });
     });
-    const { sequence: theirs, name, target } = request;
-    this.#waiting.set(sequence, {
-      kind: "relayed",
-      requester,
-      requesterName,
-      sequence: theirs,
-      task,
-    });
+    const answered = (): void => {
+      timeout.cancel();
+      this.#relaysCount -= 1;
+      answer(ackOf(request.sequence));
+    };
+    this.#waiting.set(sequence, { kind: "call", answered });
     this.#sender.send(target, name, this.#ping(sequence, name));
   }
 
@@ -143,22 +106,8 @@ export class Prober {
     const probe = this.#waiting.get(ack.sequence);
     if (probe === undefined) return;
     this.#waiting.delete(ack.sequence);
-    if (probe.kind === "probe") {
-      this.#succeed(probe);
-      return;
-    }
-    if (probe.kind === "call") {
-      probe.answered();
-      return;
-    }
-    probe.task?.cancel();
-    this.#relaysCount -= 1;
-    const { requester, requesterName, sequence } = probe;
-    this.#sender.send(requester, requesterName, {
-      kind: "ack",
-      sequence,
-      payload: null,
-    });
+    if (probe.kind === "probe") this.#succeed(probe);
+    else probe.answered();
   }
 
   nack(nack: Nack): void {
@@ -182,7 +131,7 @@ export class Prober {
         this.#waiting.delete(sequence);
         return;
       }
-      this.#sender.sendParts(to, name, [this.#encode(this.#ping(sequence, name))]);
+      this.#sender.sendOnly(to, name, this.#ping(sequence, name));
       schedule.after(pause, ask);
     };
     ask();
@@ -239,8 +188,7 @@ export class Prober {
    * refutations then arrive too late.
    */
   #remind(member: SwimMember, suspicion: Suspicion): void {
-    const { schedule, profile } = this.#context;
-    schedule.after(this.#context.ticks(profile.probeTimeoutMs), () => {
+    this.#context.after(this.#context.profile.probeTimeoutMs, () => {
       if (member.suspicion !== suspicion) return;
       this.#accuse(member, this.#newPing(member));
       this.#remind(member, suspicion);
@@ -249,19 +197,11 @@ export class Prober {
 
   /** Sends the suspicion before the ping, so that the ack already contains the refutation. */
   #accuse(member: SwimMember, ping: Ping): void {
-    const { incarnation, name } = member;
-    const accusation = {
-      kind: "suspect",
-      incarnation,
-      name,
-      from: this.#context.name,
-    } as const;
-    const parts = [accusation, ping].map((each) => this.#encode(each));
-    this.#sender.sendParts(member.address, name, parts);
+    this.#sender.sendOnly(member.address, member.name, this.#accusationOf(member), ping);
   }
 
-  #encode(message: PacketMessage): Uint8Array {
-    return this.#context.codec.encodePacket(message);
+  #accusationOf({ incarnation, name }: SwimMember): Suspect {
+    return { kind: "suspect", incarnation, name, from: this.#context.name };
   }
 
   /**
@@ -271,7 +211,7 @@ export class Prober {
   #askAgain(probe: Probe, sequence: number): void {
     const { schedule, profile, now } = this.#context;
     const { address, name } = probe.member;
-    this.#sender.sendParts(address, name, [this.#encode(this.#ping(sequence, name))]);
+    this.#sender.sendOnly(address, name, this.#ping(sequence, name));
     const pause = this.#context.ticks(profile.probeTimeoutMs / PINGS_PER_TIMEOUT);
     if (now + pause >= probe.endTick) return;
     probe.tasks.push(schedule.after(pause, () => this.#askAgain(probe, sequence)));
@@ -298,8 +238,11 @@ export class Prober {
     }
     if ((member.versions[1] ?? 0) < TCP_PING_VERSION) return;
     const timeoutMs = this.#context.ms(Math.max(1, probe.endTick - now));
-    this.#openTcpPing(member.address, this.#ping(sequence, member.name), timeoutMs, () => {
-      probe.tcpAnswered = true;
+    this.#streams.open(member.address, this.#ping(sequence, member.name), timeoutMs, {
+      replied: (reply) => {
+        if (reply.kind === "ack" && reply.sequence === sequence) probe.tcpAnswered = true;
+      },
+      failed: () => undefined,
     });
   }
 
@@ -312,7 +255,7 @@ export class Prober {
   }
 
   #fail(probe: Probe, sequence: number): void {
-    const { awareness, outbox, name } = this.#context;
+    const { awareness, outbox } = this.#context;
     this.#waiting.delete(sequence);
     const { member } = probe;
     if (probe.tcpAnswered) {
@@ -324,13 +267,7 @@ export class Prober {
     // A nack shows that this member's network works. Missing nacks suggest that it does not.
     const missing = probe.nacksExpected - probe.nacks;
     awareness.apply(probe.nacksExpected > 0 ? Math.max(0, missing) : 1);
-    const { incarnation } = member;
-    this.#states.suspect({
-      kind: "suspect",
-      incarnation,
-      name: member.name,
-      from: name,
-    });
+    this.#states.suspect(this.#accusationOf(member));
     const { suspicion } = member;
     if (suspicion !== undefined && !this.#reminded.has(suspicion)) {
       this.#reminded.add(suspicion);
@@ -374,4 +311,8 @@ export class Prober {
     this.#sequence = (this.#sequence + 1) >>> 0;
     return this.#sequence;
   }
+}
+
+export function ackOf(sequence: number): Ack {
+  return { kind: "ack", sequence, payload: null };
 }

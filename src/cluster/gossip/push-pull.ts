@@ -1,18 +1,12 @@
-import { below } from "#base";
 import type { Context } from "./context.ts";
 import * as limits from "./limits.ts";
-import type { Address, MemberRow, PushPull, SerfState } from "./message.ts";
+import type { Address, PushPull } from "./message.ts";
+import type { Serf } from "./serf.ts";
 import type { MemberStates } from "./states.ts";
 import type { Streams } from "./streams.ts";
 
 /** Above this number of members, the interval grows with each doubling. */
 const SCALE_MEMBERS = 32;
-
-/** Serf's part of a push/pull. */
-export interface StateExchange {
-  local(): SerfState;
-  merge(state: SerfState, join: boolean, ignoreOld: boolean): void;
-}
 
 export interface ExchangeEnd {
   done(membersCount: number): void;
@@ -33,10 +27,10 @@ export class PushPuller {
   readonly #context: Context;
   readonly #states: MemberStates;
   readonly #streams: Streams;
-  readonly #serf: StateExchange;
+  readonly #serf: Serf;
   #busy = false;
 
-  constructor(context: Context, states: MemberStates, streams: Streams, serf: StateExchange) {
+  constructor(context: Context, states: MemberStates, streams: Streams, serf: Serf) {
     this.#context = context;
     this.#states = states;
     this.#streams = streams;
@@ -44,12 +38,9 @@ export class PushPuller {
   }
 
   start(): void {
-    const interval = (): number => {
-      const { profile, members } = this.#context;
-      return this.#context.ticks(pushPullIntervalMs(profile.pushPullIntervalMs, members.size));
-    };
-    const first = 1 + below(this.#context.random, interval());
-    this.#context.schedule.every(first, interval, () => this.#sync());
+    const { profile, members } = this.#context;
+    const intervalMs = (): number => pushPullIntervalMs(profile.pushPullIntervalMs, members.size);
+    this.#context.repeat(intervalMs, () => this.#sync());
   }
 
   /** Exchanges states with the member at an address. Returns the number of the stream. */
@@ -81,16 +72,10 @@ export class PushPuller {
     const timeoutMs = this.#context.profile.streamTimeoutMs;
     return this.#streams.open(to, this.#local(join), timeoutMs, {
       replied: (message) => {
-        if (message.kind === "error") {
-          end.failed(message.text);
-          return;
-        }
-        if (message.kind !== "push-pull") {
+        if (message.kind === "error") end.failed(message.text);
+        else if (message.kind !== "push-pull") {
           end.failed(`the peer answered with "${message.kind}" instead of its state`);
-          return;
-        }
-        const merged = this.#merge(message, join, ignoreOld);
-        if (merged) end.done(message.members.length);
+        } else if (this.#merge(message, join, ignoreOld)) end.done(message.members.length);
         else end.failed("the peer's protocol versions are not compatible");
       },
       failed: (text) => end.failed(text),
@@ -103,9 +88,9 @@ export class PushPuller {
 
   #merge(remote: PushPull, join: boolean, ignoreOld: boolean): boolean {
     const { outbox, members } = this.#context;
-    const known = members.values().filter((member) => member.state === "alive");
+    const alive = [...remote.members, ...members.values()].filter(({ state }) => state === "alive");
     const fits = remote.members.length <= limits.gossipMembersMax;
-    if (!fits || !versionsFit([...remote.members.filter(isAlive), ...known])) {
+    if (!fits || !versionsFit(alive)) {
       outbox.count("push_pull_refused");
       return false;
     }
@@ -113,10 +98,6 @@ export class PushPuller {
     if (remote.serf !== undefined) this.#serf.merge(remote.serf, join, ignoreOld);
     return true;
   }
-}
-
-function isAlive(row: MemberRow): boolean {
-  return row.state === "alive";
 }
 
 /**

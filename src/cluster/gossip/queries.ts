@@ -39,7 +39,6 @@ export class Queries {
   readonly #tags: () => Tags;
   readonly #asked: (query: IncomingQuery) => void;
   readonly #seen: SeenTimes<number>;
-  readonly #timeMin: number;
   readonly #open = new Map<number, OpenQuery>();
   readonly #answered = new WeakSet<IncomingQuery>();
 
@@ -56,8 +55,7 @@ export class Queries {
     this.#roster = roster;
     this.#tags = tags;
     this.#asked = asked;
-    this.#seen = new SeenTimes(time);
-    this.#timeMin = time > 1 ? time : 0;
+    this.#seen = new SeenTimes(context, "query_too_old", time);
   }
 
   get clock(): SeenTimes<number>["clock"] {
@@ -74,7 +72,7 @@ export class Queries {
     if (this.isFull) {
       throw new ProglogError("RESOURCE_EXHAUSTED", "too many queries are running; retry later");
     }
-    const { name: self, address, schedule } = this.#context;
+    const { name: self, address } = this.#context;
     const timeoutMs = Math.min(
       options.timeoutMs ?? this.#defaultTimeoutMs(),
       limits.gossipQueryTimeoutMsMax,
@@ -95,15 +93,11 @@ export class Queries {
       name,
       payload,
     };
-    const bytes = this.#context.codec.encodeSerf(query).length;
-    if (bytes > limits.gossipQueryBytesMax) {
-      const sentence = `the encoded query has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
-      throw invalid(sentence);
-    }
+    this.#checkSize("query", query);
     const { time } = query;
     this.clock.increment();
     this.#open.set(time, { id: query.id, listener, acked: new Set(), responded: new Set() });
-    schedule.after(this.#context.ticks(timeoutMs), () => {
+    this.#context.after(timeoutMs, () => {
       this.#open.delete(time);
       listener.done();
     });
@@ -115,14 +109,8 @@ export class Queries {
   /** Handles a received or local query. Returns true if it is new and must be forwarded. */
   take(query: Query): boolean {
     const { outbox } = this.#context;
-    this.clock.witness(query.time);
-    if (query.time < this.#timeMin) return false;
-    if (this.#seen.isTooOld(query.time)) {
-      outbox.count("query_too_old");
-      return false;
-    }
-    const seen = this.#seen.at(query.time);
-    if (seen.includes(query.id)) return false;
+    const seen = this.#seen.witness(query.time);
+    if (seen === undefined || seen.includes(query.id)) return false;
     const { name, payload, filters } = query;
     const isTooLarge =
       name.length + payload.length > limits.gossipEventBytesPerTimeMax ||
@@ -159,13 +147,16 @@ export class Queries {
       throw invalid("the query was already answered");
     }
     const response = this.#response(query, false, payload);
-    const bytes = this.#context.codec.encodeSerf(response).length;
-    if (bytes > limits.gossipQueryBytesMax) {
-      const sentence = `the encoded answer has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
-      throw invalid(sentence);
-    }
+    this.#checkSize("answer", response);
     this.#answered.add(query);
     this.#reply(query, response);
+  }
+
+  #checkSize(what: string, message: Query | QueryResponse): void {
+    const bytes = this.#context.codec.encodeSerf(message).length;
+    const bytesMax = limits.gossipQueryBytesMax;
+    if (bytes <= bytesMax) return;
+    throw invalid(`the encoded ${what} has ${bytes} bytes; the limit is ${bytesMax}`);
   }
 
   #receive(query: Query): void {
@@ -196,14 +187,15 @@ export class Queries {
       this.response(message);
       return;
     }
-    this.#sender.sendSerf(source, source.name, message);
+    this.#sender.sendOnly(source, source.name, { kind: "user", message });
     if (relayFactor <= 0 || this.#roster.size <= relayFactor) return;
     const relays = this.#context.members.pick(
       relayFactor,
       ({ name, state }) => name !== this.#context.name && name !== source.name && state === "alive",
     );
+    const relay = { kind: "relay", destination: source, message } as const;
     for (const { address, name } of relays) {
-      this.#sender.sendSerf(address, name, { kind: "relay", destination: source, message });
+      this.#sender.sendOnly(address, name, { kind: "user", message: relay });
     }
   }
 

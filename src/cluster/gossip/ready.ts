@@ -1,11 +1,10 @@
 /** The work and the events that the core returns to the driver. The order is not important. */
 import type {
   Address,
-  MemberStatus,
+  Member,
   PacketMessage,
   Source,
   StreamMessage,
-  Tags,
   UserEvent,
   Versions,
 } from "./message.ts";
@@ -39,15 +38,6 @@ export interface StreamReply {
   readonly stream: number;
   /** Undefined if no reply is sent. */
   readonly message: StreamMessage | undefined;
-}
-
-/** The public view of a member. */
-export interface Member {
-  readonly name: string;
-  readonly address: Address;
-  readonly tags: Tags;
-  readonly status: MemberStatus;
-  readonly versions: Versions;
 }
 
 export type KeyOperation = "install" | "use" | "remove" | "list";
@@ -140,11 +130,15 @@ export type CountName =
   | "stream_refused";
 
 export interface Ready {
-  readonly packets: readonly OutgoingPacket[];
-  readonly streams: readonly OutgoingStream[];
-  readonly replies: readonly StreamReply[];
-  readonly events: readonly GossipEvent[];
-  readonly counts: Readonly<Partial<Record<CountName, number>>>;
+  readonly packets: OutgoingPacket[];
+  readonly streams: OutgoingStream[];
+  readonly replies: StreamReply[];
+  readonly events: GossipEvent[];
+  readonly counts: Partial<Record<CountName, number>>;
+}
+
+function emptyReady(): Ready {
+  return { packets: [], streams: [], replies: [], events: [], counts: {} };
 }
 
 /** Input from the driver. */
@@ -170,52 +164,38 @@ export type Input =
 
 /** Collects the content of the next `Ready`. */
 export class Outbox {
-  #packets: OutgoingPacket[] = [];
-  #streams: OutgoingStream[] = [];
-  #replies: StreamReply[] = [];
-  #events: GossipEvent[] = [];
-  #counts: Partial<Record<CountName, number>> = {};
+  #ready = emptyReady();
 
   packet(packet: OutgoingPacket): void {
-    this.#packets.push(packet);
+    this.#ready.packets.push(packet);
   }
 
   stream(stream: OutgoingStream): void {
-    this.#streams.push(stream);
+    this.#ready.streams.push(stream);
   }
 
   reply(reply: StreamReply): void {
-    this.#replies.push(reply);
+    this.#ready.replies.push(reply);
   }
 
   event(event: GossipEvent): void {
-    this.#events.push(event);
+    this.#ready.events.push(event);
   }
 
   count(name: CountName): void {
-    this.#counts[name] = (this.#counts[name] ?? 0) + 1;
+    this.#ready.counts[name] = (this.#ready.counts[name] ?? 0) + 1;
   }
 
   take(): Ready {
-    const ready: Ready = {
-      packets: this.#packets,
-      streams: this.#streams,
-      replies: this.#replies,
-      events: this.#events,
-      counts: this.#counts,
-    };
-    this.#packets = [];
-    this.#streams = [];
-    this.#replies = [];
-    this.#events = [];
-    this.#counts = {};
+    const ready = this.#ready;
+    this.#ready = emptyReady();
     return ready;
   }
 }
 
 /** What `membership` tells its subscribers and tools. */
 export type MembershipEvent =
-  | { readonly kind: "join" | "leave" | "failed" | "update" | "reap"; readonly member: Member }
+  | { readonly kind: MemberEventKind; readonly member: Member }
   | {
       readonly kind: "user";
       readonly name: string;

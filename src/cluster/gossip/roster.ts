@@ -2,8 +2,15 @@ import type { Context } from "./context.ts";
 import type { LamportClock } from "./lamport.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
-import type { Address, JoinIntent, LeaveIntent, MemberStatus, Versions } from "./message.ts";
-import type { Member, MemberEventKind } from "./ready.ts";
+import type {
+  Address,
+  JoinIntent,
+  LeaveIntent,
+  Member,
+  MemberStatus,
+  Versions,
+} from "./message.ts";
+import type { MemberEventKind } from "./ready.ts";
 
 /** The state of a member in Serf. It is kept longer than in SWIM and includes intents. */
 export interface RosterEntry {

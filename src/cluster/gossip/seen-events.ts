@@ -3,22 +3,30 @@ import type { Context } from "./context.ts";
 import { LamportClock } from "./lamport.ts";
 import * as limits from "./limits.ts";
 import type { EventSlot, UserEvent } from "./message.ts";
+import type { CountName } from "./ready.ts";
 
 /** Events or queries seen, by Lamport time, in a ring buffer that drops the oldest. */
 export class SeenTimes<T> {
   readonly clock: LamportClock;
+  /** Earlier items are not delivered, because they precede a restart or the join. */
+  timeMin: number;
+  readonly #countTooOld: () => void;
   readonly #slots: ({ time: number; readonly items: T[] } | undefined)[] = [];
 
-  constructor(time = 1) {
+  constructor(context: Context, tooOld: CountName, time: number) {
     this.clock = new LamportClock(time);
+    this.timeMin = time > 1 ? time : 0;
+    this.#countTooOld = () => context.outbox.count(tooOld);
   }
 
-  isTooOld(time: number): boolean {
-    return time + limits.gossipEventTimes < this.clock.time;
-  }
-
-  /** What was seen at this time. The caller adds new items. */
-  at(time: number): T[] {
+  /** Advances the clock, and returns the items of this time for the caller to add to; undefined if it is too old. */
+  witness(time: number): T[] | undefined {
+    this.clock.witness(time);
+    if (time < this.timeMin) return undefined;
+    if (time + limits.gossipEventTimes < this.clock.time) {
+      this.#countTooOld();
+      return undefined;
+    }
     const index = time % limits.gossipEventTimes;
     const slot = this.#slots[index];
     if (slot?.time === time) return slot.items;
@@ -41,13 +49,10 @@ function eventBytes({ name, payload }: Pick<UserEvent, "name" | "payload">): num
 export class EventLog {
   readonly #context: Context;
   readonly #seen: SeenTimes<{ readonly name: string; readonly payload: Uint8Array }>;
-  /** Events before this time are not delivered, because they precede the join. */
-  #timeMin = 0;
 
   constructor(context: Context, time: number) {
     this.#context = context;
-    this.#seen = new SeenTimes(time);
-    this.#timeMin = time > 1 ? time : 0;
+    this.#seen = new SeenTimes(context, "event_too_old", time);
   }
 
   get clock(): LamportClock {
@@ -55,19 +60,14 @@ export class EventLog {
   }
 
   ignoreBefore(time: number): void {
-    this.#timeMin = Math.max(this.#timeMin, time);
+    this.#seen.timeMin = Math.max(this.#seen.timeMin, time);
   }
 
   /** Returns true if the event is new and must be forwarded. */
   take(event: UserEvent): boolean {
     const { outbox } = this.#context;
-    this.clock.witness(event.time);
-    if (event.time < this.#timeMin) return false;
-    if (this.#seen.isTooOld(event.time)) {
-      outbox.count("event_too_old");
-      return false;
-    }
-    const seen = this.#seen.at(event.time);
+    const seen = this.#seen.witness(event.time);
+    if (seen === undefined) return false;
     const { name, payload } = event;
     if (seen.some((each) => each.name === name && equalBytes(each.payload, payload))) return false;
     const bytes = seen.reduce((sum, each) => sum + eventBytes(each), eventBytes(event));

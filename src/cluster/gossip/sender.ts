@@ -1,4 +1,4 @@
-import { BroadcastQueue, transmitsMax } from "./broadcasts.ts";
+import { type Broadcast, BroadcastQueue, transmitsMax } from "./broadcasts.ts";
 import type { Context } from "./context.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
@@ -38,29 +38,25 @@ export class Sender {
   /** Sends a message with pending broadcasts. */
   send(to: Address, name: string, message: PacketMessage): void {
     const first = this.#context.codec.encodePacket(message);
-    this.sendParts(to, name, [first, ...this.#nextBroadcasts(first.length + PART_BYTES)]);
+    this.#sendParts(to, name, [first, ...this.#nextBroadcasts(first.length + PART_BYTES)]);
   }
 
-  /** Sends exactly these parts. */
-  sendParts(to: Address, name: string, parts: readonly Uint8Array[]): void {
+  #sendParts(to: Address, name: string, parts: readonly Uint8Array[]): void {
     if (parts.length === 0) return;
     const versions = this.#context.members.get(name)?.versions;
     this.#context.outbox.packet({ to, name, versions, parts });
   }
 
-  /** Sends a Serf message to one receiver, without broadcasts. */
-  sendSerf(to: Address, name: string, message: SerfMessage): void {
-    this.sendParts(to, name, [this.#context.codec.encodePacket({ kind: "user", message })]);
+  /** Sends these messages in one packet, without broadcasts. */
+  sendOnly(to: Address, name: string, ...messages: readonly PacketMessage[]): void {
+    const parts = messages.map((message) => this.#context.codec.encodePacket(message));
+    this.#sendParts(to, name, parts);
   }
 
   /** Broadcasts a message about a member and replaces older ones. */
   broadcastMember(message: PacketMessage, subject: string, onFinished?: () => void): void {
     const bytes = this.#context.codec.encodePacket(message);
-    this.#add("members", {
-      bytes,
-      subject,
-      ...(onFinished === undefined ? {} : { onFinished }),
-    });
+    this.#add("members", { bytes, subject, onFinished });
   }
 
   /** Whether a broadcast about a member is pending. */
@@ -76,10 +72,7 @@ export class Sender {
   ): boolean {
     const bytes = this.#context.codec.encodePacket({ kind: "user", message });
     if (bytes.length + PART_BYTES > this.partsBytesMax) return false;
-    this.#add(queue, {
-      bytes,
-      ...(onFinished === undefined ? {} : { onFinished }),
-    });
+    this.#add(queue, { bytes, onFinished });
     return true;
   }
 
@@ -89,7 +82,7 @@ export class Sender {
     if (QUEUE_NAMES.every((name) => this.queues[name].length === 0)) return;
     const receivers = members.deal(profile.gossipFanout, (member) => this.#receivesGossip(member));
     for (const { address, name } of receivers)
-      this.sendParts(address, name, this.#nextBroadcasts(0));
+      this.#sendParts(address, name, this.#nextBroadcasts(0));
   }
 
   /**
@@ -98,17 +91,9 @@ export class Sender {
    */
   #receivesGossip(member: SwimMember): boolean {
     if (member.name === this.#context.name) return false;
-    switch (member.state) {
-      case "alive":
-      case "suspect":
-        return true;
-      case "dead": {
-        const deadMs = this.#context.ms(this.#context.now - member.stateTick);
-        return deadMs <= this.#context.profile.gossipToDeadMs;
-      }
-      case "left":
-        return false;
-    }
+    if (member.state !== "dead") return member.state !== "left";
+    const deadMs = this.#context.ms(this.#context.now - member.stateTick);
+    return deadMs <= this.#context.profile.gossipToDeadMs;
   }
 
   #nextBroadcasts(takenBytes: number): Uint8Array[] {
@@ -126,7 +111,7 @@ export class Sender {
     return parts.slice(0, 254);
   }
 
-  #add(name: QueueName, broadcast: Parameters<BroadcastQueue["add"]>[0]): void {
+  #add(name: QueueName, broadcast: Broadcast): void {
     const lengthMax = Math.max(limits.gossipQueueMax, 2 * this.#context.members.size);
     if (!this.queues[name].add(broadcast, lengthMax)) this.#context.outbox.count("queue_limit");
   }

@@ -4,11 +4,10 @@ import { LamportClock } from "./lamport.ts";
 import { Leave } from "./leave.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
-import type { Alive, KeyResponse, SerfMessage, SerfState, Tags, UserEvent } from "./message.ts";
+import type { Alive, SerfMessage, SerfState, Tags, UserEvent } from "./message.ts";
 import { CONFLICT_QUERY, NameVote } from "./name-vote.ts";
 import type { Call } from "./name-vote.ts";
 import type { Clocks, QueryOptions } from "./options.ts";
-import type { StateExchange } from "./push-pull.ts";
 import { INTERNAL_PREFIX, Queries } from "./queries.ts";
 import type { IncomingQuery, KeyOperation } from "./ready.ts";
 import { Roster } from "./roster.ts";
@@ -16,21 +15,21 @@ import { EventLog } from "./seen-events.ts";
 import type { QueueName, Sender } from "./sender.ts";
 import type { MemberStates, StatesListener } from "./states.ts";
 
-const KEY_QUERIES: Readonly<Record<string, KeyOperation>> = {
-  [`${INTERNAL_PREFIX}install-key`]: "install",
-  [`${INTERNAL_PREFIX}use-key`]: "use",
-  [`${INTERNAL_PREFIX}remove-key`]: "remove",
-  [`${INTERNAL_PREFIX}list-keys`]: "list",
-};
+const KEY_OPERATIONS: readonly KeyOperation[] = ["install", "use", "remove", "list"];
+
+/** The name of the internal query for an operation, such as `_serf_install-key`. */
+export function keyQueryName(operation: KeyOperation): string {
+  return `${INTERNAL_PREFIX}${operation}-${operation === "list" ? "keys" : "key"}`;
+}
 
 /**
  * Serf's layer: messages that SWIM transports as user messages, and the interpretation of SWIM's
  * member states.
  */
-export class Serf implements StatesListener, StateExchange {
+export class Serf implements StatesListener {
   readonly roster: Roster;
   readonly queries: Queries;
-  readonly clocks: SerfClocks;
+  readonly clocks: Readonly<Record<"members" | "events" | "queries", LamportClock>>;
   readonly #context: Context;
   readonly #sender: Sender;
   readonly #events: EventLog;
@@ -56,20 +55,13 @@ export class Serf implements StatesListener, StateExchange {
     this.#vote = new NameVote(context, this.queries, this.roster, call);
   }
 
+  get times(): Clocks {
+    const { members, events, queries } = this.clocks;
+    return { time: members.time, eventTime: events.time, queryTime: queries.time };
+  }
+
   get phase(): Leave["phase"] {
     return this.#leave?.phase ?? "alive";
-  }
-
-  joined(member: SwimMember): void {
-    this.roster.joined(member);
-  }
-
-  updated(member: SwimMember): void {
-    this.roster.updated(member);
-  }
-
-  gone(member: SwimMember): void {
-    this.roster.gone(member);
   }
 
   conflict({ name }: SwimMember, { address }: Alive): void {
@@ -80,16 +72,16 @@ export class Serf implements StatesListener, StateExchange {
     outbox.event({ kind: "conflict", name, claimed: address });
   }
 
-  hasRoomFor(name: string): boolean {
-    return this.roster.hasRoomFor(name);
-  }
-
-  hasLeft(name: string): boolean {
-    return this.roster.get(name)?.status === "left";
-  }
-
+  /** Serf's part of a push/pull: the status of all members, and recent events. */
   local(): SerfState {
-    return localSerfState(this.clocks, this.roster, this.#events);
+    const entries = [...this.roster.values()];
+    return {
+      kind: "serf-state",
+      ...this.times,
+      statusTimes: new Map(entries.map(({ name, statusTime }) => [name, statusTime])),
+      leftNames: this.roster.with("left").map(({ name }) => name),
+      events: this.#events.slots(),
+    };
   }
 
   merge(state: SerfState, join: boolean, ignoreOld: boolean): void {
@@ -105,10 +97,39 @@ export class Serf implements StatesListener, StateExchange {
     }
     const { name } = this.#context;
     const before = this.roster.get(name)?.statusTime ?? 0;
-    mergeSerfState(state, join && ignoreOld, this.clocks, this.roster, this.#events);
+    this.#mergeAdmitted(state, join && ignoreOld);
     // A newer status time for this member comes from an earlier run, which may have ended with a
     // leave.
     if ((state.statusTimes.get(name) ?? 0) > before && this.phase === "alive") this.announceJoin();
+  }
+
+  /**
+   * Merges a peer's state as if each part had arrived separately. Members that left are handled
+   * first, because a join intent with the same Lamport time would make the leave outdated.
+   */
+  #mergeAdmitted(state: SerfState, ignoreOld: boolean): void {
+    const { clocks, roster } = this;
+    // The clocks contain the next time, so the peer has seen the one before.
+    clocks.members.witness(state.time - 1);
+    clocks.events.witness(state.eventTime - 1);
+    clocks.queries.witness(state.queryTime - 1);
+    const left = new Set(state.leftNames);
+    for (const name of left) {
+      const time = state.statusTimes.get(name);
+      if (time === undefined || !clocks.members.admits(time)) continue;
+      roster.leaveIntent({ kind: "leave-intent", time, name, prune: false });
+    }
+    for (const [name, time] of state.statusTimes) {
+      if (left.has(name) || !clocks.members.admits(time)) continue;
+      roster.joinIntent({ kind: "join-intent", time, name });
+    }
+    if (ignoreOld) this.#events.ignoreBefore(state.eventTime);
+    for (const { time, events: slot } of state.events) {
+      if (!clocks.events.admits(time)) continue;
+      for (const { name, payload } of slot) {
+        this.#events.take({ kind: "user-event", time, name, payload, coalesce: false });
+      }
+    }
   }
 
   /** Handles a Serf message from a packet. */
@@ -121,28 +142,22 @@ export class Serf implements StatesListener, StateExchange {
           this.#context.outbox.count("member_name_invalid");
           return;
         }
-        {
-          this.#pass("intents", message, this.#intent(message));
-          return;
-        }
+        this.#pass("intents", message, this.#intent(message));
+        return;
       case "user-event":
         if (!this.#admits(this.clocks.events, message.time)) return;
-        {
-          this.#pass("events", message, this.#events.take(message));
-          return;
-        }
+        this.#pass("events", message, this.#events.take(message));
+        return;
       case "query":
         if (!this.#admits(this.clocks.queries, message.time)) return;
-        {
-          this.#pass("queries", message, this.queries.take(message));
-          return;
-        }
-      case "query-response": {
+        this.#pass("queries", message, this.queries.take(message));
+        return;
+      case "query-response":
         this.queries.response(message);
         return;
-      }
       case "relay": {
-        this.#sender.sendSerf(message.destination, message.destination.name, message.message);
+        const { destination: to } = message;
+        this.#sender.sendOnly(to, to.name, { kind: "user", message: message.message });
         return;
       }
       case "conflict-response":
@@ -200,10 +215,6 @@ export class Serf implements StatesListener, StateExchange {
     return query;
   }
 
-  respondKey(query: IncomingQuery, response: KeyResponse): void {
-    this.queries.respond(query, this.#context.codec.encodeSerf(response));
-  }
-
   #intent(message: SerfMessage & { kind: "leave-intent" | "join-intent" }): boolean {
     if (message.kind === "join-intent") return this.roster.joinIntent(message);
     return this.roster.leaveIntent(message);
@@ -232,7 +243,7 @@ export class Serf implements StatesListener, StateExchange {
       this.#vote.answer(query);
       return;
     }
-    const operation = KEY_QUERIES[query.name];
+    const operation = KEY_OPERATIONS.find((each) => keyQueryName(each) === query.name);
     // `_serf_ping` needs only the acknowledgement. Unknown internal queries get no other answer
     // either.
     if (operation === undefined) return;
@@ -240,60 +251,5 @@ export class Serf implements StatesListener, StateExchange {
     if (operation !== "list" && request?.kind !== "key-request") return;
     const key = request?.kind === "key-request" ? request.key : new Uint8Array();
     outbox.event({ kind: "key-request", query, operation, key });
-  }
-}
-
-/** The clocks of the three kinds of Serf messages. */
-interface SerfClocks {
-  readonly members: LamportClock;
-  readonly events: LamportClock;
-  readonly queries: LamportClock;
-}
-
-/** Serf's part of a push/pull: the status of all members, and recent events. */
-function localSerfState(clocks: SerfClocks, roster: Roster, events: EventLog): SerfState {
-  const entries = [...roster.values()];
-  return {
-    kind: "serf-state",
-    time: clocks.members.time,
-    statusTimes: new Map(entries.map(({ name, statusTime }) => [name, statusTime])),
-    leftNames: entries.filter(({ status }) => status === "left").map(({ name }) => name),
-    eventTime: clocks.events.time,
-    events: events.slots(),
-    queryTime: clocks.queries.time,
-  };
-}
-
-/**
- * Merges a peer's state as if each part had arrived separately. Members that left are handled
- * first, because a join intent with the same Lamport time would make the leave outdated.
- */
-function mergeSerfState(
-  state: SerfState,
-  ignoreOld: boolean,
-  clocks: SerfClocks,
-  roster: Roster,
-  events: EventLog,
-): void {
-  // The clocks contain the next time, so the peer has seen the one before.
-  clocks.members.witness(state.time - 1);
-  clocks.events.witness(state.eventTime - 1);
-  clocks.queries.witness(state.queryTime - 1);
-  const left = new Set(state.leftNames);
-  for (const name of left) {
-    const time = state.statusTimes.get(name);
-    if (time === undefined || !clocks.members.admits(time)) continue;
-    roster.leaveIntent({ kind: "leave-intent", time, name, prune: false });
-  }
-  for (const [name, time] of state.statusTimes) {
-    if (left.has(name) || !clocks.members.admits(time)) continue;
-    roster.joinIntent({ kind: "join-intent", time, name });
-  }
-  if (ignoreOld) events.ignoreBefore(state.eventTime);
-  for (const { time, events: slot } of state.events) {
-    if (!clocks.events.admits(time)) continue;
-    for (const { name, payload } of slot) {
-      events.take({ kind: "user-event", time, name, payload, coalesce: false });
-    }
   }
 }

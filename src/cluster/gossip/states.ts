@@ -2,28 +2,19 @@ import { equalBytes } from "#base";
 import type { Context } from "./context.ts";
 import { confirmationsExpected, Suspicion, suspicionMinMs, suspicionMs } from "./lifeguard.ts";
 import * as limits from "./limits.ts";
-import { isAddress, isMemberName, sameAddress } from "./member.ts";
+import { isAddress, isMemberName, rowOf, sameAddress } from "./member.ts";
 import type { SwimMember } from "./member.ts";
 import type { Address, Alive, Dead, MemberRow, Suspect, Versions } from "./message.ts";
 import type { CountName } from "./ready.ts";
+import type { Roster } from "./roster.ts";
 import type { Sender } from "./sender.ts";
 import { Tombstones } from "./tombstones.ts";
 
 /** Receives changes of member states; implemented by `Serf`. */
 export interface StatesListener {
-  joined(member: SwimMember): void;
-  updated(member: SwimMember): void;
-  /** The member is gone; `member.state` is `dead` or `left`. */
-  gone(member: SwimMember): void;
+  readonly roster: Roster;
   /** Another address claims the member's name. */
   conflict(member: SwimMember, claim: Alive): void;
-  /**
-   * Whether the member announced its leave, even if the final message was lost and others reported
-   * it dead.
-   */
-  hasLeft(name: string): boolean;
-  /** Whether another member can be stored. */
-  hasRoomFor(name: string): boolean;
 }
 
 /**
@@ -144,7 +135,7 @@ export class MemberStates {
     this.#sender.broadcastMember(claim, claim.name, onFinished);
     member.incarnation = claim.incarnation;
     this.#enter(member, claim.from === claim.name ? "left" : "dead");
-    this.#listener.gone(member);
+    this.#listener.roster.gone(member);
     // Another member that has claimed the name may use it now.
     if (member.claimant !== undefined) this.#sendRequiredIncarnation(member, member.claimant);
     member.claimant = undefined;
@@ -178,11 +169,7 @@ export class MemberStates {
    * there is room.
    */
   rows(): MemberRow[] {
-    const listed = this.#context.members
-      .values()
-      .map(({ name, address, meta, incarnation, state, versions }) => {
-        return { name, address, meta, incarnation, state, versions };
-      });
+    const listed = this.#context.members.values().map(rowOf);
     return [...listed, ...this.tombstones.rows()].slice(0, limits.gossipMembersMax);
   }
 
@@ -191,8 +178,9 @@ export class MemberStates {
     if (member.state !== "dead" && member.state !== "left") return false;
     const { now, profile } = this.#context;
     if (this.#context.ms(now - member.stateTick) <= profile.gossipToDeadMs) return false;
-    const left = member.state === "left" || this.#listener.hasLeft(member.name);
-    if (left) this.tombstones.add(member);
+    // The roster knows of a leave even if the final message was lost, and others reported a death.
+    const status = this.#listener.roster.get(member.name)?.status;
+    if (member.state === "left" || status === "left") this.tombstones.add(member);
     return true;
   }
 
@@ -257,8 +245,8 @@ export class MemberStates {
     member.versions = claim.versions;
     member.claimant = undefined;
     if (before !== "alive") this.#enter(member, "alive");
-    if (before === "dead" || before === "left") this.#listener.joined(member);
-    else if (changed) this.#listener.updated(member);
+    if (before === "dead" || before === "left") this.#listener.roster.joined(member);
+    else if (changed) this.#listener.roster.updated(member);
   }
 
   #enter(member: SwimMember, state: SwimMember["state"]): void {
@@ -268,7 +256,7 @@ export class MemberStates {
 
   #hasRoomFor(name: string): boolean {
     const { members } = this.#context;
-    return members.size < limits.gossipMembersMax && this.#listener.hasRoomFor(name);
+    return members.size < limits.gossipMembersMax && this.#listener.roster.hasRoomFor(name);
   }
 
   #acceptsIncarnation(incarnation: number, member: SwimMember | undefined): boolean {

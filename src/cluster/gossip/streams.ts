@@ -29,15 +29,8 @@ export class Streams {
     return stream;
   }
 
-  replied(stream: number, message: StreamMessage): void {
-    this.#take(stream)?.replied(message);
-  }
-
-  failed(stream: number, text: string): void {
-    this.#take(stream)?.failed(text);
-  }
-
-  #take(stream: number): StreamEnd | undefined {
+  /** The callbacks of a stream that has ended. */
+  take(stream: number): StreamEnd | undefined {
     const end = this.#open.get(stream);
     this.#open.delete(stream);
     return end;

@@ -1,5 +1,6 @@
 import type { Context } from "./context.ts";
 import * as limits from "./limits.ts";
+import { rowOf } from "./member.ts";
 import type { SwimMember } from "./member.ts";
 import type { Alive, MemberRow } from "./message.ts";
 import type { Sender } from "./sender.ts";
@@ -54,10 +55,7 @@ export class Tombstones {
   }
 
   rows(): MemberRow[] {
-    return [...this.#byName.values()].map(({ member }) => {
-      const { name, address, meta, incarnation, versions } = member;
-      return { name, address, meta, incarnation, versions, state: "left" };
-    });
+    return [...this.#byName.values()].map(({ member }) => ({ ...rowOf(member), state: "left" }));
   }
 
   sweep(): void {

@@ -28,9 +28,7 @@ export class Joiner {
    * `INVALID_ARGUMENT` for an invalid address.
    */
   async once(addresses: readonly string[], ignoreOld: boolean): Promise<number> {
-    const attempt = new Attempt(addresses.map(parseSeed));
-    await this.#run(attempt, ignoreOld);
-    return resultOf(attempt);
+    return countOf(await this.#attempt(addresses, { ignoreOld }));
   }
 
   /**
@@ -42,16 +40,17 @@ export class Joiner {
     signal: AbortSignal,
     remembered: readonly string[] = [],
   ): Promise<number> {
-    const { observer, random } = this.#deps;
+    const { clock, observer, random } = this.#deps;
     addresses.forEach(parseSeed);
     for (let attempt = 1; !signal.aborted; attempt++) {
       const some = draw(remembered, limits.rememberedTriedMax, random);
       const seeds = [...addresses, ...some];
-      const joined = await this.#first(seeds).catch((error: unknown) => {
+      const first = this.#attempt(seeds, { endsAtFirst: true }).then(countOf);
+      const joined = await first.catch((error: unknown) => {
         const level = attempt === 1 ? "warn" : "debug";
         observer.log(level, "gossip.join-failed", { attempt, error: sentenceOf(error) });
       });
-      if (joined === undefined) await this.pause(this.#backOff(attempt), signal);
+      if (joined === undefined) await sleep(clock, this.#backOff(attempt), signal);
       else {
         observer.log("info", "gossip.joined", { seeds: seeds.join(","), joined, attempt });
         return joined;
@@ -62,77 +61,63 @@ export class Joiner {
 
   /** Joins through those `addresses` that are not in `known`. Ignores failures. */
   async meet(addresses: readonly string[], known: readonly Address[]): Promise<void> {
-    const { addresses: form, observer } = this.#deps;
-    const keyOf = (ip: Uint8Array, port: number): string => `${form.format(ip)} ${port}`;
-    const others = new Set(known.map(({ ip, port }) => keyOf(ip, port)));
-    const attempt = new Attempt(addresses.map(parseSeed));
-    const isKnown = (ip: Uint8Array, port: number): boolean => others.has(keyOf(ip, port));
-    await this.#run(attempt, false, isKnown);
-    const { joined } = attempt;
+    const { observer } = this.#deps;
+    const { joined } = await this.#attempt(addresses, { known });
     if (joined > 0) observer.log("info", "gossip.met", { seeds: addresses.join(","), joined });
   }
 
-  /** Resolves when the first seed has answered, so that unreachable ones cause no delay. */
-  async #first(addresses: readonly string[]): Promise<number> {
-    const attempt = new Attempt(addresses.map(parseSeed));
-    await Promise.race([this.#run(attempt, false), attempt.first]);
-    attempt.seeds.length = 0;
-    return resultOf(attempt);
-  }
-
   /** Tries all seeds, `limits.joinsAtOnceMax` at a time. */
-  async #run(
-    attempt: Attempt,
-    ignoreOld: boolean,
-    isLeftOut: (ip: Uint8Array, port: number) => boolean = () => false,
-  ): Promise<void> {
-    const work = async (): Promise<void> => {
-      for (let seed = attempt.seeds.shift(); seed !== undefined; seed = attempt.seeds.shift()) {
-        await this.#try(attempt, seed, ignoreOld, isLeftOut);
+  async #attempt(addresses: readonly string[], options: AttemptOptions): Promise<Outcome> {
+    const { ignoreOld = false, known = [], endsAtFirst = false } = options;
+    const seeds = addresses.map(parseSeed);
+    const skipped = new Set(known.map((address) => this.#keyOf(address)));
+    const outcome: Outcome = { joined: 0, failures: [] };
+    const first = new Deferred<void>();
+    const join = async (host: string, to: Address): Promise<void> => {
+      if (skipped.has(this.#keyOf(to))) return;
+      try {
+        await this.#deps.exchange(to, ignoreOld);
+        outcome.joined += 1;
+        if (endsAtFirst) first.resolve();
+      } catch (error) {
+        outcome.failures.push(`${host}:${to.port}: ${sentenceOf(error)}`);
       }
     };
-    await Promise.all(Array.from({ length: limits.joinsAtOnceMax }, work));
+    const work = async (): Promise<void> => {
+      for (let seed = seeds.shift(); seed !== undefined; seed = seeds.shift()) {
+        const { host } = seed;
+        const found = await this.#resolve(seed, outcome.failures);
+        await Promise.all(found.map((to) => join(host, to)));
+      }
+    };
+    const all = Promise.all(Array.from({ length: limits.joinsAtOnceMax }, work));
+    await Promise.race([all, first.promise]);
+    seeds.length = 0;
+    return outcome;
   }
 
-  async #try(
-    attempt: Attempt,
-    { host, port }: Seed,
-    ignoreOld: boolean,
-    isLeftOut: (ip: Uint8Array, port: number) => boolean,
-  ): Promise<void> {
+  /** The addresses of a seed, without that of this server. */
+  async #resolve({ host, port }: Seed, failures: string[]): Promise<Address[]> {
     const found = await this.#deps.addresses.resolve(host).catch((error: unknown) => {
-      attempt.failures.push(`${host}: ${sentenceOf(error)}`);
+      failures.push(`${host}: ${sentenceOf(error)}`);
       return [];
     });
-    if (found.length === 0) attempt.failures.push(`${host}: the name has no address`);
-    const others = found.filter((ip) => !this.#isOwn(ip, port));
+    if (found.length === 0) failures.push(`${host}: the name has no address`);
+    const own = this.#keyOf(this.#deps.own);
+    const others = found.map((ip) => ({ ip, port })).filter((to) => this.#keyOf(to) !== own);
     if (others.length < found.length)
-      attempt.failures.push(`${host}:${port}: this is the address of this server`);
-    const tries = others
-      .filter((ip) => !isLeftOut(ip, port))
-      .map((ip) =>
-        this.#deps.exchange({ ip, port }, ignoreOld).then(
-          () => attempt.succeed(),
-          (error: unknown) => attempt.failures.push(`${host}:${port}: ${sentenceOf(error)}`),
-        ),
-      );
-    await Promise.all(tries);
+      failures.push(`${host}:${port}: this is the address of this server`);
+    return others;
   }
 
-  #isOwn(ip: Uint8Array, port: number): boolean {
-    const { own, addresses } = this.#deps;
-    return port === own.port && addresses.format(ip) === addresses.format(own.ip);
+  #keyOf({ ip, port }: Address): string {
+    return `${this.#deps.addresses.format(ip)} ${port}`;
   }
 
   /** Doubles up to a maximum. Half of it is random, so that the members of a cluster do not retry at the same time. */
   #backOff(attempt: number): number {
     const longest = backoffMs(attempt, limits.joinRetryMsMin, limits.joinRetryMsMax);
     return longest * (0.5 + below(this.#deps.random, 50) / 100);
-  }
-
-  /** Resolves after `ms`, or when the signal is aborted. */
-  pause(ms: number, signal: AbortSignal): Promise<void> {
-    return sleep(this.#deps.clock, ms, signal);
   }
 }
 
@@ -141,34 +126,23 @@ interface Seed {
   readonly port: number;
 }
 
-/** The seeds that are left to try, and the results of the others. */
-class Attempt {
-  readonly seeds: Seed[];
-  readonly seedsCount: number;
-  readonly failures: string[] = [];
-  joined = 0;
-  readonly #first = new Deferred<void>();
-
-  constructor(seeds: readonly Seed[]) {
-    this.seeds = [...seeds];
-    this.seedsCount = seeds.length;
-  }
-
-  get first(): Promise<void> {
-    return this.#first.promise;
-  }
-
-  succeed(): void {
-    this.joined += 1;
-    this.#first.resolve();
-  }
+interface AttemptOptions {
+  readonly ignoreOld?: boolean;
+  /** These addresses are skipped. */
+  readonly known?: readonly Address[];
+  /** Ends when the first seed has answered, so that unreachable ones cause no delay. */
+  readonly endsAtFirst?: boolean;
 }
 
-function resultOf({ joined, seedsCount, failures }: Attempt): number {
-  if (joined === 0 && seedsCount > 0) {
-    throw new ProglogError("UNAVAILABLE", failures.join("; "));
-  }
-  return joined;
+interface Outcome {
+  joined: number;
+  readonly failures: string[];
+}
+
+/** The number of joined members. Throws if all seeds have failed. */
+function countOf({ joined, failures }: Outcome): number {
+  if (joined > 0 || failures.length === 0) return joined;
+  throw new ProglogError("UNAVAILABLE", failures.join("; "));
 }
 
 /** Up to `count` random elements. */
@@ -192,7 +166,7 @@ export function isSeed(text: string): boolean {
 }
 
 /** Parses `host:port`, with an IPv6 host in brackets. The default is Serf's port. */
-function parseSeed(text: string): Seed {
+export function parseSeed(text: string): Seed {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:[\]/]+))(?::(\d{1,5}))?$/.exec(text);
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3] ?? SERF_PORT);

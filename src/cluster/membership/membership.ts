@@ -2,11 +2,11 @@ import {
   assert,
   Deferred,
   formatAddress,
-  invalid,
   labelsBy,
   misconfigured,
   ProglogError,
   silentObserver,
+  sleep,
   systemClock,
   systemRandom,
 } from "#base";
@@ -27,11 +27,11 @@ import type {
   Tags,
 } from "#cluster/gossip";
 import type { Addresses, GossipKeys, GossipWire } from "./dependencies.ts";
-import { isSeed, Joiner } from "./joiner.ts";
+import { Joiner, parseSeed } from "./joiner.ts";
 import * as limits from "./limits.ts";
 import { LogBudget } from "./log-budget.ts";
-import { EventHub } from "./membership-event.ts";
-import type { Listener } from "./membership-event.ts";
+import { EventHub } from "./event-hub.ts";
+import type { Listener } from "./event-hub.ts";
 import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
 import { readSnapshot, SnapshotKeeper } from "./snapshot.ts";
 import type { Snapshot, SnapshotStore } from "./snapshot.ts";
@@ -61,6 +61,7 @@ const TICK_MS = 10;
 /** Minimum time between two updates of the gauges. */
 const GAUGES_MS = 1_000;
 const KIND = labelsBy("kind");
+const STATUS = labelsBy("status");
 const WHAT = labelsBy("what");
 
 /** A gossip member: drives the core in `gossip/`, and is the interface for the rest of the server. */
@@ -76,12 +77,13 @@ export class Membership implements AsyncDisposable {
   readonly #lines: LogBudget;
   readonly #onConflictLost: (error: ProglogError) => void;
   readonly #hub = new EventHub();
-  readonly #queries: RunningQueries;
+  readonly #queries = new RunningQueries();
   readonly #joiner: Joiner;
   readonly #joins = new Map<number, Deferred<void>>();
   readonly #ticker: Ticker;
   readonly #snapshot: SnapshotKeeper | undefined;
-  readonly #remembered: readonly string[];
+  /** Addresses of the members that were alive at the end of the last run, as `host:port`. */
+  readonly remembered: readonly string[];
   readonly #ended = new AbortController();
   #left: Deferred<void> | undefined;
   #tags: Tags;
@@ -109,7 +111,7 @@ export class Membership implements AsyncDisposable {
     this.#lines = new LogBudget(this.#observer, clock);
     this.#onConflictLost = options.onConflictLost ?? ((): void => undefined);
     this.#tags = tags;
-    this.#remembered = remembered?.addresses ?? [];
+    this.remembered = remembered?.addresses ?? [];
     this.#gossip = new Gossip({
       name,
       address,
@@ -121,7 +123,6 @@ export class Membership implements AsyncDisposable {
       packetOverheadBytes: wire.packetOverheadBytes,
       ...(remembered === undefined ? {} : { clocks: remembered.clocks }),
     });
-    this.#queries = new RunningQueries();
     this.keyQueries = new KeyQueries(codec, (query, signal) => this.query(query, signal));
     const exchange = (to: Address, ignoreOld: boolean): Promise<void> =>
       this.#exchange(to, ignoreOld);
@@ -155,11 +156,6 @@ export class Membership implements AsyncDisposable {
   /** Whether packets are encrypted. */
   get isEncrypted(): boolean {
     return !this.#keys.isEmpty;
-  }
-
-  /** Addresses of the members that were alive at the end of the last run, as `host:port`. */
-  get remembered(): readonly string[] {
-    return this.#remembered;
   }
 
   /** All known members, including this one, sorted by name. */
@@ -197,20 +193,19 @@ export class Membership implements AsyncDisposable {
    * address.
    */
   keepJoined(addresses: readonly string[]): Promise<void> {
-    const wrong = addresses.find((address) => !isSeed(address));
-    if (wrong === undefined) return this.#keepJoined(addresses);
-    throw invalid(`${wrong} is not an address of a server: use host:port`);
+    addresses.forEach(parseSeed);
+    return this.#keepJoined(addresses);
   }
 
   async #keepJoined(addresses: readonly string[]): Promise<void> {
     const { signal } = this.#ended;
-    if (addresses.length + this.#remembered.length === 0) return;
+    if (addresses.length + this.remembered.length === 0) return;
     while (!signal.aborted) {
-      if (this.#isAlone()) await this.#joiner.untilJoined(addresses, signal, this.#remembered);
+      if (this.#isAlone()) await this.#joiner.untilJoined(addresses, signal, this.remembered);
       else if (this.#gossip.status().phase === "alive") {
         await this.#joiner.meet(addresses, this.#others());
       }
-      await this.#joiner.pause(limits.rejoinCheckMs, signal);
+      await sleep(this.#clock, limits.rejoinCheckMs, signal);
     }
   }
 
@@ -317,7 +312,16 @@ export class Membership implements AsyncDisposable {
 
   #updateGauges(): void {
     this.#gaugedAt = this.#clock.monotonic();
-    updateGauges(this.#observer, this.status());
+    const observer = this.#observer;
+    const status = this.status();
+    for (const [name, count] of Object.entries(status.membersByStatus)) {
+      observer.gauge("gossip_members", count, STATUS(name));
+    }
+    observer.gauge("gossip_health_score", status.healthScore);
+    observer.gauge("gossip_suspicions", status.suspicionsCount);
+    const { memberQueueLength, intentQueueLength, eventQueueLength, queryQueueLength } = status;
+    const waiting = memberQueueLength + intentQueueLength + eventQueueLength + queryQueueLength;
+    observer.gauge("gossip_broadcasts_waiting", waiting);
   }
 
   /** Gives an input to the core, and executes its output. Inputs from within a turn are processed in the same turn. */
@@ -385,16 +389,11 @@ export class Membership implements AsyncDisposable {
         return;
       }
       case "key-request": {
-        const response = changeKeys(this.#keys, event.operation, event.key);
+        const { operation, key, query } = event;
+        const response = changeKeys(this.#keys, operation, key);
         const { ok, text } = response;
-        const { operation } = event;
-        this.#lines.log("info", "gossip.key-asked", {
-          operation,
-          ok,
-          from: event.query.from,
-          text,
-        });
-        this.#gossip.respondKey(event.query, response);
+        this.#lines.log("info", "gossip.key-asked", { operation, ok, from: query.from, text });
+        this.#gossip.respondKey(query, response);
         return;
       }
       case "query-ack":
@@ -451,26 +450,11 @@ export class Membership implements AsyncDisposable {
     return {
       name: this.name,
       clocks,
-      addresses: addresses.length > 0 ? addresses : this.#remembered,
+      addresses: addresses.length > 0 ? addresses : this.remembered,
     };
   }
 
   #addressOf({ ip, port }: Address): string {
     return formatAddress(this.#addresses.format(ip), port);
   }
-}
-
-const STATUS = labelsBy("status");
-
-/** Updates the gauges. */
-function updateGauges(observer: Observer, status: GossipStatus): void {
-  const { membersByStatus } = status;
-  for (const [name, count] of Object.entries(membersByStatus)) {
-    observer.gauge("gossip_members", count, STATUS(name));
-  }
-  observer.gauge("gossip_health_score", status.healthScore);
-  observer.gauge("gossip_suspicions", status.suspicionsCount);
-  const { memberQueueLength, intentQueueLength, eventQueueLength, queryQueueLength } = status;
-  const waiting = memberQueueLength + intentQueueLength + eventQueueLength + queryQueueLength;
-  observer.gauge("gossip_broadcasts_waiting", waiting);
 }

@@ -1,4 +1,5 @@
-import { onAbort, ProglogError } from "#base";
+import { ProglogError } from "#base";
+import { keyQueryName } from "#cluster/gossip";
 import type {
   Codec,
   GossipEvent,
@@ -9,25 +10,12 @@ import type {
   QueryOptions,
 } from "#cluster/gossip";
 import type { GossipKeys } from "./dependencies.ts";
+import { Inbox } from "./inbox.ts";
 
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
 /** Answers that wait for their reader. Their number is bounded, because each member sends at most two for a query. */
-class Answers {
-  waiting: QueryAnswer[] = [];
-  isDone = false;
-  wake: (() => void) | undefined;
-
-  add(answer: QueryAnswer): void {
-    this.waiting.push(answer);
-    this.wake?.();
-  }
-
-  end(): void {
-    this.isDone = true;
-    this.wake?.();
-  }
-}
+type Answers = Inbox<QueryAnswer>;
 
 /** The running queries of this member, by their numbers in the core. */
 export class RunningQueries {
@@ -40,7 +28,7 @@ export class RunningQueries {
     const early: QueryEvent[] = (this.#early = []);
     try {
       const query = begin();
-      const answers = new Answers();
+      const answers = new Inbox<QueryAnswer>();
       this.#running.set(query, answers);
       for (const event of early) this.take(event);
       return this.#read(query, answers, signal);
@@ -55,10 +43,9 @@ export class RunningQueries {
       this.#early?.push(event);
       return;
     }
-    const { from } = event.kind === "query-done" ? { from: "" } : event;
-    if (event.kind === "query-ack") answers.add({ kind: "ack", from });
+    if (event.kind === "query-ack") answers.push({ kind: "ack", from: event.from });
     else if (event.kind === "query-response") {
-      answers.add({ kind: "response", from, payload: event.payload });
+      answers.push({ kind: "response", from: event.from, payload: event.payload });
     } else {
       answers.end();
       this.#running.delete(event.query);
@@ -75,29 +62,15 @@ export class RunningQueries {
     answers: Answers,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<QueryAnswer, void, undefined> {
-    const release = onAbort(signal, () => answers.wake?.());
     try {
-      while (signal?.aborted !== true) {
-        yield* answers.waiting.splice(0);
-        if (answers.isDone && answers.waiting.length === 0) return;
-        if (answers.waiting.length > 0) continue;
-        await new Promise<void>((resolve) => (answers.wake = resolve));
-      }
+      for await (const some of answers.read(signal)) yield* some;
     } finally {
-      release();
       this.#running.delete(query);
     }
   }
 }
 
 export type AnswerTo = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryAnswer>;
-
-const NAMES: Readonly<Record<KeyOperation, string>> = {
-  install: "_serf_install-key",
-  use: "_serf_use-key",
-  remove: "_serf_remove-key",
-  list: "_serf_list-keys",
-};
 
 /** Changes the keys of all members with queries, which each member executes on its own keys. */
 export class KeyQueries {
@@ -123,7 +96,7 @@ export class KeyQueries {
     const primaryKeys = new Map<string, number>();
     let answered = 0;
     let failed = 0;
-    for await (const answer of this.#query({ name: NAMES[operation], payload }, signal)) {
+    for await (const answer of this.#query({ name: keyQueryName(operation), payload }, signal)) {
       if (answer.kind === "ack") continue;
       const said = this.#codec.decodeSerf(answer.payload);
       answered += 1;

@@ -8,8 +8,8 @@ const REASON = labelsBy("reason");
 export class Complaints {
   readonly #observer: Observer;
   readonly #clock: Clock;
-  #toldAt = -Infinity;
-  #untold = 0;
+  #loggedAt = -Infinity;
+  #unlogged = 0;
 
   constructor(observer: Observer, clock: Clock) {
     this.#observer = observer;
@@ -27,14 +27,14 @@ export class Complaints {
   add(event: string, what: string, from: string, detail?: string): void {
     this.#observer.count("gossip_dropped_total", 1, REASON(what));
     const now = this.#clock.monotonic();
-    if (now - this.#toldAt < limits.gossipComplaintIntervalMs) {
-      this.#untold += 1;
+    if (now - this.#loggedAt < limits.gossipComplaintIntervalMs) {
+      this.#unlogged += 1;
       return;
     }
     const why = detail === undefined ? {} : { detail };
-    const more = this.#untold === 0 ? {} : { more_since_last: this.#untold };
+    const more = this.#unlogged === 0 ? {} : { more_since_last: this.#unlogged };
     this.#observer.log("warn", event, { reason: what, ...why, from, ...more });
-    this.#toldAt = now;
-    this.#untold = 0;
+    this.#loggedAt = now;
+    this.#unlogged = 0;
   }
 }

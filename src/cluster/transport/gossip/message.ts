@@ -2,8 +2,9 @@
  * Encodes memberlist's messages: a type byte and a msgpack map. Serf's messages are in
  * `serf.ts`.
  */
-import type { Address, Codec, PacketMessage, Source, StreamError } from "#cluster/gossip";
-import { decodeValue, encodeValue, Fields } from "./msgpack.ts";
+import { concatBytes } from "#base";
+import type { Codec, PacketMessage, Source, StreamError } from "#cluster/gossip";
+import { decodeValue, Fields, struct } from "./msgpack.ts";
 import type { Encodable } from "./msgpack.ts";
 import { decodeSerf, decodeTags, encodeSerf, encodeTags } from "./serf.ts";
 
@@ -27,19 +28,6 @@ export const TYPE = {
   label: 244,
 } as const;
 
-const U16 = 0xffff;
-const U32 = 0xffff_ffff;
-
-export function typed(type: number, body: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(1 + body.length);
-  bytes[0] = type;
-  bytes.set(body, 1);
-  return bytes;
-}
-
-const struct = (type: number, fields: Readonly<Record<string, Encodable>>): Uint8Array =>
-  typed(type, encodeValue(fields));
-
 /** Encodes a message for a packet or a part of a compound message. The fields are in Go's order. */
 export function encodeMessage(message: PacketMessage | StreamError): Uint8Array {
   switch (message.kind) {
@@ -57,13 +45,10 @@ export function encodeMessage(message: PacketMessage | StreamError): Uint8Array 
       return struct(TYPE.ack, { Payload: message.payload, SeqNo: message.sequence });
     case "nack":
       return struct(TYPE.nack, { SeqNo: message.sequence });
-    case "suspect": {
-      const { from, incarnation, name } = message;
-      return struct(TYPE.suspect, { From: from, Incarnation: incarnation, Node: name });
-    }
+    case "suspect":
     case "dead": {
       const { from, incarnation, name } = message;
-      return struct(TYPE.dead, { From: from, Incarnation: incarnation, Node: name });
+      return struct(TYPE[message.kind], { From: from, Incarnation: incarnation, Node: name });
     }
     case "alive": {
       const { address, incarnation, meta, name, versions } = message;
@@ -71,7 +56,7 @@ export function encodeMessage(message: PacketMessage | StreamError): Uint8Array 
       return struct(TYPE.alive, { ...where, Node: name, Port: address.port, Vsn: versions });
     }
     case "user":
-      return typed(TYPE.user, encodeSerf(message.message));
+      return concatBytes([Uint8Array.of(TYPE.user), encodeSerf(message.message)]);
     case "error":
       return struct(TYPE.error, { Error: message.text });
   }
@@ -89,9 +74,7 @@ export function decodeMessage(bytes: Uint8Array): PacketMessage | undefined {
     const message = decodeSerf(bytes.subarray(1));
     return message === undefined ? undefined : { kind: "user", message };
   }
-  const value = decodeValue(bytes, 1);
-  if (value === undefined) return undefined;
-  const fields = new Fields(value);
+  const fields = new Fields(decodeValue(bytes, 1));
   const message = fields.isValid() ? decodeFields(type ?? -1, fields) : undefined;
   return fields.isValid() ? message : undefined;
 }
@@ -99,29 +82,29 @@ export function decodeMessage(bytes: Uint8Array): PacketMessage | undefined {
 export function decodeFields(type: number, fields: Fields): PacketMessage | undefined {
   switch (type) {
     case TYPE.ping: {
-      const asked = { sequence: fields.uint("SeqNo", U32), name: fields.text("Node") };
+      const asked = { sequence: fields.u32("SeqNo"), name: fields.text("Node") };
       return { kind: "ping", ...asked, ...sourceOf(fields) };
     }
     case TYPE.indirectPing: {
-      const target = addressOf(fields, "Target", "Port");
+      const target = fields.address("Target", "Port");
       if (target === undefined) return undefined;
-      const asked = { sequence: fields.uint("SeqNo", U32), name: fields.text("Node"), target };
+      const asked = { sequence: fields.u32("SeqNo"), name: fields.text("Node"), target };
       return { kind: "indirect-ping", ...asked, nack: fields.flag("Nack"), ...sourceOf(fields) };
     }
     case TYPE.ack: {
       const payload = fields.has("Payload") ? fields.bytes("Payload") : null;
-      return { kind: "ack", sequence: fields.uint("SeqNo", U32), payload };
+      return { kind: "ack", sequence: fields.u32("SeqNo"), payload };
     }
     case TYPE.nack:
-      return { kind: "nack", sequence: fields.uint("SeqNo", U32) };
+      return { kind: "nack", sequence: fields.u32("SeqNo") };
     case TYPE.suspect:
       return { kind: "suspect", ...accusationOf(fields) };
     case TYPE.dead:
       return { kind: "dead", ...accusationOf(fields) };
     case TYPE.alive: {
-      const address = addressOf(fields, "Addr", "Port");
+      const address = fields.address("Addr", "Port");
       if (address === undefined) return undefined;
-      const who = { incarnation: fields.uint("Incarnation", U32), name: fields.text("Node") };
+      const who = { incarnation: fields.u32("Incarnation"), name: fields.text("Node") };
       const what = { meta: fields.ownBytes("Meta"), versions: fields.ownBytes("Vsn") };
       return { kind: "alive", ...who, address, ...what };
     }
@@ -131,22 +114,15 @@ export function decodeFields(type: number, fields: Fields): PacketMessage | unde
 }
 
 function accusationOf(fields: Fields): { incarnation: number; name: string; from: string } {
-  const incarnation = fields.uint("Incarnation", U32);
+  const incarnation = fields.u32("Incarnation");
   return { incarnation, name: fields.text("Node"), from: fields.text("From") };
 }
 
 /** The source stated in a message, if complete. Otherwise the packet's source address counts. */
 function sourceOf(fields: Fields): { readonly source?: Source } {
-  const address = addressOf(fields, "SourceAddr", "SourcePort");
+  const address = fields.address("SourceAddr", "SourcePort");
   if (address === undefined || address.port === 0) return {};
   return { source: { ...address, name: fields.text("SourceNode") } };
-}
-
-/** An address of 4 or 16 bytes, unchanged. */
-export function addressOf(fields: Fields, ipField: string, portField: string): Address | undefined {
-  const ip = fields.ownBytes(ipField);
-  const port = fields.uint(portField, U16);
-  return ip.length === 4 || ip.length === 16 ? { ip, port } : undefined;
 }
 
 const NAMES: ReadonlyMap<number, string> = new Map(

@@ -8,6 +8,8 @@
  * msgpack's specification.
  */
 import { isUtf8 } from "node:buffer";
+import { FieldWriter } from "#base";
+import type { Address } from "#cluster/gossip";
 import * as limits from "../limits.ts";
 
 export type Value = null | boolean | number | bigint | Uint8Array | readonly Value[] | ValueMap;
@@ -135,8 +137,7 @@ export class MsgpackReader {
   #map(count: number, depth: number): Value {
     const values = new Map<string, Value>();
     for (let i = 0; i < count && this.state === "ok"; i++) {
-      const key = this.value(depth + 1);
-      const name = key instanceof Uint8Array ? textOf(key) : undefined;
+      const name = textOf(this.value(depth + 1));
       // If the bytes ended within the key, `state` is already "more" and stays so.
       if (name === undefined) return this.#fail("bad");
       values.set(name, this.value(depth + 1));
@@ -157,7 +158,8 @@ function small(value: bigint | 0): number | bigint {
 }
 
 /** Decodes UTF-8; undefined if it is invalid, because a name must be identical on all members. */
-export function textOf(bytes: Uint8Array): string | undefined {
+export function textOf(bytes: Value): string | undefined {
+  if (!(bytes instanceof Uint8Array)) return undefined;
   const { buffer, byteOffset, byteLength } = bytes;
   return isUtf8(bytes) ? Buffer.from(buffer, byteOffset, byteLength).toString("utf8") : undefined;
 }
@@ -193,9 +195,7 @@ export class Fields {
 
   text(name: string): string {
     const value = this.#map.get(name) ?? null;
-    if (value === null) return "";
-    const text = value instanceof Uint8Array ? textOf(value) : undefined;
-    return text ?? this.#wrong("");
+    return value === null ? "" : (textOf(value) ?? this.#wrong(""));
   }
 
   bytes(name: string): Uint8Array {
@@ -242,10 +242,24 @@ export class Fields {
   }
 
   texts(name: string): string[] {
-    return this.list(name).map((value) => {
-      const text = value instanceof Uint8Array ? textOf(value) : undefined;
-      return text ?? this.#wrong("");
-    });
+    return this.list(name).map((value) => textOf(value) ?? this.#wrong(""));
+  }
+
+  /** A map of texts. A value of another type counts as empty. */
+  tags(name: string): Record<string, string> {
+    // An assignment would lose a tag with the name `__proto__`.
+    return Object.fromEntries([...this.map(name)].map(([tag, text]) => [tag, textOf(text) ?? ""]));
+  }
+
+  /** An address of 4 or 16 bytes, unchanged. */
+  address(ipName: string, portName: string): Address | undefined {
+    const ip = this.ownBytes(ipName);
+    const port = this.uint(portName, 0xffff);
+    return ip.length === 4 || ip.length === 16 ? { ip, port } : undefined;
+  }
+
+  u32(name: string): number {
+    return this.uint(name, TWO_TO_32 - 1);
   }
 
   map(name: string): ValueMap {
@@ -272,92 +286,68 @@ function isByte(value: Value): value is number {
 }
 
 export function encodeValue(value: Encodable): Uint8Array {
-  const writer = new Writer();
-  writer.value(value);
-  return writer.bytes();
+  const writer = new FieldWriter();
+  writeValue(writer, value);
+  return writer.finish();
 }
 
-class Writer {
-  #buffer = Buffer.allocUnsafe(256);
-  #length = 0;
+/** A type byte and a value: the form of all messages of memberlist and Serf. */
+export function struct(type: number, value: Encodable): Uint8Array {
+  const writer = new FieldWriter();
+  writer.u8(type);
+  writeValue(writer, value);
+  return writer.finish();
+}
 
-  bytes(): Uint8Array {
-    return Uint8Array.prototype.slice.call(this.#buffer, 0, this.#length);
-  }
+/** The first byte of a value with a length: `short` contains it, and 16 bits follow `long`. */
+const HEADS = {
+  raw: { short: 0xa0, shortMax: 31, long: 0xda },
+  array: { short: 0x90, shortMax: 15, long: 0xdc },
+  map: { short: 0x80, shortMax: 15, long: 0xde },
+} as const;
 
-  value(value: Encodable): void {
-    if (value === null) this.#head(0xc0);
-    else if (typeof value === "boolean") this.#head(value ? 0xc3 : 0xc2);
-    else if (typeof value === "number") this.#integer(value);
-    else if (typeof value === "string") this.#raw(Buffer.from(value, "utf8"));
-    else if (value instanceof Uint8Array) this.#raw(value);
-    else if (isList(value)) this.#array(value);
-    else this.#map(value instanceof Map ? [...value] : Object.entries(value));
-  }
+function writeValue(writer: FieldWriter, value: Encodable): void {
+  if (value === null) writer.u8(0xc0);
+  else if (typeof value === "boolean") writer.u8(value ? 0xc3 : 0xc2);
+  else if (typeof value === "number") writeInteger(writer, value);
+  else if (typeof value === "string") writeValue(writer, Buffer.from(value, "utf8"));
+  else if (value instanceof Uint8Array) {
+    writeLength(writer, "raw", value.length);
+    writer.raw(value);
+  } else if (isList(value)) {
+    writeLength(writer, "array", value.length);
+    for (const item of value) writeValue(writer, item);
+  } else writeMap(writer, value instanceof Map ? [...value] : Object.entries(value));
+}
 
-  #integer(value: number): void {
-    if (value < 0) this.#signed(value);
-    else if (value < 0x80) this.#head(value);
-    else if (value < 0x100) this.#head(0xcc, value, 1);
-    else if (value < 0x1_0000) this.#head(0xcd, value, 2);
-    else if (value < TWO_TO_32) this.#head(0xce, value, 4);
-    else {
-      const at = this.#head(0xcf, 0, 8);
-      this.#buffer.writeBigUInt64BE(BigInt(value), at + 1);
-    }
+function writeMap(writer: FieldWriter, entries: readonly (readonly [string, Encodable])[]): void {
+  writeLength(writer, "map", entries.length);
+  for (const [key, value] of entries) {
+    writeValue(writer, key);
+    writeValue(writer, value);
   }
+}
 
-  #signed(value: number): void {
-    const at = this.#head(0xd3, 0, 8);
-    this.#buffer.writeBigInt64BE(BigInt(value), at + 1);
-  }
+function writeInteger(writer: FieldWriter, value: number): void {
+  if (value < 0) writeHead(writer, 0xd3, value, 8);
+  else if (value < 0x80) writer.u8(value);
+  else if (value < 0x100) writeHead(writer, 0xcc, value, 1);
+  else if (value < 0x1_0000) writeHead(writer, 0xcd, value, 2);
+  else if (value < TWO_TO_32) writeHead(writer, 0xce, value, 4);
+  else writeHead(writer, 0xcf, value, 8);
+}
 
-  #raw(bytes: Uint8Array): void {
-    const { length } = bytes;
-    if (length < 32) this.#head(0xa0 | length);
-    else if (length < 0x1_0000) this.#head(0xda, length, 2);
-    else this.#head(0xdb, length, 4);
-    this.#reserve(length);
-    this.#buffer.set(bytes, this.#length);
-    this.#length += length;
-  }
+function writeLength(writer: FieldWriter, kind: keyof typeof HEADS, length: number): void {
+  const { short, shortMax, long } = HEADS[kind];
+  if (length <= shortMax) writer.u8(short | length);
+  else if (length < 0x1_0000) writeHead(writer, long, length, 2);
+  else writeHead(writer, long + 1, length, 4);
+}
 
-  #array(values: readonly Encodable[]): void {
-    const { length } = values;
-    if (length < 16) this.#head(0x90 | length);
-    else if (length < 0x1_0000) this.#head(0xdc, length, 2);
-    else this.#head(0xdd, length, 4);
-    for (const value of values) this.value(value);
-  }
-
-  #map(entries: readonly (readonly [string, Encodable])[]): void {
-    const { length } = entries;
-    if (length < 16) this.#head(0x80 | length);
-    else if (length < 0x1_0000) this.#head(0xde, length, 2);
-    else this.#head(0xdf, length, 4);
-    for (const [key, value] of entries) {
-      this.#raw(Buffer.from(key, "utf8"));
-      this.value(value);
-    }
-  }
-
-  /** Writes a first byte and an unsigned number. Returns their position. */
-  #head(first: number, number = 0, size = 0): number {
-    const at = this.#length;
-    this.#reserve(1 + size);
-    this.#buffer[at] = first;
-    if (size > 0 && size <= 4) this.#buffer.writeUIntBE(number, at + 1, size);
-    this.#length += 1 + size;
-    return at;
-  }
-
-  #reserve(bytes: number): void {
-    const needed = this.#length + bytes;
-    if (needed <= this.#buffer.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(needed, 2 * this.#buffer.length));
-    this.#buffer.copy(larger, 0, 0, this.#length);
-    this.#buffer = larger;
-  }
+/** Writes a first byte, and a big-endian number of `size` bytes in two's complement. */
+function writeHead(writer: FieldWriter, first: number, number: number, size: number): void {
+  writer.u8(first);
+  for (let byte = size - 1; byte >= 0; byte--) writer.u8(Math.floor(number / 256 ** byte) & 0xff);
 }
 
 function isList(value: object): value is readonly Encodable[] {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { deflateLzw } from "../testing/lzw-encoder.ts";
 import { Keyring } from "./keyring.ts";
-import { encodeMessage, typed } from "./message.ts";
+import { encodeMessage } from "./message.ts";
 import { encodeValue } from "./msgpack.ts";
 import { decodePacket, encodePacket } from "./packet.ts";
 import { StreamReader } from "./stream.ts";
@@ -15,6 +15,8 @@ const packed = (inner: Uint8Array): Uint8Array =>
 const compound = (parts: readonly Uint8Array[]): Uint8Array =>
   encodePacket({ parts: [...parts, nack, nack], versions: undefined }, none);
 const refusals = (packet: Uint8Array, keys = none): unknown => decodePacket(packet, keys).refused;
+
+const typed = (type: number, body: Uint8Array): Uint8Array => Uint8Array.from([type, ...body]);
 
 describe("invalid packets", () => {
   test("an empty packet, a label, another key, or a missing encryption is refused", () => {

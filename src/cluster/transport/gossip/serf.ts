@@ -9,10 +9,9 @@ import type {
   Relay,
   SerfMessage,
   SerfState,
-  Source,
   Tags,
 } from "#cluster/gossip";
-import { decodeValue, encodeValue, Fields, MsgpackReader, textOf } from "./msgpack.ts";
+import { decodeValue, Fields, MsgpackReader, struct } from "./msgpack.ts";
 import type { Encodable, Value, ValueMap } from "./msgpack.ts";
 
 /** The type bytes (Serf, messages.go). */
@@ -33,8 +32,6 @@ const FLAG_NO_BROADCAST = 2;
 const FILTER_NAMES = 0;
 const FILTER_TAG = 1;
 const NS_PER_MS = 1_000_000;
-const U16 = 0xffff;
-const U32 = 0xffff_ffff;
 /** The numbers of the statuses in a conflict response; 0 is not used. */
 const STATUSES: readonly (MemberStatus | undefined)[] = [
   undefined,
@@ -49,10 +46,6 @@ const STATUSES: readonly (MemberStatus | undefined)[] = [
  */
 function orNil(bytes: Uint8Array): Uint8Array | null {
   return bytes.length === 0 ? null : bytes;
-}
-
-function struct(type: number, fields: Encodable): Uint8Array {
-  return Buffer.concat([Uint8Array.of(type), encodeValue(fields)]);
 }
 
 export function encodeSerf(message: SerfMessage): Uint8Array {
@@ -85,8 +78,11 @@ export function encodeSerf(message: SerfMessage): Uint8Array {
       const head = { DestAddr: { IP: ip, Port: port, Zone: "" }, DestName: name };
       return Buffer.concat([struct(TYPE.relay, head), encodeSerf(message.message)]);
     }
-    case "conflict-response":
-      return struct(TYPE.conflictResponse, conflictFields(message));
+    case "conflict-response": {
+      const { member } = message;
+      const fields = member && memberFields(member, STATUSES.indexOf(member.status));
+      return struct(TYPE.conflictResponse, fields);
+    }
     case "key-request":
       return struct(TYPE.keyRequest, { Key: message.key });
     case "key-response": {
@@ -118,11 +114,6 @@ function encodeQuery(query: Query): Uint8Array {
 function encodeFilter(filter: QueryFilter): Uint8Array {
   if (filter.kind === "names") return struct(FILTER_NAMES, filter.names);
   return struct(FILTER_TAG, { Expr: filter.expression, Tag: filter.tag });
-}
-
-function conflictFields({ member }: ConflictResponse): Encodable {
-  if (member === null) return null;
-  return memberFields(member, STATUSES.indexOf(member.status));
 }
 
 /** A member in Serf's format. The status is a number between members, and a word for tools. */
@@ -174,8 +165,8 @@ function decodeFields(type: number, fields: Fields): SerfMessage | undefined {
     case TYPE.query:
       return decodeQuery(time, fields);
     case TYPE.queryResponse: {
-      const ack = (fields.uint("Flags", U32) & FLAG_ACK) !== 0;
-      const answer = { id: fields.uint("ID", U32), from: fields.text("From") };
+      const ack = (fields.u32("Flags") & FLAG_ACK) !== 0;
+      const answer = { id: fields.u32("ID"), from: fields.text("From") };
       return { kind: "query-response", time, ...answer, ack, payload: fields.ownBytes("Payload") };
     }
     case TYPE.conflictResponse:
@@ -193,15 +184,15 @@ function decodeFields(type: number, fields: Fields): SerfMessage | undefined {
 }
 
 function decodeQuery(time: number, fields: Fields): Query | undefined {
-  const source = sourceOf(fields, "Addr", "Port", fields.text("SourceNode"));
+  const source = fields.address("Addr", "Port");
   const filters = fields.list("Filters").map(decodeFilter);
   if (source === undefined || !filters.every((filter) => filter !== undefined)) return undefined;
-  const flags = fields.uint("Flags", U32);
+  const flags = fields.u32("Flags");
   return {
     kind: "query",
     time,
-    id: fields.uint("ID", U32),
-    source,
+    id: fields.u32("ID"),
+    source: { ...source, name: fields.text("SourceNode") },
     filters,
     ack: (flags & FLAG_ACK) !== 0,
     noBroadcast: (flags & FLAG_NO_BROADCAST) !== 0,
@@ -231,49 +222,26 @@ function decodeRelay(bytes: Uint8Array): Relay | undefined {
   const fields = new Fields(reader.value());
   if (reader.state !== "ok" || !fields.isValid()) return undefined;
   const name = fields.text("DestName");
-  const destination = sourceOf(fields.struct("DestAddr"), "IP", "Port", name);
+  const to = fields.struct("DestAddr");
+  const address = to.address("IP", "Port");
   const inner = bytes.subarray(reader.at);
   const message = inner[0] === TYPE.relay ? undefined : decodeSerf(inner);
-  if (!fields.isValid() || destination === undefined) return undefined;
+  if (!fields.isValid() || !to.isValid() || address === undefined) return undefined;
   if (message === undefined || message.kind === "relay") return undefined;
-  return { kind: "relay", destination, message };
+  return { kind: "relay", destination: { ...address, name }, message };
 }
 
 function decodeConflict(fields: Fields): ConflictResponse | undefined {
   const name = fields.text("Name");
-  const source = sourceOf(fields, "Addr", "Port", name);
+  const address = fields.address("Addr", "Port");
   const status = STATUSES[fields.uint("Status", STATUSES.length)];
-  if (source === undefined || status === undefined) return undefined;
-  const tags = [...fields.map("Tags")].map(([tag, value]): [string, string] => [
-    tag,
-    (value instanceof Uint8Array ? textOf(value) : undefined) ?? "",
-  ]);
+  if (address === undefined || status === undefined) return undefined;
+  const tags = fields.tags("Tags");
   const versions = ["ProtocolMin", "ProtocolMax", "ProtocolCur"]
     .concat(["DelegateMin", "DelegateMax", "DelegateCur"])
     .map((field) => fields.uint(field, 0xff));
-  const address = { ip: source.ip, port: source.port };
-  return {
-    kind: "conflict-response",
-    member: {
-      name,
-      address,
-      // An assignment would lose a tag with the name `__proto__`.
-      tags: Object.fromEntries(tags),
-      status,
-      versions: Uint8Array.from(versions),
-    },
-  };
-}
-
-function sourceOf(
-  fields: Fields,
-  ipField: string,
-  portField: string,
-  name: string,
-): Source | undefined {
-  const ip = fields.ownBytes(ipField);
-  const port = fields.uint(portField, U16);
-  return fields.isValid() && (ip.length === 4 || ip.length === 16) ? { ip, port, name } : undefined;
+  const member = { name, address, tags, status, versions: Uint8Array.from(versions) };
+  return { kind: "conflict-response", member };
 }
 
 /** Encodes Serf's part of a push/pull. */
@@ -330,7 +298,7 @@ function decodeSlot(value: Value): EventSlot | undefined {
 const TAGS_MAGIC = 0xff;
 
 export function encodeTags(tags: Tags): Uint8Array {
-  return Buffer.concat([Uint8Array.of(TAGS_MAGIC), encodeValue(tags)]);
+  return struct(TAGS_MAGIC, tags);
 }
 
 /**

@@ -63,17 +63,10 @@ export class GossipSocket implements AsyncDisposable {
       const sentence = `gossip on ${options.host} is not encrypted: beyond loopback a key is required`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
-    const { udp, tcp } = await bindBoth(ip, options.port);
-    return new GossipSocket(udp, tcp, ip, keyring, options);
+    return new GossipSocket(await bindBoth(ip, options.port), keyring, options);
   }
 
-  private constructor(
-    udp: UdpSocket,
-    tcp: Server,
-    ip: Uint8Array,
-    keyring: Keyring,
-    options: GossipSocketOptions,
-  ) {
+  private constructor({ udp, tcp, ip }: Bound, keyring: Keyring, options: GossipSocketOptions) {
     const clock = options.clock ?? systemClock;
     this.keyring = keyring;
     this.#udp = udp;
@@ -91,13 +84,11 @@ export class GossipSocket implements AsyncDisposable {
       this.#observer.count("gossip_messages_sent_total", 0, KIND(kind));
     }
     udp.on("message", (packet, from) => this.#receive(packet, from));
-    udp.on("error", (error) =>
-      this.#complaints.add("gossip.socket-failed", "socket", error.message),
-    );
     tcp.on("connection", (socket) => this.#server.accept(socket));
-    tcp.on("error", (error) =>
-      this.#complaints.add("gossip.socket-failed", "socket", error.message),
-    );
+    const failed = ({ message }: Error): void =>
+      this.#complaints.add("gossip.socket-failed", "socket", message);
+    udp.on("error", failed);
+    tcp.on("error", failed);
   }
 
   /** The bytes of a packet in addition to its messages. */
@@ -194,6 +185,7 @@ async function addressOfHost(host: string): Promise<Uint8Array> {
 interface Bound {
   readonly udp: UdpSocket;
   readonly tcp: Server;
+  readonly ip: Uint8Array;
 }
 
 async function bindBoth(ip: Uint8Array, port: number): Promise<Bound> {
@@ -201,7 +193,7 @@ async function bindBoth(ip: Uint8Array, port: number): Promise<Bound> {
     const tcp = await listen(ip, port);
     try {
       const udp = await bindUdp(ip, (tcp.address() as AddressInfo).port);
-      return { udp, tcp };
+      return { udp, tcp, ip };
     } catch (error) {
       tcp.close();
       const isTaken = ProglogError.from(error).code === "ADDRESS_IN_USE";

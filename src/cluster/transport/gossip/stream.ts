@@ -3,19 +3,19 @@
  * must be found from the content: a push/pull has a header, the given number of rows, and the given
  * number of bytes with Serf's state.
  */
+import { concatBytes } from "#base";
 import type { MemberRow, MemberState, PushPull, StreamMessage } from "#cluster/gossip";
 import * as limits from "../limits.ts";
 import { SEAL_BYTES } from "./keyring.ts";
 import type { Keyring } from "./keyring.ts";
-import { addressOf, decodeFields, encodeMessage, typed, TYPE } from "./message.ts";
-import { encodeValue, Fields, MsgpackReader } from "./msgpack.ts";
+import { decodeFields, encodeMessage, TYPE } from "./message.ts";
+import { encodeValue, Fields, MsgpackReader, struct } from "./msgpack.ts";
 import type { Value } from "./msgpack.ts";
 import { inflateMessage } from "./packet.ts";
 import { decodeSerf, decodeSerfState, encodeSerfState } from "./serf.ts";
 
 /** In the order of their numbers on the wire. */
 const STATES: readonly MemberState[] = ["alive", "suspect", "dead", "left"];
-const U32 = 0xffff_ffff;
 /** The type byte and the length of the rest. */
 const SEALED_HEAD_BYTES = 5;
 
@@ -34,8 +34,7 @@ function encodePlain(message: StreamMessage): Uint8Array {
   const encoded = encodeMessage(message);
   if (message.kind !== "user") return encoded;
   const inner = encoded.subarray(1);
-  const head = encodeValue({ UserMsgLen: inner.length });
-  return typed(TYPE.user, Buffer.concat([head, inner]));
+  return concatBytes([struct(TYPE.user, { UserMsgLen: inner.length }), inner]);
 }
 
 function encodePushPull({ join, members, serf }: PushPull): Uint8Array {
@@ -52,7 +51,7 @@ function encodePushPull({ join, members, serf }: PushPull): Uint8Array {
       Vsn: row.versions,
     }),
   );
-  return typed(TYPE.pushPull, Buffer.concat([encodeValue(head), ...rows, state]));
+  return concatBytes([struct(TYPE.pushPull, head), ...rows, state]);
 }
 
 /** The result of `push`: a message, `more` if it is incomplete, or the reason why it is invalid. */
@@ -225,10 +224,10 @@ class PartialPushPull {
 }
 
 function rowOf(fields: Fields): MemberRow | undefined {
-  const address = addressOf(fields, "Addr", "Port");
+  const address = fields.address("Addr", "Port");
   const state = STATES[fields.uint("State", STATES.length)];
   const name = fields.text("Name");
-  const incarnation = fields.uint("Incarnation", U32);
+  const incarnation = fields.u32("Incarnation");
   const own = { meta: fields.ownBytes("Meta"), versions: fields.ownBytes("Vsn") };
   if (address === undefined || state === undefined || !fields.isValid()) return undefined;
   return { name, address, incarnation, state, ...own };

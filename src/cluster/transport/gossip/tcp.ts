@@ -24,7 +24,7 @@ interface Served {
   heldBytes: number;
   /** The message is complete and will be answered, even if other streams arrive. */
   isWhole: boolean;
-  readonly letGo: () => void;
+  readonly release: () => void;
   readonly refuse: (what: string, text: string) => void;
 }
 
@@ -77,13 +77,13 @@ export class GossipServer {
    * none.
    */
   #dropOldest(): boolean {
-    for (const [stream, { socket, isWhole, letGo }] of this.#served) {
+    for (const [stream, { socket, isWhole, release }] of this.#served) {
       if (isWhole) continue;
       const from = socket.remoteAddress ?? "";
       this.#deps.complaints.add("gossip.stream-dropped", "stream_limit", from);
       // Release the memory now. The close event comes later, and other streams would be closed
       // meanwhile.
-      letGo();
+      release();
       this.#served.delete(stream);
       socket.destroy();
       return true;
@@ -108,16 +108,16 @@ export class GossipServer {
       this.#heldBytes += bytes - served.heldBytes;
       served.heldBytes = bytes;
     };
-    const letGo = (): void => {
+    const release = (): void => {
       reader = undefined;
       hold(0);
     };
     const refuse = (what: string, text: string): void => {
-      letGo();
+      release();
       complaints.add("gossip.stream-dropped", what, from, text);
       this.#end(socket, { kind: "error", text });
     };
-    const served: Served = { socket, heldBytes: 0, isWhole: false, letGo, refuse };
+    const served: Served = { socket, heldBytes: 0, isWhole: false, release, refuse };
     this.#served.set(stream, served);
     socket.on("data", (chunk) => {
       // Ignore everything after the message.
@@ -132,7 +132,7 @@ export class GossipServer {
         refuse("stream", verdict.refused);
         return;
       }
-      letGo();
+      release();
       served.isWhole = true;
       const ip = parseIp(from);
       const port = socket.remotePort ?? 0;
@@ -143,7 +143,7 @@ export class GossipServer {
       if (reader !== undefined) socket.destroy();
     });
     socket.on("close", () => {
-      letGo();
+      release();
       this.#served.delete(stream);
     });
   }

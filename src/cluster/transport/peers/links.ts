@@ -16,9 +16,8 @@ export class PeerLinks implements AsyncDisposable {
   readonly #listeners = new Set<(replicaId: ReplicaId) => void>();
   #isClosed = false;
 
-  constructor(options: PeerLinkOptions) {
-    const onEnded: PeerLinkOptions["onEnded"] = (member) => {
-      options.onEnded?.(member);
+  constructor(options: Omit<PeerLinkOptions, "onEnded">) {
+    const onEnded = (member: ConfigurationMember): void => {
       for (const listener of this.#listeners) listener(member.replicaId);
     };
     this.#options = withFields(options, { onEnded });
@@ -55,11 +54,8 @@ export class PeerLinks implements AsyncDisposable {
     this.#forgetOther(member);
     if (this.#learned.has(replicaId)) return;
     this.#learned.set(replicaId, new PeerLink(member, this.#options));
-    if (this.#learned.size <= limits.peersLearnedMax) return;
-    for (const [id, link] of this.#learned) {
-      this.#drop(this.#learned, id, link);
-      return;
-    }
+    const [oldest] = this.#learned;
+    if (oldest && this.#learned.size > limits.peersLearnedMax) this.#drop(this.#learned, ...oldest);
   }
 
   /** Called when a replica has sent a message: if the link is down, connects again at once. */

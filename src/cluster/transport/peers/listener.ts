@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { silentObserver, systemClock, withFields } from "#base";
+import { Deferred, silentObserver, systemClock, withFields } from "#base";
 import type { Clock, ConfigurationMember, Fields, Observer, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { Protocol } from "../port/mux.ts";
@@ -86,10 +86,9 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /** Ends the connections whose hello matches. Their servers may connect again. */
-  cut(isMeant: (hello: Hello) => boolean): void {
+  cut(isMeant: (hello: Hello) => boolean, reason = "closed by this server"): void {
     for (const connection of this.#connections.keys()) {
-      if (connection.hello !== undefined && isMeant(connection.hello))
-        connection.cut("closed by this server");
+      if (connection.hello !== undefined && isMeant(connection.hello)) connection.cut(reason);
     }
   }
 
@@ -127,8 +126,7 @@ export class PeerListener implements AsyncDisposable {
 
   #take(socket: Socket, role: PeerRole): void {
     const from = socket.remoteAddress;
-    let ended: () => void = () => undefined;
-    const end = new Promise<void>((resolve) => (ended = resolve));
+    const ended = new Deferred<void>();
     const connection: IncomingConnection = new IncomingConnection({
       socket,
       codec: this.#codec,
@@ -137,11 +135,11 @@ export class PeerListener implements AsyncDisposable {
       handle: this.#options.handle,
       onEnd: (reason, error) => {
         this.#connections.delete(connection);
-        ended();
+        ended.resolve();
         this.#ended(connection.hello, reason, error);
       },
     });
-    this.#connections.set(connection, end);
+    this.#connections.set(connection, ended.promise);
   }
 
   #greet(
@@ -159,18 +157,12 @@ export class PeerListener implements AsyncDisposable {
       this.#refused({ peer: hello.from.name, from, reason });
       return { answer: { kind: "refused", ...refused }, ends };
     }
-    this.#replace(hello);
+    // The peer's earlier connection may still look open although the peer has closed it.
+    const isEarlier = (other: Hello): boolean =>
+      other.from.replicaId === hello.from.replicaId && other.channel === hello.channel;
+    this.cut(isEarlier, "the peer has connected again");
     this.#options.onHello?.(hello);
     return { answer: { kind: "welcome", protocol: chosenProtocol(hello), from: own }, ends };
-  }
-
-  /** Ends the peer's earlier connection, which may still look open although the peer closed it. */
-  #replace({ from, channel }: Hello): void {
-    for (const connection of this.#connections.keys()) {
-      const earlier = connection.hello;
-      if (earlier?.from.replicaId !== from.replicaId || earlier.channel !== channel) continue;
-      connection.cut("the peer has connected again");
-    }
   }
 
   #ended(hello: Hello | undefined, reason: string | undefined, error?: ProglogError): void {

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { errorText, ProglogError } from "#base";
-import { encodeValue, Fields, MsgpackReader, textOf } from "../gossip/msgpack.ts";
+import { encodeValue, Fields, MsgpackReader } from "../gossip/msgpack.ts";
 import type { Encodable, Value } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
 import { formatIp } from "../port/address.ts";
@@ -68,16 +68,12 @@ export class IpcClient implements AsyncDisposable {
     const body = await this.#ask("members", undefined, true);
     const members = new Fields(body).list("Members").map((member) => {
       const fields = new Fields(member);
-      const tags = [...fields.map("Tags")].map(
-        ([name, tag]) =>
-          [name, (tag instanceof Uint8Array ? textOf(tag) : undefined) ?? ""] as const,
-      );
       return {
         name: fields.text("Name"),
         host: hostOf(fields.bytes("Addr")),
         port: fields.uint("Port"),
         status: fields.text("Status"),
-        tags: Object.fromEntries(tags),
+        tags: fields.tags("Tags"),
       };
     });
     return members.sort((a, b) => (a.name < b.name ? -1 : 1));

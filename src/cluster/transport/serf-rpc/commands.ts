@@ -1,8 +1,7 @@
 import { invalid } from "#base";
 import { matchesExpression } from "#cluster/gossip";
-import type { KeyOperation, Member, Tags } from "#cluster/gossip";
-import { textOf } from "../gossip/msgpack.ts";
-import type { Encodable, Fields, ValueMap } from "../gossip/msgpack.ts";
+import type { KeyOperation, Member, QueryAnswer } from "#cluster/gossip";
+import type { Encodable, Fields } from "../gossip/msgpack.ts";
 import { shownMember } from "./session.ts";
 import type { IpcCommand, IpcSession } from "./session.ts";
 import { follow, monitor, respond } from "./streams.ts";
@@ -52,7 +51,7 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
     const tags = new Map(Object.entries(membership.tags));
     // As in Serf's agent, a tag that is both deleted and set is set.
     for (const name of body.texts("DeleteTags")) tags.delete(name);
-    for (const [name, value] of textsOf(body.map("Tags"))) tags.set(name, value);
+    for (const [name, value] of Object.entries(body.tags("Tags"))) tags.set(name, value);
     membership.setTags(Object.fromEntries(tags));
     session.send(seq);
   }),
@@ -76,7 +75,7 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
 
 /** Name, status and tags are regular expressions that must match the whole value. */
 function filterOf(body: Fields): (member: Member) => boolean {
-  const tags = textsOf(body.map("Tags"));
+  const tags = Object.entries(body.tags("Tags"));
   const [name, status] = [body.text("Name"), body.text("Status")];
   return (member) =>
     (name === "" || matches(name, member.name)) &&
@@ -95,18 +94,11 @@ function matches(expression: string, text: string): boolean {
   throw invalid(`the regular expression "${expression}" is invalid or not supported`);
 }
 
-function textsOf(map: ValueMap): [string, string][] {
-  return [...map].map(([name, value]) => [
-    name,
-    (value instanceof Uint8Array ? textOf(value) : undefined) ?? "",
-  ]);
-}
-
 /** Confirms the query at once. The answers follow as records until the query ends. */
-async function query(session: IpcSession, seq: number, body: Fields): Promise<void> {
+function query(session: IpcSession, seq: number, body: Fields): void {
   const timeoutMs = Math.floor(body.number("Timeout") / NS_PER_MS);
   const names = body.texts("FilterNodes");
-  const tags: Tags = Object.fromEntries(textsOf(body.map("FilterTags")));
+  const tags = body.tags("FilterTags");
   const stopped = new AbortController();
   const signal = AbortSignal.any([stopped.signal, session.signal]);
   const options = {
@@ -122,13 +114,12 @@ async function query(session: IpcSession, seq: number, body: Fields): Promise<vo
   session.addStream(seq, () => stopped.abort());
   session.send(seq);
   void pass(session, seq, answers);
-  return Promise.resolve();
 }
 
 async function pass(
   session: IpcSession,
   seq: number,
-  answers: ReturnType<IpcSession["membership"]["query"]>,
+  answers: AsyncIterable<QueryAnswer>,
 ): Promise<void> {
   for await (const answer of answers) {
     const payload = answer.kind === "response" ? answer.payload : null;

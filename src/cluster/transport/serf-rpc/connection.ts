@@ -1,23 +1,10 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { Socket } from "node:net";
-import { invalid, ProglogError } from "#base";
-import type { Clock } from "#base";
-import type { IncomingQuery } from "#cluster/gossip";
-import { encodeValue, Fields, MsgpackReader } from "../gossip/msgpack.ts";
-import type { Encodable } from "../gossip/msgpack.ts";
+import { ProglogError } from "#base";
+import { Fields, MsgpackReader } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
 import { COMMANDS } from "./commands.ts";
-import type { IpcLog } from "./log.ts";
-import type { IpcMembership } from "./port.ts";
-import type { IpcSession } from "./session.ts";
-
-export interface IpcDeps {
-  readonly membership: IpcMembership;
-  readonly log: IpcLog;
-  readonly leave: () => Promise<void>;
-  readonly authKey: string;
-  readonly clock: Clock;
-}
+import { type IpcDeps, IpcSession } from "./session.ts";
 
 const VERSION_MAX = 1;
 
@@ -25,13 +12,10 @@ const VERSION_MAX = 1;
  * A tool's connection. Requests are handled one after another; records of streams are sent between
  * the answers.
  */
-export class IpcConnection implements IpcSession {
-  readonly queries: Map<number, IncomingQuery> = new Map<number, IncomingQuery>();
+export class IpcConnection {
+  readonly #session: IpcSession;
   readonly #socket: Socket;
   readonly #deps: IpcDeps;
-  readonly #ended = new AbortController();
-  /** Running streams, by the sequence number of their request. */
-  readonly #streams = new Map<number, () => void>();
   #bytes: Buffer = Buffer.alloc(0);
   #isGreeted = false;
   #isTrusted: boolean;
@@ -41,19 +25,8 @@ export class IpcConnection implements IpcSession {
   constructor(socket: Socket, deps: IpcDeps) {
     this.#socket = socket;
     this.#deps = deps;
+    this.#session = new IpcSession(socket, deps);
     this.#isTrusted = deps.authKey === "";
-  }
-
-  get membership(): IpcMembership {
-    return this.#deps.membership;
-  }
-
-  get log(): IpcLog {
-    return this.#deps.log;
-  }
-
-  get signal(): AbortSignal {
-    return this.#ended.signal;
   }
 
   start(): void {
@@ -68,11 +41,6 @@ export class IpcConnection implements IpcSession {
       if (this.#bytes.length > limits.ipcRequestBytesMax) socket.destroy();
       else if (!this.#isBusy) void this.#takeAll();
     });
-    socket.on("close", () => {
-      this.#ended.abort();
-      for (const stop of this.#streams.values()) stop();
-      this.#streams.clear();
-    });
   }
 
   /** Closes the connection. A running request gets a short time to finish. */
@@ -85,35 +53,6 @@ export class IpcConnection implements IpcSession {
     }
     const forget = this.#deps.clock.after(limits.ipcLastAnswerMs, () => socket.destroy());
     socket.on("close", forget);
-  }
-
-  leave(): Promise<void> {
-    return this.#deps.leave();
-  }
-
-  send(seq: number, body?: Encodable, error = ""): void {
-    if (this.#socket.destroyed) return;
-    this.#socket.write(encodeValue({ Error: error, Seq: seq }));
-    if (body !== undefined) this.#socket.write(encodeValue(body));
-  }
-
-  sendRecord(seq: number, record: Encodable): void {
-    const isFull = this.#socket.writableLength > limits.ipcBufferBytesMax;
-    if (isFull) this.log.count("ipc_records_dropped_total");
-    else this.send(seq, record);
-  }
-
-  addStream(seq: number, stop: () => void): void {
-    if (this.#streams.has(seq)) throw invalid("Stream with given sequence exists");
-    if (this.#streams.size >= limits.ipcStreamsMax) {
-      throw new ProglogError("RESOURCE_EXHAUSTED", "too many streams on this connection");
-    }
-    this.#streams.set(seq, stop);
-  }
-
-  stopStream(seq: number): void {
-    this.#streams.get(seq)?.();
-    this.#streams.delete(seq);
   }
 
   /** Handles requests one after another, because an answer may take time. */
@@ -156,39 +95,38 @@ export class IpcConnection implements IpcSession {
       return false;
     }
     this.#bytes = this.#bytes.subarray(reader.at);
+    const answer = (error: string): void => this.#session.send(seq, undefined, error);
     try {
-      if (name === "handshake") this.#greet(seq, body);
-      else if (!this.#isGreeted) this.send(seq, undefined, "Handshake required");
-      else if (name === "auth") this.#authenticate(seq, body);
-      else if (!this.#isTrusted) this.send(seq, undefined, "Authentication required");
-      else if (command === undefined) this.send(seq, undefined, "Unsupported command");
-      else await command.run(this, seq, body);
+      if (name === "handshake") answer(this.#greet(body));
+      else if (!this.#isGreeted) answer("Handshake required");
+      else if (name === "auth") answer(this.#authenticate(body));
+      else if (!this.#isTrusted) answer("Authentication required");
+      else if (command === undefined) answer("Unsupported command");
+      else await command.run(this.#session, seq, body);
     } catch (error) {
       const body = command?.answersBody === true ? {} : undefined;
-      this.send(seq, body, ProglogError.from(error).message);
+      this.#session.send(seq, body, ProglogError.from(error).message);
     }
     return true;
   }
 
-  #greet(seq: number, body: Fields): void {
-    const version = body.uint("Version");
-    if (version > VERSION_MAX) this.send(seq, undefined, "Unsupported IPC version");
-    else if (this.#isGreeted) this.send(seq, undefined, "Handshake already performed");
-    else {
-      this.#isGreeted = true;
-      this.send(seq);
-    }
+  /** Returns the error; empty for none. */
+  #greet(body: Fields): string {
+    if (body.uint("Version") > VERSION_MAX) return "Unsupported IPC version";
+    if (this.#isGreeted) return "Handshake already performed";
+    this.#isGreeted = true;
+    return "";
   }
 
-  #authenticate(seq: number, body: Fields): void {
+  /** Returns the error; empty for none. */
+  #authenticate(body: Fields): string {
     const { authKey, log } = this.#deps;
     if (authKey === "" || isSame(body.text("AuthKey"), authKey)) {
       this.#isTrusted = true;
-      this.send(seq);
-      return;
+      return "";
     }
     log.count("ipc_authentications_failed_total");
-    this.send(seq, undefined, "Invalid authentication token");
+    return "Invalid authentication token";
   }
 }
 

@@ -7,7 +7,7 @@ import { openPort } from "../port/listen.ts";
 import type { OpenPort } from "../port/listen.ts";
 import { IpcConnection } from "./connection.ts";
 import type { IpcLog } from "./log.ts";
-import type { IpcMembership } from "./port.ts";
+import type { IpcMembership } from "./membership.ts";
 
 export interface IpcServerOptions {
   /** Must be a loopback address, because the protocol is not encrypted. */

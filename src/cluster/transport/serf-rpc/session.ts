@@ -1,29 +1,76 @@
+import type { Socket } from "node:net";
+import { type Clock, invalid, ProglogError } from "#base";
 import type { IncomingQuery, Member } from "#cluster/gossip";
+import { encodeValue } from "../gossip/msgpack.ts";
 import type { Encodable, Fields } from "../gossip/msgpack.ts";
 import { memberFields } from "../gossip/serf.ts";
+import * as limits from "../limits.ts";
 import type { IpcLog } from "./log.ts";
-import type { IpcMembership } from "./port.ts";
+import type { IpcMembership } from "./membership.ts";
 
-/** The functions of a connection that commands use. */
-export interface IpcSession {
+/** What the server gives to each connection. */
+export interface IpcDeps {
   readonly membership: IpcMembership;
   readonly log: IpcLog;
+  readonly leave: () => Promise<void>;
+  readonly authKey: string;
+  readonly clock: Clock;
+}
+
+/** What commands use of a connection: its answers and its streams. */
+export class IpcSession {
+  readonly membership: IpcMembership;
+  readonly log: IpcLog;
+  /** Resolves when this server has left the gossip. */
+  readonly leave: () => Promise<void>;
   /** Aborted when the connection is closed. */
   readonly signal: AbortSignal;
   /** Queries that were sent to this client and can be answered, by their id. */
-  readonly queries: Map<number, IncomingQuery>;
-  /** Resolves when this server has left the gossip. */
-  leave(): Promise<void>;
+  readonly queries: Map<number, IncomingQuery> = new Map();
+  readonly #socket: Socket;
+  /** Running streams, by the sequence number of their request. */
+  readonly #streams = new Map<number, () => void>();
+
+  constructor(socket: Socket, deps: IpcDeps) {
+    const ended = new AbortController();
+    this.membership = deps.membership;
+    this.log = deps.log;
+    this.leave = deps.leave;
+    this.signal = ended.signal;
+    this.#socket = socket;
+    socket.on("close", () => {
+      ended.abort();
+      for (const seq of this.#streams.keys()) this.stopStream(seq);
+    });
+  }
+
   /** Sends an answer: a header, and optionally a body. */
-  send(seq: number, body?: Encodable, error?: string): void;
+  send(seq: number, body?: Encodable, error = ""): void {
+    if (this.#socket.destroyed) return;
+    this.#socket.write(encodeValue({ Error: error, Seq: seq }));
+    if (body !== undefined) this.#socket.write(encodeValue(body));
+  }
+
   /** Sends a record of a stream. It is dropped if the client reads too slowly. */
-  sendRecord(seq: number, record: Encodable): void;
-  /**
-   * Registers a stream; `stop` is called when it is stopped or the connection is closed. Throws if
-   * there are too many.
-   */
-  addStream(seq: number, stop: () => void): void;
-  stopStream(seq: number): void;
+  sendRecord(seq: number, record: Encodable): void {
+    const isFull = this.#socket.writableLength > limits.ipcBufferBytesMax;
+    if (isFull) this.log.count("ipc_records_dropped_total");
+    else this.send(seq, record);
+  }
+
+  /** `stop` is called when the stream is stopped or the connection is closed. Throws if there are too many. */
+  addStream(seq: number, stop: () => void): void {
+    if (this.#streams.has(seq)) throw invalid("Stream with given sequence exists");
+    if (this.#streams.size >= limits.ipcStreamsMax) {
+      throw new ProglogError("RESOURCE_EXHAUSTED", "too many streams on this connection");
+    }
+    this.#streams.set(seq, stop);
+  }
+
+  stopStream(seq: number): void {
+    this.#streams.get(seq)?.();
+    this.#streams.delete(seq);
+  }
 }
 
 export interface IpcCommand {

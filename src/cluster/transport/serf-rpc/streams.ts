@@ -44,14 +44,6 @@ interface EventRecord {
   readonly Event: string;
 }
 
-const EVENTS: Readonly<Partial<Record<MembershipEvent["kind"], string>>> = {
-  join: "member-join",
-  leave: "member-leave",
-  failed: "member-failed",
-  update: "member-update",
-  reap: "member-reap",
-};
-
 function recordOf(session: IpcSession, event: MembershipEvent): EventRecord | undefined {
   if (event.kind === "lost") return undefined;
   if (event.kind === "user") {
@@ -67,7 +59,7 @@ function recordOf(session: IpcSession, event: MembershipEvent): EventRecord | un
     queries.set(id, event.query);
     return { Event: "query", ID: id, LTime: time, Name: name, Payload: payload };
   }
-  return { Event: EVENTS[event.kind] ?? "", Members: [shownMember(event.member)] };
+  return { Event: `member-${event.kind}`, Members: [shownMember(event.member)] };
 }
 
 /** Parses a filter: `*`, or a list such as `member-join,user:deploy,query`. */
