@@ -1,5 +1,5 @@
 import {
-  AssertionError,
+  problemOf,
   ProglogError,
   readBatchHeader,
   silentObserver,
@@ -147,7 +147,7 @@ export class ClusterLog {
     if (refusal !== undefined) return records.map(() => refusal);
     const startedAt = this.#clock.monotonic();
     const forward = (record: RecordInput): Promise<AppendOutcome> =>
-      this.#withLeader(options, () => this.#attempt(record, options)).catch(errorOf);
+      this.#withLeader(options, () => this.#attempt(record, options)).catch(problemOf);
     let outcomes: readonly AppendOutcome[];
     try {
       outcomes = await this.#withLeader<readonly AppendOutcome[]>(options, () =>
@@ -156,7 +156,7 @@ export class ClusterLog {
           : this.#replica.appends.appendRecords(records, options),
       );
     } catch (caught) {
-      const error = errorOf(caught);
+      const error = problemOf(caught);
       outcomes = records.map(() => error);
     }
     this.#gate.leave(records.length);
@@ -458,11 +458,6 @@ export class ReplicaPartition {
 
 function bytesOf({ key, value }: RecordInput): number {
   return (value?.length ?? 0) + (key?.length ?? 0);
-}
-
-function errorOf(caught: unknown): ProglogError {
-  if (caught instanceof AssertionError) throw caught;
-  return ProglogError.from(caught);
 }
 
 function secondsSince(clock: Clock, startedAt: number): number {

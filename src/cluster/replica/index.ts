@@ -47,11 +47,7 @@ export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts"
 export { leaderTarget } from "./appends/checks.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
 export type { Compaction } from "./compaction/compaction.ts";
-export type {
-  CompactionCodecs,
-  CompactionLimits,
-  CompactionOptions,
-} from "./compaction/options.ts";
+export type { CompactionCodecs, CompactionOptions } from "./compaction/options.ts";
 export type { PeerMessage, RaftEnvelope } from "#cluster/raft";
 export type { Peers } from "./dependencies.ts";
 export { changeOrTimeout, LeaderWait } from "./forward/leader-wait.ts";
@@ -59,6 +55,5 @@ export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";
-export type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 export { needsUpgrade } from "./appends/topic-rules.ts";
 export type { OlderServer, OlderServers } from "./appends/topic-rules.ts";

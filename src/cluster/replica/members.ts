@@ -161,10 +161,10 @@ export class Members {
     const voters = [...this.#all(), added];
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
-    if (voters.length <= limits.raftMembersMax && length <= limits.configurationBytesMax) return;
     if (voters.length > limits.raftMembersMax) {
       throw refused(`${voters.length} members are more than a cluster can have`);
     }
+    if (length <= limits.configurationBytesMax) return;
     throw refused(
       `the list of ${voters.length} members takes more than ${limits.configurationBytesMax / 2} bytes: use shorter names`,
     );

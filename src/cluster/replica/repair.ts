@@ -58,9 +58,10 @@ export class Repair {
     return log.tailDamage.some(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
-  /** Whether committed entries are damaged. */
+  /** Whether committed entries are damaged. The leader's entries replace damage above the commit index. */
   isNeeded(): boolean {
-    return this.#mayRepair(this.#deps.log, this.#deps.commitIndex());
+    const [first] = this.#deps.log.damage;
+    return first !== undefined && first.fromIndex <= this.#deps.commitIndex();
   }
 
   /**
@@ -144,12 +145,6 @@ export class Repair {
     );
   }
 
-  /** Damage above the commit index is not repaired; the leader's entries replace it. */
-  #mayRepair(log: ReplicaLog, commitIndex: number): boolean {
-    const [first] = log.damage;
-    return first !== undefined && first.fromIndex <= commitIndex;
-  }
-
   #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
     const { peers, name: log, replicaId: from, clock } = this.#deps;
     const all = this.#sources();
@@ -158,18 +153,13 @@ export class Repair {
     if (typeof to === "function") return this.#untilClosed(to(fromIndex, toIndex));
     const request = ++this.#requests;
     return new Promise((resolve) => {
-      const cancel = clock.after(limits.repairTimeoutMs, () => {
+      const end = (entries: readonly Entry[]): void => {
+        cancel();
         this.#asked = undefined;
-        resolve([]);
-      });
-      this.#asked = {
-        request,
-        resolve: (entries) => {
-          cancel();
-          this.#asked = undefined;
-          resolve(entries);
-        },
+        resolve(entries);
       };
+      const cancel = clock.after(limits.repairTimeoutMs, () => end([]));
+      this.#asked = { request, resolve: end };
       peers.send({ kind: "fetchEntries", log, from, to, request, fromIndex, toIndex });
     });
   }

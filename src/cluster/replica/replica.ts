@@ -3,6 +3,7 @@ import {
   COMPACTION_LEVEL,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
+  Deferred,
   offsetOutOfRange,
   PLACEMENT_LEVEL,
   ProglogError,
@@ -83,12 +84,13 @@ export class Replica implements AsyncDisposable {
   readonly compaction: Compaction;
   /** The committed records of all partitions, including that of `default`. */
   readonly partitions: Partitions;
+  /** Membership changes; only the leader can make them. */
+  readonly members: Members;
   readonly #options: ReplicaOptions;
   readonly #consensus: Consensus;
   readonly #reads: ReadRounds;
   readonly #retention: Retention;
   readonly #repair: Repair;
-  readonly #members: Members;
   readonly #changeListeners = new Set<() => void>();
   /** The configuration last reported to the change listeners. */
   #configuration: Configuration;
@@ -99,8 +101,7 @@ export class Replica implements AsyncDisposable {
    * Settled when a sole voter leads for the first time, or cannot because its disk is full or its
    * log failed.
    */
-  #starting:
-    { readonly resolve: () => void; readonly reject: (error: ProglogError) => void } | undefined;
+  #starting: Deferred<void> | undefined;
 
   private constructor(options: ReplicaOptions, ports: ReplicaPorts, consensus: Consensus) {
     const { log, producers, replicaId, inflate, olderServers = () => [] } = options;
@@ -129,18 +130,16 @@ export class Replica implements AsyncDisposable {
     const tooEarly = (): ProglogError | undefined => this.levelRefusal(COMPACTION_LEVEL);
     const parts = { log, appends: this.appends, consensus, levelRefusal: tooEarly, ...ports };
     this.compaction = new Compaction(parts, options.compaction);
-    const trimMore = (): void => consensus.trimmer.more();
-    const total = options.totalRetention;
     this.#retention = new Retention({
       log,
       appends: this.appends,
-      trimMore,
-      total,
+      trimMore: () => consensus.trimmer.more(),
+      total: options.totalRetention,
       isCompacting: (id) => this.compaction.isRunningOn(id),
       relocate: (id) => this.compaction.relocate(id),
       ...ports,
     });
-    this.#members = new Members(consensus, ports.clock);
+    this.members = new Members(consensus, ports.clock);
     this.#repair = new Repair({
       log,
       name: this.name,
@@ -197,11 +196,6 @@ export class Replica implements AsyncDisposable {
   /** Whether this replica leads and can decide appends and membership changes. */
   get isLeading(): boolean {
     return this.appends.isLeading;
-  }
-
-  /** Membership changes; only the leader can make them. */
-  get members(): Members {
-    return this.#members;
   }
 
   /**
@@ -426,19 +420,34 @@ export class Replica implements AsyncDisposable {
     };
   }
 
+  /**
+   * The servers of the cluster as known to this replica. Only the leader knows the high watermarks of
+   * the others, from their acknowledgements.
+   */
   servers(): ServersInfo {
-    const { isLeading, highWatermark } = this;
-    // Some requests of Kafka's clients are about as short as a copy of all options.
-    const { describe, describePeer, replicaId } = this.#options;
+    const { replicaId, isLeading, highWatermark } = this;
+    const { describe, describePeer } = this.#options;
     const consensus = this.#consensus;
-    return listServers({
-      describe,
-      describePeer,
-      replicaId,
-      consensus,
-      isLeading,
-      highWatermark,
-    });
+    const own = describe();
+    const { voters, votersOutgoing, learners, learnersNext } = consensus.configuration;
+    const servers = new Map<ReplicaId, ServerInfo>();
+    const add = (member: ConfigurationMember, role: ServerInfo["role"]): void => {
+      const isOwn = member.replicaId === replicaId;
+      const described: PeerDescription = (isOwn ? own : describePeer?.(member)) ?? {};
+      const { rpcAddress = "", httpAddress = "", fsyncRelaxed = false } = described;
+      servers.set(member.replicaId, {
+        id: isOwn ? own.id : member.name,
+        rpcAddress,
+        httpAddress,
+        fsyncRelaxed,
+        role,
+        isLeader: isOwn ? isLeading : member.replicaId === consensus.leader,
+        highWatermark: isOwn ? highWatermark : consensus.highWatermarkOf(member.replicaId),
+      });
+    };
+    for (const member of [...learners, ...learnersNext]) add(member, "learner");
+    for (const member of [...votersOutgoing, ...voters]) add(member, "voter");
+    return { clusterId: own.clusterId, term: consensus.term, servers: [...servers.values()] };
   }
 
   /** The feature level of the log. Versions that support only lower ones cannot read it. */
@@ -564,7 +573,7 @@ export class Replica implements AsyncDisposable {
     await this.#repair.close();
     await this.#consensus.close();
     this.#reads.fail(closed);
-    this.#members.fail(closed);
+    this.members.fail(closed);
     this.partitions.default.listeners.clear();
     this.#changeListeners.clear();
   }
@@ -574,9 +583,8 @@ export class Replica implements AsyncDisposable {
   }
 
   async #start(): Promise<void> {
-    const started = this.#consensus.isAlone
-      ? new Promise<void>((resolve, reject) => (this.#starting = { resolve, reject }))
-      : undefined;
+    if (this.#consensus.isAlone) this.#starting = new Deferred();
+    const started = this.#starting?.promise;
     this.#consensus.start({
       turn: () => this.#turn(),
       decide: () => this.appends.decide(),
@@ -617,7 +625,7 @@ export class Replica implements AsyncDisposable {
     if (this.appends.isLeading) this.#starting?.resolve();
     this.appends.committed();
     this.#reads.applied();
-    this.#members.applied();
+    this.members.applied();
     this.#tellListeners();
     this.#configured();
   }
@@ -639,7 +647,7 @@ export class Replica implements AsyncDisposable {
 
   #roleChanged(): void {
     this.appends.roleChanged();
-    if (!this.#consensus.isLeader) this.#members.leadershipLost();
+    if (!this.#consensus.isLeader) this.members.leadershipLost();
     this.#tellChange();
   }
 
@@ -660,7 +668,7 @@ export class Replica implements AsyncDisposable {
     this.#starting?.reject(error);
     this.appends.logFailed(error);
     this.#reads.fail(error);
-    this.#members.fail(error);
+    this.members.fail(error);
   }
 
   #sources(): readonly ReplicaId[] {
@@ -709,40 +717,4 @@ function portsOf(options: ReplicaOptions): ReplicaPorts {
 function timingOf({ timing }: ReplicaOptions): ReplicaTiming {
   const { tickMs, heartbeatTicks, electionTimeoutTicks } = limits;
   return { tickMs, heartbeatTicks, electionTimeoutTicks, ...timing };
-}
-
-interface ServerListDeps extends Pick<ReplicaOptions, "describe" | "describePeer" | "replicaId"> {
-  readonly consensus: Consensus;
-  /** Whether this replica leads and can decide appends. */
-  readonly isLeading: boolean;
-  /** The high watermark of this replica. */
-  readonly highWatermark: number;
-}
-
-/**
- * The servers of the cluster as known to this replica. Only the leader knows the high watermarks of
- * the others, from their acknowledgements.
- */
-function listServers(deps: ServerListDeps): ServersInfo {
-  const { consensus, replicaId, describePeer, isLeading, highWatermark } = deps;
-  const own = deps.describe();
-  const { voters, votersOutgoing, learners, learnersNext } = consensus.configuration;
-  const servers = new Map<ReplicaId, ServerInfo>();
-  const add = (member: ConfigurationMember, role: ServerInfo["role"]): void => {
-    const isOwn = member.replicaId === replicaId;
-    const described: PeerDescription = (isOwn ? own : describePeer?.(member)) ?? {};
-    const { rpcAddress = "", httpAddress = "", fsyncRelaxed = false } = described;
-    servers.set(member.replicaId, {
-      id: isOwn ? own.id : member.name,
-      rpcAddress,
-      httpAddress,
-      fsyncRelaxed,
-      role,
-      isLeader: isOwn ? isLeading : member.replicaId === consensus.leader,
-      highWatermark: isOwn ? highWatermark : consensus.highWatermarkOf(member.replicaId),
-    });
-  };
-  for (const member of [...learners, ...learnersNext]) add(member, "learner");
-  for (const member of [...votersOutgoing, ...voters]) add(member, "voter");
-  return { clusterId: own.clusterId, term: consensus.term, servers: [...servers.values()] };
 }

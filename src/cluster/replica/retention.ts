@@ -1,5 +1,5 @@
 import { assert, DEFAULT_TOPIC_ID, ProglogError, withFields } from "#base";
-import type { Clock, Observer } from "#base";
+import type { Clock } from "#base";
 import { emptiedTopics, encodeRemovals, removalOfAll, REMOVALS_MAX } from "#storage/log";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
@@ -27,24 +27,20 @@ export interface RetentionDeps extends TotalRetentionDeps {
  * same offset; `Applier` applies it after it is committed.
  */
 export class Retention {
+  readonly #deps: RetentionDeps;
   readonly #log: ReplicaLog;
   readonly #appends: Appends;
-  readonly #trimMore: () => void;
   readonly #total: TotalRetention | undefined;
-  readonly #isCompacting: RetentionDeps["isCompacting"];
   readonly #clock: Clock;
-  readonly #observer: Observer;
   #cancel: (() => void) | undefined;
 
   constructor(deps: RetentionDeps) {
     this.#log = deps.log;
     this.#appends = deps.appends;
-    this.#trimMore = deps.trimMore;
+    this.#deps = deps;
     const { total } = deps;
     if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
-    this.#isCompacting = deps.isCompacting;
     this.#clock = deps.clock;
-    this.#observer = deps.observer;
   }
 
   /** Applies the rule every `retentionIntervalMs`. */
@@ -125,7 +121,7 @@ export class Retention {
 
   /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
   #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
-    return this.#remove(removals.filter((removal) => this.#isCompacting?.(removal) !== true));
+    return this.#remove(removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true));
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {
@@ -169,14 +165,14 @@ export class Retention {
     try {
       // Followers plan too, because the log learns the age of old segments this way, and the next
       // leader needs it.
-      if (planned() === undefined || !this.#appends.isLeading) this.#trimMore();
+      if (planned() === undefined || !this.#appends.isLeading) this.#deps.trimMore();
       else await this.#appends.propose({ kind: "logStart", plan }, {});
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
       if (this.#total !== undefined && this.#cancel !== undefined) await this.#total.pass();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#observer.log("warn", "replica.retention-failed", { code: error.code });
+      this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code });
     }
     if (this.#cancel !== undefined) this.start();
   }

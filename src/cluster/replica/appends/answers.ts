@@ -37,12 +37,6 @@ export class Answers {
     this.#waiting.push(proposal);
   }
 
-  /** Answers the caller at once. */
-  tell(proposal: Proposal): void {
-    this.#queue.answered(proposal);
-    proposal.settle();
-  }
-
   get heldCount(): number {
     return this.#heldCount;
   }
@@ -68,12 +62,8 @@ export class Answers {
       if (outcome === "open") return;
       this.#heldCount--;
       this.#waiting.shift();
-      if (outcome === "committed") {
-        this.tell(head);
-      } else {
-        this.#queue.answered(head);
-        head.fail(outcome === "dead" ? refused : lost);
-      }
+      if (outcome === "committed") this.#queue.settle(head);
+      else this.#queue.fail(head, outcome === "dead" ? refused : lost);
     }
   }
 
@@ -82,8 +72,7 @@ export class Answers {
     for (; this.#heldCount > 0; this.#heldCount--) {
       const head = this.#waiting.shift();
       assert(head !== undefined, "a held proposal is in the queue");
-      this.#queue.answered(head);
-      head.fail(lost);
+      this.#queue.fail(head, lost);
     }
   }
 
@@ -96,7 +85,7 @@ export class Answers {
     for (let head = this.#waiting.peek(); head !== undefined; head = this.#waiting.peek()) {
       if (head.waitIndex > index) return;
       this.#waiting.shift();
-      this.tell(head);
+      this.#queue.settle(head);
     }
   }
 
@@ -107,12 +96,8 @@ export class Answers {
   fail(committedIndex: number, error: ProglogError, refused: ProglogError): void {
     this.#heldCount = 0;
     for (let head = this.#waiting.shift(); head !== undefined; head = this.#waiting.shift()) {
-      if (head.waitIndex <= committedIndex) {
-        this.tell(head);
-        continue;
-      }
-      this.#queue.answered(head);
-      head.fail(head.refusal === undefined ? error : refused);
+      if (head.waitIndex <= committedIndex) this.#queue.settle(head);
+      else this.#queue.fail(head, head.refusal === undefined ? error : refused);
     }
   }
 }

@@ -2,7 +2,6 @@ import {
   abortError,
   admitBatch,
   assert,
-  AssertionError,
   checkRecord,
   isCompressed,
   labelsBy,
@@ -125,7 +124,7 @@ export class Appends {
   #wasEstablished = false;
   #closed = false;
   #failure: ProglogError | undefined;
-  #idleWaiters: (() => void)[] = [];
+  readonly #idleWaiters: (() => void)[] = [];
   #cancelSweep: (() => void) | undefined;
   #cancelHold: (() => void) | undefined;
 
@@ -198,7 +197,7 @@ export class Appends {
       checkRecord(record);
       checkConditions(options);
     } catch (error) {
-      return this.#refuseOnArrival(error, options);
+      return this.#ordered.refuse(error, options);
     }
     return this.#inOrder({ kind: "record", record }, options);
   }
@@ -216,7 +215,7 @@ export class Appends {
       for (const record of records) checkRecord(record);
       checkConditions(options);
     } catch (error) {
-      return this.#refuseOnArrival(error, options);
+      return this.#ordered.refuse(error, options);
     }
     const content: RecordsContent = { kind: "records", records, answers: undefined };
     await this.#inOrder(content, options);
@@ -245,7 +244,7 @@ export class Appends {
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
     } catch (error) {
-      return this.#refuseOnArrival(error, options);
+      return this.#ordered.refuse(error, options);
     }
   }
 
@@ -347,11 +346,6 @@ export class Appends {
     return mustWait
       ? this.#ordered.propose(content, options, unchecked)
       : this.propose(content, options);
-  }
-
-  #refuseOnArrival(caught: unknown, options: AppendOptions): Promise<never> {
-    if (caught instanceof AssertionError) throw caught;
-    return this.#ordered.refuse(caught, options);
   }
 
   /** Resolves when the proposal is committed; rejects when it is refused. */
@@ -619,17 +613,14 @@ export class Appends {
   #refuseAll(error: ProglogError): void {
     this.#queue.restoreAll();
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#queue.answered(next);
-      next.fail(error);
+      this.#queue.fail(next, error);
     }
     this.#resolveIdleWaiters();
   }
 
   #resolveIdleWaiters(): void {
     if (this.#idleWaiters.length === 0 || this.#queue.unanswered > 0) return;
-    const waiters = this.#idleWaiters;
-    this.#idleWaiters = [];
-    for (const resolve of waiters) resolve();
+    for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 
   /**

@@ -39,7 +39,6 @@ import { batchIn, OpenParts } from "./open-parts.ts";
 import { isSameTarget } from "./proposals.ts";
 import type {
   BatchesContent,
-  LogStartContent,
   ProducerContent,
   Proposal,
   ProposalQueue,
@@ -257,10 +256,7 @@ export class Decider {
    * does not know for a repetition, so a quorum must confirm this one.
    */
   #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
-    const { term, appendedAt } = round;
-    const place = { baseOffset: this.#nextOffset, recordCount: 0, term };
-    proposal.answer = answerOf(place, appendedAt, false, undefined);
-    proposal.waitIndex = this.#lastIndex;
+    this.#answerAtEnd(proposal, round);
     if (round.confirmsRefusals) this.#refusals.add(proposal);
     else this.#answerOrWait(proposal, round);
   }
@@ -540,20 +536,23 @@ export class Decider {
     this.#ahead.set(key, producerAfter(stamp, count, subject, unanswered));
   }
 
+  /** The batch of a proposal with one record or one batch, as the log stores it. */
+  #batchAt(baseOffset: number, { content, stamp }: Proposal, round: DecisionRound): Uint8Array {
+    if (content.kind === "batch") {
+      stampBatch(content.batch, baseOffset, round.term);
+      return content.batch;
+    }
+    assert(content.kind === "record", "partitions contain records");
+    const added = this.#builder.addChecked(content.record, round.appendedAt);
+    assert(added, "any valid record fits into an empty batch");
+    return this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
+  }
+
   /** Appends a record or a batch to a topic. */
   #appendPart(proposal: Proposal, round: DecisionRound, partition: Partition): void {
     const { content, stamp } = proposal;
-    assert(content.kind === "record" || content.kind === "batch", "topics contain records");
     const baseOffset = this.#parts.nextOffset(partition);
-    let batch: Uint8Array;
-    if (content.kind === "batch") {
-      ({ batch } = content);
-      stampBatch(batch, baseOffset, round.term);
-    } else {
-      const added = this.#builder.addChecked(content.record, round.appendedAt);
-      assert(added, "any valid record fits into an empty batch");
-      batch = this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
-    }
+    const batch = this.#batchAt(baseOffset, proposal, round);
     if (!this.#parts.fits(batch.length, stamp?.id)) this.#closeParts(round);
     const recordCount = content.kind === "batch" ? content.recordCount : 1;
     this.#willAppend(proposal, round, baseOffset, recordCount, partition);
@@ -595,43 +594,35 @@ export class Decider {
     this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts(parts));
   }
 
-  #changeTopic(proposal: Proposal, { request }: TopicContent, round: DecisionRound): void {
+  /** Appends the change of a topic, a removal, or an entry of compaction. */
+  #change(proposal: Proposal, content: TopicContent | CleanupContent, round: DecisionRound): void {
     try {
-      const change = this.#topics.plan(request);
-      if (change !== undefined) this.#appendTopic(change, round);
-      // The answer waits for the entry that was just appended, or for earlier changes.
-      this.#answerAfter(proposal, round, this.#lastIndex);
+      if (content.kind === "topic") {
+        const change = this.#topics.plan(content.request);
+        if (change !== undefined) this.#appendTopic(change, round);
+      } else {
+        const { level, type, payload } = this.#topics.cleanupEntry(content, round);
+        this.#raiseLevel(level, round);
+        this.#append(type, round, 0, payload);
+      }
+      this.#answerAtEnd(proposal, round);
+      this.#answerOrWait(proposal, round);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       this.#refuse(proposal, round, error, this.#lastIndex);
     }
   }
 
-  /** Appends a removal, or an entry of compaction. */
-  #appendCleanup(proposal: Proposal, content: CleanupContent, round: DecisionRound): void {
-    try {
-      const { level, type, payload } = this.#topics.cleanupEntry(content, round);
-      this.#raiseLevel(level, round);
-      this.#append(type, round, 0, payload);
-      this.#answerAfter(proposal, round, this.#lastIndex);
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      this.#refuse(proposal, round, error, this.#lastIndex);
-    }
-  }
-
-  /** Answers a proposal without records when the entry at `index` is committed. */
-  #answerAfter(proposal: Proposal, round: DecisionRound, index: number): void {
-    const { term, appendedAt: timestampMs } = round;
-    const baseOffset = this.#nextOffset;
-    proposal.answer = { baseOffset, recordCount: 0, term, timestampMs, duplicate: false };
-    proposal.waitIndex = index;
-    this.#answerOrWait(proposal, round);
+  /** Gives a proposal without records its answer, which waits for all entries so far. */
+  #answerAtEnd(proposal: Proposal, { term, appendedAt }: DecisionRound): void {
+    const place = { baseOffset: this.#nextOffset, recordCount: 0, term };
+    proposal.answer = answerOf(place, appendedAt, false, undefined);
+    proposal.waitIndex = this.#lastIndex;
   }
 
   #appendAlone(proposal: Proposal, round: DecisionRound): void {
     this.#closeParts(round);
-    const { content, stamp } = proposal;
+    const { content } = proposal;
     assert(content.kind !== "records", "records without conditions are packed or refused");
     assert(content.kind !== "transaction", "transactions have rules of their own");
     const baseOffset = this.#nextOffset;
@@ -640,32 +631,24 @@ export class Decider {
         this.#appendBatches(proposal, content, round);
         break;
       case "topic":
-        this.#changeTopic(proposal, content, round);
-        break;
       case "removal":
       case "compaction":
-        this.#appendCleanup(proposal, content, round);
+        this.#change(proposal, content, round);
         break;
-      case "record": {
-        this.#willAppend(proposal, round, baseOffset, 1);
-        const added = this.#builder.addChecked(content.record, round.appendedAt);
-        assert(added, "any valid record fits into an empty batch");
-        const payload = this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
-        this.#append(ENTRY_TYPE.records, round, 1, payload);
+      case "record":
+      case "batch": {
+        const count = content.kind === "batch" ? content.recordCount : 1;
+        this.#willAppend(proposal, round, baseOffset, count);
+        this.#append(ENTRY_TYPE.records, round, count, this.#batchAt(baseOffset, proposal, round));
         break;
       }
-      case "batch":
-        this.#willAppend(proposal, round, baseOffset, content.recordCount);
-        stampBatch(content.batch, baseOffset, round.term);
-        this.#append(ENTRY_TYPE.records, round, content.recordCount, content.batch);
-        break;
       case "producer":
         this.#willAppend(proposal, round, baseOffset, 0);
         this.#appendProducer(content, round, proposal.subject);
         break;
       case "logStart":
         this.#willAppend(proposal, round, baseOffset, 0);
-        this.#appendLogStart(content, round);
+        this.#append(ENTRY_TYPE.logStart, round, 0, encodeLogStart(content.plan()));
         break;
     }
   }
@@ -681,10 +664,6 @@ export class Decider {
     const id = created.id === 0 ? index : created.id;
     content.identity = { id, epoch: created.epoch };
     this.#hasNewProducer = true;
-  }
-
-  #appendLogStart(content: LogStartContent, round: DecisionRound): void {
-    this.#append(ENTRY_TYPE.logStart, round, 0, encodeLogStart(content.plan()));
   }
 
   /**
@@ -740,7 +719,7 @@ export class Decider {
   }
 
   #answerOrWait(proposal: Proposal, round: DecisionRound): void {
-    if (proposal.waitIndex <= round.committedIndex) this.#answers.tell(proposal);
+    if (proposal.waitIndex <= round.committedIndex) this.#queue.settle(proposal);
     else this.#answers.add(proposal);
   }
 }

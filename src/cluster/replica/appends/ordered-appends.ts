@@ -108,7 +108,7 @@ export class OrderedAppends {
 
   /** Refuses an append on arrival, and all later ones on its stream. */
   refuse(caught: unknown, { stream }: AppendOptions): Promise<never> {
-    return Promise.reject(closeStream(stream, ProglogError.from(caught)));
+    return Promise.reject(closeStream(stream, problemOf(caught)));
   }
 
   /** Refuses all waiting appends, because another server leads or this one stops. */

@@ -290,7 +290,7 @@ export class ProposalQueue {
     return this.#waiting.peek();
   }
 
-  /** Removes the first proposal. It counts as unanswered until `answered`. */
+  /** Removes the first proposal. It counts as unanswered until `settle` or `fail`. */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();
     return first && this.#waiting.shift(turnsOfAppend(first.count, first.bytes));
@@ -345,8 +345,16 @@ export class ProposalQueue {
     for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
   }
 
-  answered(proposal: Proposal): void {
+  /** Answers a removed proposal with its decided result. */
+  settle(proposal: Proposal): void {
     this.#count(proposal, -1);
+    proposal.settle();
+  }
+
+  /** Rejects a removed proposal. */
+  fail(proposal: Proposal, error: ProglogError): void {
+    this.#count(proposal, -1);
+    proposal.fail(error);
   }
 
   *[Symbol.iterator](): Generator<Proposal, void> {

@@ -51,7 +51,7 @@ export class Refusals {
       if (!confirmed) continue;
       const left = proposals.filter((proposal) => proposal.waitIndex > committedIndex);
       for (const proposal of proposals) {
-        if (proposal.waitIndex <= committedIndex) this.#tell(proposal);
+        if (proposal.waitIndex <= committedIndex) this.#queue.settle(proposal);
       }
       proposals.splice(0, proposals.length, ...left);
     }
@@ -65,18 +65,10 @@ export class Refusals {
     const proposals = [...this.#rounds.flatMap((round) => round.proposals), ...this.#fresh];
     this.#rounds = [];
     this.#fresh = [];
-    for (const proposal of proposals) {
-      this.#queue.answered(proposal);
-      proposal.fail(error);
-    }
+    for (const proposal of proposals) this.#queue.fail(proposal, error);
   }
 
   *[Symbol.iterator](): Generator<Proposal, void> {
     for (const { proposals } of this.#rounds) yield* proposals;
-  }
-
-  #tell(proposal: Proposal): void {
-    this.#queue.answered(proposal);
-    proposal.settle();
   }
 }

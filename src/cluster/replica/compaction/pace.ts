@@ -1,3 +1,4 @@
+import { sleep } from "#base";
 import * as limits from "../limits.ts";
 import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import type { CompactionLimits } from "./options.ts";
@@ -30,8 +31,7 @@ export class Pace {
   #busyUntil = -Infinity;
   /** When the bytes that were copied are paid for. */
   #copiedUntil = -Infinity;
-  #wake: (() => void) | undefined;
-  #isStopped = false;
+  readonly #stopped = new AbortController();
 
   constructor(deps: PaceDeps) {
     this.#deps = deps;
@@ -97,22 +97,14 @@ export class Pace {
 
   /** Ends the present wait, and all later ones. */
   stop(): void {
-    this.#isStopped = true;
-    this.#wake?.();
+    this.#stopped.abort();
   }
 
   async #sleep(ms: number): Promise<void> {
-    if (this.#isStopped) return;
+    if (this.#stopped.signal.aborted) return;
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
-    await new Promise<void>((resolve) => {
-      const cancel = clock.after(Math.ceil(ms), resolve);
-      this.#wake = () => {
-        cancel();
-        resolve();
-      };
-    });
-    this.#wake = undefined;
+    await sleep(clock, Math.ceil(ms), this.#stopped.signal);
     this.#restMs = Math.max(0, this.#restMs - (clock.monotonic() - startedAt));
   }
 

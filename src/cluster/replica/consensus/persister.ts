@@ -243,9 +243,8 @@ export class Persister {
     }
   }
 
-  #fail(caught: unknown): void {
-    const error = caught instanceof ProglogError ? caught : undefined;
-    if (error === undefined) throw caught;
+  #fail(error: unknown): void {
+    if (!(error instanceof ProglogError)) throw error;
     if (error.code !== "RESOURCE_EXHAUSTED") this.#failed = true;
     this.restart();
     this.#deps.onFailed(error);

@@ -43,9 +43,7 @@ interface Chunk {
  */
 export class RaftStorage implements Storage {
   readonly #log: StorageLog;
-  readonly #clock: Clock;
-  readonly #observer: Observer;
-  readonly #onAvailable: () => void;
+  readonly #deps: RaftStorageDeps;
   readonly #pace: CatchUpPace;
   readonly #tail = new RaftTail(limits.raftTailBytesMax);
   #initial: InitialState;
@@ -60,9 +58,7 @@ export class RaftStorage implements Storage {
 
   private constructor(deps: RaftStorageDeps, initial: InitialState, runs: TermRun[], end: number) {
     this.#log = deps.log;
-    this.#clock = deps.clock;
-    this.#observer = deps.observer;
-    this.#onAvailable = deps.onAvailable;
+    this.#deps = deps;
     this.#pace = new CatchUpPace(deps.clock, deps.catchUpBytesPerSecond);
     this.#initial = initial;
     this.#runs = runs;
@@ -225,7 +221,7 @@ export class RaftStorage implements Storage {
     } finally {
       this.#loading.delete(low);
     }
-    this.#onAvailable();
+    this.#deps.onAvailable();
   }
 
   async #read(low: number): Promise<void> {
@@ -249,7 +245,7 @@ export class RaftStorage implements Storage {
       const ms = this.#pace.pauseMs(low, { commitIndex, lastIndex: this.#lastIndex });
       if (ms === 0) return;
       const sliceMs = Math.min(ms, limits.catchUpStuckMs);
-      await sleep(this.#clock, sliceMs);
+      await sleep(this.#deps.clock, sliceMs);
     }
   }
 
@@ -268,23 +264,19 @@ export class RaftStorage implements Storage {
     } finally {
       this.#markerLoading = false;
     }
-    this.#onAvailable();
+    this.#deps.onAvailable();
   }
 
   /** Retries a failed read after a delay; the data may be repaired by then. */
   #retryLater(error: unknown): void {
     if (!(error instanceof ProglogError)) throw error;
-    this.#observer.log("warn", "replica.read-for-follower-failed", { code: error.code });
-    this.#clock.after(limits.raftReadRetryMs, () => this.#onAvailable());
+    this.#deps.observer.log("warn", "replica.read-for-follower-failed", { code: error.code });
+    this.#deps.clock.after(limits.raftReadRetryMs, () => this.#deps.onAvailable());
   }
 
   #cutRuns(fromIndex: number): void {
-    while (
-      this.#runs.length > 1 &&
-      (this.#runs[this.#runs.length - 1] as TermRun).fromIndex >= fromIndex
-    ) {
-      this.#runs.pop();
-    }
+    const runs = this.#runs;
+    while (runs.length > 1 && (runs.at(-1) as TermRun).fromIndex >= fromIndex) runs.pop();
   }
 }
 

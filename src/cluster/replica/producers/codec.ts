@@ -1,4 +1,4 @@
-import { getU32, getU64, ProglogError, putU32, putU64, rejected } from "#base";
+import { FieldWriter, getU32, getU64, ProglogError, putU32, putU64, rejected } from "#base";
 import * as limits from "../limits.ts";
 
 /** A batch in the producer table, kept so that a retry gets the same answer. */
@@ -74,13 +74,11 @@ const textDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  * (`storedName`): released servers check the length of the payload, so it has no other room.
  */
 export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
-  const name = textEncoder.encode(created.name);
-  const bytes = new Uint8Array(CREATED_HEAD_BYTES + name.length);
-  putU64(bytes, 0, created.id);
-  putU16(bytes, 8, created.epoch);
-  putU16(bytes, 10, name.length);
-  bytes.set(name, CREATED_HEAD_BYTES);
-  return bytes;
+  const writer = new FieldWriter();
+  writer.u64(created.id);
+  writer.u16(created.epoch);
+  writer.shortText(created.name);
+  return writer.finish();
 }
 
 /** Throws `UNSUPPORTED_FORMAT` if the payload is invalid. */
@@ -132,34 +130,24 @@ export const BATCH_BYTES = 40;
  */
 export function encodeProducers(producers: ReadonlyMap<number, Producer>): Uint8Array {
   if (producers.size === 0) return new Uint8Array(0);
-  const names: Uint8Array[] = [];
-  let length = TABLE_HEAD_BYTES;
+  const writer = new FieldWriter();
+  writer.u32(VERSION);
+  writer.u32(producers.size);
+  const batchBytes = new Uint8Array(BATCH_BYTES);
   for (const producer of producers.values()) {
     const name = textEncoder.encode(producer.name);
-    names.push(name);
-    length += PRODUCER_HEAD_BYTES + name.length + producer.batches.length * BATCH_BYTES;
+    writer.u64(producer.id);
+    writer.u64(producer.lastIndex);
+    writer.u16(producer.epoch);
+    writer.u16(name.length);
+    writer.u8(producer.batches.length);
+    writer.raw(name);
+    for (const batch of producer.batches) {
+      writeBatch(batchBytes, 0, batch);
+      writer.raw(batchBytes);
+    }
   }
-  const bytes = new Uint8Array(length);
-  putU32(bytes, 0, VERSION);
-  putU32(bytes, 4, producers.size);
-  let at = TABLE_HEAD_BYTES;
-  let next = 0;
-  for (const producer of producers.values()) {
-    at = writeProducer(bytes, at, producer, names[next++] as Uint8Array);
-  }
-  return bytes;
-}
-
-function writeProducer(into: Uint8Array, at: number, producer: Producer, name: Uint8Array): number {
-  putU64(into, at, producer.id);
-  putU64(into, at + 8, producer.lastIndex);
-  putU16(into, at + 16, producer.epoch);
-  putU16(into, at + 18, name.length);
-  into[at + 20] = producer.batches.length;
-  into.set(name, at + PRODUCER_HEAD_BYTES);
-  let end = at + PRODUCER_HEAD_BYTES + name.length;
-  for (const batch of producer.batches) end = writeBatch(into, end, batch);
-  return end;
+  return writer.finish();
 }
 
 /** Writes a batch at `at` and returns its end. */
@@ -244,11 +232,6 @@ function decodeName(bytes: Uint8Array): string {
 
 function malformed(what: string): ProglogError {
   return new ProglogError("UNSUPPORTED_FORMAT", what);
-}
-
-function putU16(bytes: Uint8Array, at: number, value: number): void {
-  bytes[at] = value;
-  bytes[at + 1] = value >>> 8;
 }
 
 function getU16(bytes: Uint8Array, at: number): number {

@@ -9,7 +9,7 @@ import {
   readBatchHeader,
   withFields,
 } from "#base";
-import type { BatchHeader, ProducerIdentity, ProducerStamp } from "#base";
+import type { BatchHeader, ErrorCode, ProducerIdentity, ProducerStamp } from "#base";
 import { ENTRY_TYPE, partsOf } from "#storage/log";
 import type { Entry, PartitionId, SideState, TransactionRow } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -200,7 +200,7 @@ export class ProducerTable implements SideState {
       const message = `producer ${stamp.id} was replaced by a later producer with the same name`;
       return refuse("PRODUCER_FENCED", message, stamp);
     }
-    const batches = this.#batchesOf(producer, to?.partition);
+    const batches = to ? this.#partitions.batchesOf(producer, to.partition) : producer.batches;
     if (to !== undefined && batches.length === 0) return this.#decideFirst(stamp, producer, to);
     const expected = nextSequence(batches);
     if (stamp.sequence === expected) {
@@ -275,12 +275,6 @@ export class ProducerTable implements SideState {
     return refuse("UNKNOWN_PRODUCER", message, stamp);
   }
 
-  #batchesOf(producer: Producer, partition: PartitionId | undefined): readonly ProducerBatch[] {
-    return partition === undefined
-      ? producer.batches
-      : this.#partitions.batchesOf(producer, partition);
-  }
-
   #batchesBefore(stamp: ProducerStamp, partition?: PartitionId): readonly ProducerBatch[] {
     if (partition !== undefined) return this.#partitions.batchesOf(stamp, partition);
     return this.#byId.get(stamp.id)?.batches ?? [];
@@ -292,9 +286,16 @@ export class ProducerTable implements SideState {
     return batches.filter(({ index }) => index > committedIndex).length;
   }
 
-  /** The error for a repeated sequence with records that differ from those in the log. */
+  /**
+   * The error for a repeated sequence with other records than those in the log: two clients use the same
+   * producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as success.
+   */
   otherRecords(stamp: ProducerStamp, partition?: PartitionId): ProglogError {
-    return otherRecords(stamp, nextSequence(this.#batchesBefore(stamp, partition)));
+    const expected = nextSequence(this.#batchesBefore(stamp, partition));
+    const text =
+      `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
+      `not appended. The next sequence is ${expected}. Check whether another client uses this producer`;
+    return refuse("SEQUENCE_GAP", text, stamp, expected).error;
   }
 
   /**
@@ -538,18 +539,6 @@ function decideOutOfOrder(
   );
 }
 
-/**
- * The log has different records with this sequence, so these were not appended: two clients use the
- * same producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as
- * success.
- */
-function otherRecords(stamp: ProducerStamp, expected: number): ProglogError {
-  const text =
-    `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
-    `not appended. The next sequence is ${expected}. Check whether another client uses this producer`;
-  return refusal("SEQUENCE_GAP", text, stamp, expected);
-}
-
 function exhausted(message: string): ProglogError {
   return limitError("producer_batches", message, { notAppended: true });
 }
@@ -562,28 +551,12 @@ function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {
   );
 }
 
-type Refusal =
-  | "UNKNOWN_PRODUCER"
-  | "PRODUCER_FENCED"
-  | "DUPLICATE_SEQUENCE"
-  | "TOO_MANY_IN_FLIGHT"
-  | "SEQUENCE_GAP";
-
 function refuse(
-  code: Refusal,
+  code: ErrorCode,
   message: string,
   stamp: ProducerStamp,
   expected?: number,
-): ProducerDecision {
-  return { kind: "refuse", error: refusal(code, message, stamp, expected) };
-}
-
-function refusal(
-  code: Refusal,
-  message: string,
-  stamp: ProducerStamp,
-  expected?: number,
-): ProglogError {
+): Extract<ProducerDecision, { kind: "refuse" }> {
   const details: Record<string, string> = {
     producerId: String(stamp.id),
     epoch: String(stamp.epoch % TRANSACTIONAL_EPOCHS),
@@ -592,5 +565,5 @@ function refusal(
   if (expected !== undefined) details["expectedSequence"] = String(expected);
   // A used sequence was probably used by an earlier attempt to append these records.
   const notAppended = code !== "DUPLICATE_SEQUENCE";
-  return new ProglogError(code, message, { details, notAppended });
+  return { kind: "refuse", error: new ProglogError(code, message, { details, notAppended }) };
 }

@@ -1,4 +1,4 @@
-import { largestShare } from "#base";
+import { largestShare, Shares } from "#base";
 
 /**
  * A subject can grow while it has at most this part of the room that the others leave. So the largest
@@ -45,8 +45,7 @@ export class RecentBatches {
   readonly #byOwner = new Map<string, Usage>();
   #bytes = 0;
   /** For batches that are decided, and are not in the table yet. */
-  readonly #reservedByOwner = new Map<string, number>();
-  #reservedBytes = 0;
+  readonly #reserved = new Shares();
   #pause: { readonly owner: string; readonly fromId: number } | undefined;
   #pauseChosenAtMs = -Infinity;
 
@@ -60,7 +59,7 @@ export class RecentBatches {
 
   /** Whether no subject can be refused, even if all grow by `bytes` together. */
   hasRoomForAll(bytes: number): boolean {
-    return this.#bytes + this.#reservedBytes + bytes <= this.#capacityBytes * GROWS_UP_TO;
+    return this.#bytes + this.#reserved.total + bytes <= this.#capacityBytes * GROWS_UP_TO;
   }
 
   ratioOf(owner: string): number {
@@ -90,20 +89,17 @@ export class RecentBatches {
   reserve({ owner, producerId, bytes, isAlone, nowMs }: RoomRequest): boolean {
     if (!isAlone && this.#isPaused(owner, producerId, nowMs)) return false;
     if (bytes <= 0) return true;
-    const reserved = this.#reservedByOwner.get(owner) ?? 0;
-    const own = (this.#byOwner.get(owner)?.bytes ?? 0) + reserved;
-    const free = this.#capacityBytes - this.#bytes - this.#reservedBytes;
+    const own = (this.#byOwner.get(owner)?.bytes ?? 0) + this.#reserved.of(owner);
+    const free = this.#capacityBytes - this.#bytes - this.#reserved.total;
     if (bytes > free || own > (own + free) * (isAlone ? GROWS_ALONE_UP_TO : GROWS_UP_TO)) {
       return false;
     }
-    this.#reservedByOwner.set(owner, reserved + bytes);
-    this.#reservedBytes += bytes;
+    this.#reserved.add(owner, bytes);
     return true;
   }
 
   releaseAll(): void {
-    this.#reservedByOwner.clear();
-    this.#reservedBytes = 0;
+    this.#reserved.clear();
   }
 
   #isPaused(owner: string, producerId: number, nowMs: number): boolean {
