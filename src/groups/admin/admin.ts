@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { GroupSummary, ProglogError } from "#base";
+import { byText } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService } from "#groups/kafka/driver";
 import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server/service";
@@ -11,7 +12,7 @@ import { KafkaSource } from "./kafka-source.ts";
 import * as limits from "./limits.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { listReaders } from "./readers.ts";
-import { byText, Firsts } from "./top-n.ts";
+import { Firsts } from "./top-n.ts";
 
 export interface GroupAdminOptions {
   readonly topics: Topics;

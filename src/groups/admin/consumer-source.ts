@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { GroupSummary, GroupTopic, TopicState } from "#base";
-import { CONSUMER } from "#groups/kafka/core";
+import { byText, CONSUMER } from "#groups/kafka/core";
 import type {
   ConsumerDescription,
   ConsumerKey,
@@ -13,7 +13,6 @@ import { AnswerBudget } from "./group-source.ts";
 import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
-import { byText } from "./top-n.ts";
 
 /**
  * The groups of consumers. Each topic of a name is a group of its own, so a client sees and changes those

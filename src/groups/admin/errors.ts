@@ -1,5 +1,5 @@
 /** The errors of commands about consumer groups. */
-import { nearest, ProglogError } from "#base";
+import { type ErrorCode, type ErrorDetails, nearest, ProglogError } from "#base";
 import { GROUP_ERROR } from "#groups/kafka/core";
 import * as limits from "./limits.ts";
 
@@ -42,30 +42,17 @@ function groupInUse(name: string, hasPort: boolean): ProglogError {
   const hint = hasPort
     ? "stop its consumers first, and wait until their sessions have ended"
     : "this server has no Kafka port, so they cannot leave: transfer the leadership to one that has";
-  return new ProglogError(
-    "GROUP_IN_USE",
-    `the consumer group ${quoted(name)} has members: ${hint}`,
-    {
-      details: { group: shortened(name) },
-      notAppended: true,
-    },
-  );
+  return groupError("GROUP_IN_USE", name, `has members: ${hint}`);
 }
 
 export function withoutOffsets(name: string, topic: string): ProglogError {
-  const text = `the consumer group ${quoted(name)} has no committed offsets there: see proglog group describe`;
-  return new ProglogError("INVALID_ARGUMENT", text, {
-    details: { group: shortened(name), topic },
-    notAppended: true,
-  });
+  const problem = "has no committed offsets there: see proglog group describe";
+  return groupError("INVALID_ARGUMENT", name, problem, { topic });
 }
 
 /** A command that does not fit its group. `problem` continues the name of the group. */
 export function unsuitable(name: string, problem: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", `the consumer group ${quoted(name)} ${problem}`, {
-    details: { group: shortened(name) },
-    notAppended: true,
-  });
+  return groupError("INVALID_ARGUMENT", name, problem);
 }
 
 export function severalTopics(name: string, topics: readonly string[]): ProglogError {
@@ -75,11 +62,8 @@ export function severalTopics(name: string, topics: readonly string[]): ProglogE
 /** `topics`: those of the name that the client may see. */
 export function notReading(name: string, topic: string, topics: readonly string[]): ProglogError {
   const hint = topics.length === 0 ? "" : `; it reads ${listed(topics)}`;
-  const text = `the consumer group ${quoted(name)} does not read ${quoted(topic)}${hint}`;
-  return new ProglogError("UNKNOWN_GROUP", text, {
-    details: { group: shortened(name), topic: shortened(topic) },
-    notAppended: true,
-  });
+  const problem = `does not read ${quoted(topic)}${hint}`;
+  return groupError("UNKNOWN_GROUP", name, problem, { topic: shortened(topic) });
 }
 
 export function searchTooLong(topic: string, partition: number): ProglogError {
@@ -117,6 +101,16 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
         `the leader has changed or cannot append (Kafka's error ${code}), so the outcome is unknown: look at the group, and repeat the command if it had no effect`,
       );
   }
+}
+
+function groupError(
+  code: ErrorCode,
+  name: string,
+  text: string,
+  more?: ErrorDetails,
+): ProglogError {
+  const options = { details: { group: shortened(name), ...more }, notAppended: true };
+  return new ProglogError(code, `the consumer group ${quoted(name)} ${text}`, options);
 }
 
 function listed(topics: readonly string[]): string {

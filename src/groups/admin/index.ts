@@ -2,7 +2,7 @@
  * # groups/admin: consumer groups as operators see them
  *
  * Answers the commands of operators about groups, and reports the gauges of groups. The groups of `consumers` and those of
- * Kafka's clients (`coordinator`) are two sources behind one interface, `GroupSource`.
+ * Kafka's clients (`kafka`) are two sources behind one interface, `GroupSource`.
  *
  * Invariants:
  *

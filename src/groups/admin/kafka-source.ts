@@ -1,4 +1,5 @@
 import type { GroupMember, GroupPartition, GroupSummary, TopicState } from "#base";
+import { byText } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { Coordinator, GroupClient, LoadedGroups } from "#groups/kafka/driver";
 import type { GroupDescription, GroupTable } from "#groups/kafka/core";
@@ -7,9 +8,9 @@ import { AnswerBudget } from "./group-source.ts";
 import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
-import type { DecodeAssignment, Progress } from "./progress.ts";
+import type { DecodeAssignment } from "./progress.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
-import { byText, Firsts } from "./top-n.ts";
+import { Firsts } from "./top-n.ts";
 
 /** The generation of clients that are no members. */
 const NO_GENERATION = -1;
@@ -71,12 +72,8 @@ export class KafkaSource implements GroupSource {
     return this.#table.groupIdsIn(id);
   }
 
-  async lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
-    const lags = new Map<string, number>();
-    const add = ({ topic, lagRecords }: Progress): void =>
-      void lags.set(topic, (lags.get(topic) ?? 0) + lagRecords);
-    await this.#progress.forEach(name, add, new Set(topics.map(({ id }) => id)));
-    return lags;
+  lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
+    return this.#progress.lags(name, new Set(topics.map(({ id }) => id)));
   }
 
   async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
@@ -91,17 +88,7 @@ export class KafkaSource implements GroupSource {
     await this.#progress.forEach(name, (progress) => {
       count += 1;
       lagRecords += progress.lagRecords;
-      const { topic, partition, committed, end } = progress;
-      const member = isStable ? progress.member : null;
-      first.add({
-        topic,
-        partition,
-        committed,
-        end,
-        lagRecords: progress.lagRecords,
-        member,
-        problem: null,
-      });
+      first.add(isStable ? progress : { ...progress, member: null });
     });
     const members = new AnswerBudget().take<GroupMember>(
       group.members.map((member) => ({

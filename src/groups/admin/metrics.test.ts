@@ -34,7 +34,7 @@ function commit(
     leaderEpoch: -1,
     metadata: "",
   }));
-  table.apply({ payload: encodeOffsetsEntry(group, changes, changes.length), appendedAt: 0 });
+  table.apply({ payload: encodeOffsetsEntry(group, changes), appendedAt: 0 });
 }
 
 function metricsOf(state: { table: GroupTable | undefined }, consumers?: ConsumerTable) {

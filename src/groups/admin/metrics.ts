@@ -1,12 +1,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { textPrefix } from "#base";
 import type { Labels, Observer } from "#base";
+import { byText } from "#groups/kafka/core";
 import type { GroupTable } from "#groups/kafka/core";
 import type { ConsumerControl, ConsumerSummary, ConsumerTable, Topics } from "#server/service";
 import * as limits from "./limits.ts";
 import { ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
-import { byText, Firsts } from "./top-n.ts";
+import { Firsts } from "./top-n.ts";
 
 export interface GroupMetricsOptions {
   readonly topics: Topics;
@@ -78,11 +79,7 @@ export class GroupMetrics {
     const progress = new ProgressReader(topics, table, decodeAssignment);
     for (const groupId of table.groupIds) {
       const group = textPrefix(groupId, limits.groupLabelCharsMax);
-      const sums = new Map<string, number>();
-      await progress.forEach(groupId, ({ topic, lagRecords }) => {
-        sums.set(topic, (sums.get(topic) ?? 0) + lagRecords);
-      });
-      for (const [topic, value] of sums) lags.add({ group, topic, value });
+      for (const [topic, value] of await progress.lags(groupId)) lags.add({ group, topic, value });
     }
   }
 

@@ -1,6 +1,6 @@
 /** The partitions of consumer groups: how far behind the group is, and which member has them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { TopicPartition } from "#base";
+import type { GroupPartition as ShownPartition, TopicPartition } from "#base";
 import { CONSUMER } from "#groups/kafka/core";
 import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/core";
 import type { Topics } from "#server/service";
@@ -9,15 +9,8 @@ import * as limits from "./limits.ts";
 /** The partitions in the assignment of a member; of a malformed one, those before the fault. */
 export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
 
-export interface Progress extends TopicPartition {
-  /** Null if the group has no position in the partition. */
-  readonly committed: number | null;
-  readonly end: number;
-  /** The records from the position on that can still be read; all of them without a position. */
-  readonly lagRecords: number;
-  /** The id of the member that got it in the last rebalance. */
-  readonly member: string | null;
-}
+/** Without a position, the lag is the number of all records that can still be read. */
+type Progress = ShownPartition & { readonly lagRecords: number };
 
 /** The position in a committed offset. Clients commit negative ones to start again by their own rule. */
 export function positionOf(stored: { readonly offset: number } | undefined): number | null {
@@ -69,6 +62,15 @@ export class ProgressReader {
     }
   }
 
+  /** The lag of a group in each topic, by its name. */
+  async lags(groupId: string, topicIds?: ReadonlySet<number>): Promise<Map<string, number>> {
+    const lags = new Map<string, number>();
+    const add = ({ topic, lagRecords }: Progress): void =>
+      void lags.set(topic, (lags.get(topic) ?? 0) + lagRecords);
+    await this.forEach(groupId, add, topicIds);
+    return lags;
+  }
+
   *#offsetsOf(groupId: string, topicIds?: ReadonlySet<number>): Generator<PartitionOffset, void> {
     if (topicIds === undefined) yield* this.#table.offsets(groupId);
     else for (const topicId of topicIds) yield* this.#table.offsetsIn(groupId, topicId);
@@ -87,7 +89,7 @@ export class ProgressReader {
     const { lowestOffset, nextOffset: end } = range;
     const committed = positionOf(this.#table.offset(groupId, place));
     const lagRecords = this.#topics.countRecords(place, Math.max(lowestOffset, committed ?? 0));
-    return { topic, partition, committed, end, lagRecords, member };
+    return { topic, partition, committed, end, lagRecords, member, problem: null };
   }
 
   /** From the list if possible: a reader for each of 100,000 partitions would stay in memory. */

@@ -27,8 +27,3 @@ export class Firsts<Item> {
     if (this.#items.length === this.#countMax) this.#last = this.#items.at(-1);
   }
 }
-
-/** By UTF-16 units, which does not depend on a locale. */
-export function byText(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
-}

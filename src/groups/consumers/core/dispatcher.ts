@@ -94,10 +94,7 @@ export class Dispatcher {
       for (const [partition, { value: values, lanes }] of sources) {
         const source = group.sourceAt(partition);
         assert(source !== undefined, "the partitions of a group are stored together");
-        source.cursor = values.cursor;
-        source.skipped = values.skipped;
-        source.redriveTopicId = values.redriveTopicId;
-        source.redriveTo = values.redriveTo;
+        Object.assign(source, values);
         if (++count % limits.restoredLanesPerTurn === 0) yield;
         for (const lane of lanes.values()) {
           restoreLane(source, lane);
@@ -112,8 +109,7 @@ export class Dispatcher {
     assert(this.get(value.name, value.topic) === undefined, "a group is created once");
     if (!this.groupQuota.admits(value.owner, 1)) throw noRoom(value, "groups");
     if (!this.partitionQuota.admits(value.owner, cursors.length)) throw noRoom(value, "partitions");
-    const { name, topic, topicId, owner, order, epoch } = value;
-    const group = this.#add({ id: this.#lastId + 1, name, topic, topicId, owner, order, epoch });
+    const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
     this.#changeWhole(group);
     return group;

@@ -1,7 +1,7 @@
 /**
  * # groups/consumers/core: which worker gets which record
  *
- * The decisions of consumers, without clock, randomness, I/O or promises. `consumers` drives them.
+ * The decisions of consumers, without clock, randomness, I/O or promises. `../driver` drives them.
  *
  * A *group* reads *sources*: the partitions of its topic, and its dead letters after a redrive. The
  * *cursor* of a source gives each record to a *lane*: that of its key, or of its partition. A *lease*
@@ -19,7 +19,7 @@
  * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
  */
 export { replay } from "./codec.ts";
-export { Dispatcher, lowestOf, type StateEntry, type StoredError } from "./dispatcher.ts";
+export { Dispatcher, lowestOf, type StoredError } from "./dispatcher.ts";
 export { finish, forgetError, isOpen, isWaiting, place, skipFront } from "./lanes.ts";
 export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
 export {

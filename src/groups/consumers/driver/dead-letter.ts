@@ -3,7 +3,7 @@ import { deadTopicOf, recordBytes } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Found, Lane } from "#groups/consumers/core";
-import type { RecordPlace } from "./errors.ts";
+import type { RecordPlace } from "./error-records.ts";
 import * as limits from "./limits.ts";
 
 const HEADER = {
@@ -65,12 +65,6 @@ export interface LetterOrigin extends RecordPlace {
   readonly topic: string;
   /** The letter lacks the content of the record. */
   readonly isOmitted: boolean;
-}
-
-/** Where the record of a letter without content is; undefined for a whole letter. */
-export function originOfOmitted({ headers, value }: LeasedRecord): RecordPlace | undefined {
-  const origin = value === null ? originOfLetter(headers) : undefined;
-  return origin?.isOmitted === true ? origin : undefined;
 }
 
 /** A record that is no letter has the topic "" and the numbers -1. */

@@ -6,7 +6,7 @@ import { forgetError, isOpen, isWaiting, skipFront } from "#groups/consumers/cor
 import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { placeIn } from "./errors.ts";
+import { placeIn } from "./error-records.ts";
 import * as limits from "./limits.ts";
 
 /** Whether a record of a source is erased. */

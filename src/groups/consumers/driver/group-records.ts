@@ -4,7 +4,7 @@ import { DEAD_LETTERS, holeAt } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
-import { completed, originOfOmitted } from "./dead-letter.ts";
+import { completed, originOfLetter } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { PartitionRecords } from "./partition-records.ts";
@@ -133,8 +133,8 @@ export class GroupRecords implements RecordsOwner {
   #letterAt(letters: PartitionRecords, offset: number, purpose: Purpose): Found | undefined {
     const letter = letters.recordAt(offset, purpose);
     if (letter?.kind !== "record") return letter;
-    const origin = originOfOmitted(letter.record);
-    if (origin === undefined) return letter;
+    const origin = letter.record.value === null ? originOfLetter(letter.record.headers) : undefined;
+    if (origin?.isOmitted !== true) return letter;
     const { topicId, partitions } = this.#group;
     const isOwn = origin.topicId === topicId && partitions[origin.partition] !== undefined;
     const records = isOwn ? this.#partition(origin.partition) : undefined;

@@ -1,7 +1,7 @@
 /**
  * # groups/consumers/driver: leases for workers, on the leader
  *
- * `dispatch` decides which worker gets which record. This folder drives it: it reads the records, adds
+ * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds
  * the clock, and stores the state in the internal topic `__proglog_consumers`. It also answers the
  * commands of operators.
  *
@@ -19,6 +19,6 @@
  */
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
-export { placeOfError, type RecordPlace } from "./errors.ts";
+export { placeOfError, type RecordPlace } from "./error-records.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";

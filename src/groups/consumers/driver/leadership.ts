@@ -5,14 +5,14 @@ import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import type { Answer, Call } from "./call.ts";
-import { recordOfError } from "./errors.ts";
+import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
 import { Rewriter } from "./rewriter.ts";
-import { Backlog, Round } from "./round.ts";
+import { attempt, Backlog, Round } from "./round.ts";
 import type { StateLog } from "./state-log.ts";
 
 export interface LeadershipOptions {
@@ -61,7 +61,7 @@ export class Leadership {
     this.#options = options;
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new Rewriter(core, log, deps);
-    this.#reporter = new Reporter(deps.observer);
+    this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
     if (log.exists) this.#requestRound();
   }
 
@@ -195,7 +195,7 @@ export class Leadership {
   #sweep(nowMs: number): void {
     this.#sweepAtMs = nowMs + limits.consumerSweepMs;
     this.groups.sweep(nowMs);
-    if (this.#options.log.exists) this.#reporter.usage(this.#options.core, this.groups.polls.quota);
+    if (this.#options.log.exists) this.#reporter.usage();
   }
 
   /**
@@ -241,13 +241,8 @@ export class Leadership {
 }
 
 function settleOf({ run, resolve, reject }: Command): () => void {
-  try {
-    const result = run();
-    return () => resolve(result);
-  } catch (caught) {
-    if (!(caught instanceof ProglogError)) throw caught;
-    return () => reject(caught);
-  }
+  const result = attempt(run);
+  return () => (result instanceof ProglogError ? reject(result) : resolve(result));
 }
 
 /** An empty answer to a poll promises nothing. */

@@ -17,22 +17,16 @@ import * as limits from "./limits.ts";
 export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack">;
 
 export function workerProgressOf(topics: Topics, group: Group): WorkerProgress {
-  const lagRecords = workerLagOf(topics, group);
+  // A worker can end at a lag of 0. Before an open transaction, the count can be too low, so the lag is
+  // at least 1 until the cursors have got there.
+  const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
+    stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
+  const lagRecords = lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));
   if (lagRecords > 0) return { lagRecords };
   const held = partitionsOf(topics, group).flatMap((log, partition) =>
     heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
   );
   return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax) };
-}
-
-/**
- * The lag for a worker, which ends at 0 unless it follows the topic. Before an open transaction, the
- * count can be too low, so the cursors must have got there.
- */
-function workerLagOf(topics: Topics, group: Group): number {
-  const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
-    stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
-  return lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));
 }
 
 /** The unfinished records, with those of a redrive. */

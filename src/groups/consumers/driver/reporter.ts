@@ -8,17 +8,16 @@ const byOutcome = labelsBy("outcome");
 /** The metrics and log events of consumers. The gauges of each group come from its summary. */
 export class Reporter {
   readonly #observer: Observer;
-  readonly #groups: TableUsage;
-  readonly #partitions: TableUsage;
-  readonly #lanes: TableUsage;
-  readonly #polls: TableUsage;
+  readonly #tables: readonly (readonly [TableUsage, Quota])[];
 
-  constructor(observer: Observer) {
+  constructor(observer: Observer, core: Dispatcher, polls: Quota) {
     this.#observer = observer;
-    this.#groups = new TableUsage(observer, "consumer_groups");
-    this.#partitions = new TableUsage(observer, "consumer_partitions");
-    this.#lanes = new TableUsage(observer, "consumer_lanes");
-    this.#polls = new TableUsage(observer, "consumer_polls");
+    this.#tables = [
+      [new TableUsage(observer, "consumer_groups"), core.groupQuota],
+      [new TableUsage(observer, "consumer_partitions"), core.partitionQuota],
+      [new TableUsage(observer, "consumer_lanes"), core.context.lanes],
+      [new TableUsage(observer, "consumer_polls"), polls],
+    ];
   }
 
   /** For an entry that is committed. It causes at most one event of a kind for each group. */
@@ -47,22 +46,15 @@ export class Reporter {
     }
   }
 
-  usage(core: Dispatcher, polls: Quota): void {
-    reportLargest(this.#groups, core.groupQuota);
-    reportLargest(this.#partitions, core.partitionQuota);
-    reportLargest(this.#lanes, core.context.lanes);
-    reportLargest(this.#polls, polls);
+  usage(): void {
+    for (const [usage, quota] of this.#tables) {
+      const subject = quota.largest;
+      usage.report(quota.ratioOf(subject ?? ""), () => subject);
+    }
   }
 
   /** This server no longer has the tables. */
   close(): void {
-    for (const usage of [this.#groups, this.#partitions, this.#lanes, this.#polls]) {
-      usage.report(undefined);
-    }
+    for (const [usage] of this.#tables) usage.report(undefined);
   }
-}
-
-function reportLargest(usage: TableUsage, quota: Quota): void {
-  const subject = quota.largest;
-  usage.report(quota.ratioOf(subject ?? ""), () => subject);
 }

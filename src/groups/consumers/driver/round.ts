@@ -293,7 +293,8 @@ export function createsGroup({ maxLeases, results }: Call["request"]): boolean {
   return maxLeases > 0 || results.length === 0;
 }
 
-function attempt<T>(change: () => T): T | ProglogError {
+/** The result of a change, or its refusal. */
+export function attempt<T>(change: () => T): T | ProglogError {
   try {
     return change();
   } catch (caught) {

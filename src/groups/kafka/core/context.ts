@@ -130,6 +130,19 @@ export class GroupContext {
     return token;
   }
 
+  /** Whether an entry with this purpose is in flight. */
+  isAppending(purpose: Purpose["kind"]): boolean {
+    for (const { kind } of this.appends.values()) if (kind === purpose) return true;
+    return false;
+  }
+
+  /** Forgets an id that no member has joined with yet. Returns false if there is none. */
+  dropPending(id: string): boolean {
+    const pending = this.pending.get(id);
+    if (pending !== undefined) this.deadlines.delete(pending);
+    return this.pending.delete(id);
+  }
+
   /** The member that sent a request, or the error for the request. */
   senderOf({ memberId, instanceId }: Sender): Member | number {
     const holder = instanceId === null ? memberId : this.members.idOf(instanceId);

@@ -1,7 +1,6 @@
-import { type GroupContext, PHASE, type PendingMember } from "./context.ts";
+import { type GroupContext, PHASE } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { LeaveEvent, Sender } from "./event.ts";
-import type { Member } from "./members.ts";
 import { completeIfJoined, endPhase, rebalance, removeMember } from "./rebalance.ts";
 
 /** The first version with several members in one request. */
@@ -26,12 +25,7 @@ export function leave(group: GroupContext, event: LeaveEvent): void {
 }
 
 function leaveOne(group: GroupContext, sender: Sender): number {
-  const pending = group.pending.get(sender.memberId);
-  if (pending !== undefined) {
-    group.pending.delete(pending.id);
-    group.deadlines.delete(pending);
-    return GROUP_ERROR.none;
-  }
+  if (group.dropPending(sender.memberId)) return GROUP_ERROR.none;
   const { instanceId } = sender;
   const isRemoval = sender.memberId === "" && instanceId !== null;
   const memberId = isRemoval ? (group.members.idOf(instanceId) ?? "") : sender.memberId;
@@ -47,21 +41,13 @@ export function expire(group: GroupContext): void {
     const due = group.deadlines.takeDue(group.nowMs);
     if (due === undefined) return;
     if (due.kind === PHASE.kind) endPhase(group);
-    else if (due.kind === "pending") expirePending(group, due);
-    else expireMember(group, due);
+    else if (due.kind === "pending") {
+      group.dropPending(due.id);
+      completeIfJoined(group);
+    } else {
+      // Its session has ended, or it is new and has waited too long.
+      removeMember(group, due);
+      rebalance(group);
+    }
   }
-}
-
-function expirePending(group: GroupContext, pending: PendingMember): void {
-  group.pending.delete(pending.id);
-  completeIfJoined(group);
-}
-
-/**
- * The session of a member has ended, or a new member has waited too long. Others that wait for an
- * answer have no deadline.
- */
-function expireMember(group: GroupContext, member: Member): void {
-  removeMember(group, member);
-  rebalance(group);
 }

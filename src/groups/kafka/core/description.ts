@@ -1,7 +1,6 @@
 import type { GroupContext, GroupState } from "./context.ts";
 import { subscriptionOf } from "./replies.ts";
-
-const NOTHING = new Uint8Array(0);
+import { NO_BYTES } from "./stored.ts";
 
 /** Kafka's names of the states. */
 const STATE_NAME: Readonly<Record<GroupState, string>> = {
@@ -42,7 +41,7 @@ export function describe(group: GroupContext): GroupDescription {
       groupInstanceId: member.instanceId,
       clientId: member.clientId,
       clientHost: member.clientHost,
-      memberMetadata: isStable ? subscriptionOf(group, member) : NOTHING,
+      memberMetadata: isStable ? subscriptionOf(group, member) : NO_BYTES,
       memberAssignment: member.assignment,
     })),
   };

@@ -17,7 +17,7 @@ test("an entry with offsets has the released bytes", () => {
     "0100000001000000 02000000 ffffffff 0300000000000000 05000000efbbbfc3a9",
     "0400000000000000 05000000 06000000 0000000000000000 ffffffff",
   );
-  assert.deepEqual(encodeOffsetsEntry("g", changes, 2), bytes);
+  assert.deepEqual(encodeOffsetsEntry("g", changes), bytes);
   assert.deepEqual(decodeEntry(bytes), { kind: "offsets", groupId: "g", changes });
 });
 

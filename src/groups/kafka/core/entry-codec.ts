@@ -1,4 +1,4 @@
-import { assert, FieldReader, FieldWriter, ProglogError } from "#base";
+import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
 
 /**
@@ -71,14 +71,8 @@ export function withSign<T extends TopicOffset>(stored: T): T {
   return { ...stored, topicId: topicId - NEGATIVE_TOPIC_IDS, offset: -offset };
 }
 
-export function encodeOffsetsEntry(
-  groupId: string,
-  changes: Iterable<OffsetChange>,
-  count: number,
-): Uint8Array {
-  const given = [...changes];
-  assert(given.length === count, "`count` is the number of changes");
-  const stored = given.flatMap((change) =>
+export function encodeOffsetsEntry(groupId: string, changes: readonly OffsetChange[]): Uint8Array {
+  const stored = changes.flatMap((change) =>
     change.offset < 0 ? [removalOf(change), withoutSign(change)] : change,
   );
   const writer = begin(KIND.offsets, groupId);
@@ -98,12 +92,12 @@ export function ownerChange(owner: string): OffsetChange {
 }
 
 export function encodeOwnerEntry(groupId: string, owner: string): Uint8Array {
-  return encodeOffsetsEntry(groupId, [ownerChange(owner)], 1);
+  return encodeOffsetsEntry(groupId, [ownerChange(owner)]);
 }
 
 /** An entry that changes nothing. */
 export function encodeEmptyEntry(): Uint8Array {
-  return encodeOffsetsEntry("", [], 0);
+  return encodeOffsetsEntry("", []);
 }
 
 export function encodeDeletedEntry(groupId: string): Uint8Array {

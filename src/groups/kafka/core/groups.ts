@@ -36,8 +36,7 @@ export type ListedGroup = Pick<GroupDescription, "groupId" | "protocolType" | "g
  * the replicated table alone, so that they cost nothing here.
  */
 export class Groups {
-  readonly #initialDelayMs: number;
-  readonly #onRefused: OnRefused | undefined;
+  readonly #options: GroupsOptions;
   readonly #cores = new Map<string, GroupCore>();
   readonly #deadlines = new Deadlines<GroupCore>();
   /** The group of each entry whose outcome is not known. */
@@ -45,9 +44,8 @@ export class Groups {
   #standing: "follower" | "loading" | GroupHost = "follower";
   #lastToken = 0;
 
-  constructor({ initialDelayMs = limits.groupInitialDelayMs, onRefused }: GroupsOptions = {}) {
-    this.#onRefused = onRefused;
-    this.#initialDelayMs = initialDelayMs;
+  constructor(options: GroupsOptions = {}) {
+    this.#options = options;
   }
 
   /** When `tick` must be called; Infinity if there is no deadline. */
@@ -91,10 +89,10 @@ export class Groups {
   elected(table: GroupTable, nowMs: number): void {
     assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
     const host: GroupHost = {
-      initialDelayMs: this.#initialDelayMs,
+      initialDelayMs: this.#options.initialDelayMs ?? limits.groupInitialDelayMs,
       nextToken: () => ++this.#lastToken,
       table,
-      quota: new GroupQuota(table, this.#onRefused),
+      quota: new GroupQuota(table, this.#options.onRefused),
     };
     this.#standing = host;
     for (const groupId of table.groupIds) {
@@ -239,12 +237,10 @@ export class Groups {
     quota?.held.add(core.owner, core.bytes);
     quota?.reserved.add(owner, -reservedBytes);
     quota?.reserved.add(core.owner, core.reservedBytes);
-    if (core.isIdle) this.#forget(core);
+    if (core.isIdle) {
+      this.#cores.delete(core.id);
+      this.#deadlines.delete(core);
+    }
     return actions;
-  }
-
-  #forget(core: GroupCore): void {
-    this.#cores.delete(core.id);
-    this.#deadlines.delete(core);
   }
 }

@@ -70,4 +70,4 @@ export { Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
 export { refusalOf } from "./replies.ts";
 export type * from "./stored.ts";
 export { CONSUMER, topicsOf } from "./subscription.ts";
-export { type AppliedEntry, GroupTable, type PartitionOffset } from "./table.ts";
+export { type AppliedEntry, byText, GroupTable, type PartitionOffset } from "./table.ts";

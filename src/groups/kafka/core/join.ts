@@ -6,6 +6,7 @@ import * as limits from "./limits.ts";
 import { type Member, memberBytes } from "./members.ts";
 import { rebalance } from "./rebalance.ts";
 import { joined, joinError, refuseParked, rejoined } from "./replies.ts";
+import { NO_BYTES } from "./stored.ts";
 import type { GroupProtocol } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
@@ -15,7 +16,6 @@ const ID_REQUIRED_SINCE = 4;
 const REBALANCE_MS_MIN = 1_000;
 /** Of the client's name, which can have 32,767 characters. The rest of the id makes it unique. */
 const ID_PREFIX_CHARS_MAX = 200;
-const NOTHING = new Uint8Array(0);
 
 /** JoinGroup. */
 export function join(group: GroupContext, event: JoinEvent): void {
@@ -79,10 +79,7 @@ function joinWithoutId(group: GroupContext, event: JoinEvent): void {
 
 function joinWithId(group: GroupContext, event: JoinEvent): void {
   const { memberId, instanceId } = event;
-  const pending = instanceId === null ? group.pending.get(memberId) : undefined;
-  if (pending !== undefined) {
-    group.pending.delete(memberId);
-    group.deadlines.delete(pending);
+  if (instanceId === null && group.dropPending(memberId)) {
     add(group, memberId, event);
     return;
   }
@@ -99,7 +96,7 @@ function add(group: GroupContext, id: string, event: JoinEvent): void {
     clientId: event.clientId,
     clientHost: event.clientHost,
     ...settingsOf(event),
-    assignment: NOTHING,
+    assignment: NO_BYTES,
     isNew: true,
     mustSync: false,
     parked: { kind: "join", request: event.request, version: event.version },
@@ -160,7 +157,7 @@ function replace(group: GroupContext, former: Member, id: string, event: JoinEve
 
 /** Members that restart together share an entry, because each entry has the whole group. */
 function storeReplacements(group: GroupContext): void {
-  for (const { kind } of group.appends.values()) if (kind === "replacements") return;
+  if (group.isAppending("replacements")) return;
   const replacements = group.replacements.splice(0);
   // A rebalance that has begun meanwhile answers them.
   if (replacements.length === 0 || group.state !== "stable") return;
@@ -194,19 +191,11 @@ function endReplacement(
   group.renew(member);
 }
 
-function settingsOf({ sessionTimeoutMs, rebalanceTimeoutMs, protocols }: JoinEvent): {
-  readonly sessionTimeoutMs: number;
-  readonly rebalanceTimeoutMs: number;
-  readonly protocols: readonly GroupProtocol[];
-} {
-  return {
-    sessionTimeoutMs,
-    rebalanceTimeoutMs: Math.max(
-      REBALANCE_MS_MIN,
-      rebalanceTimeoutMs < 0 ? sessionTimeoutMs : rebalanceTimeoutMs,
-    ),
-    protocols,
-  };
+type Settings = Pick<Member, "sessionTimeoutMs" | "rebalanceTimeoutMs" | "protocols">;
+
+function settingsOf({ sessionTimeoutMs, rebalanceTimeoutMs, protocols }: JoinEvent): Settings {
+  const askedMs = rebalanceTimeoutMs < 0 ? sessionTimeoutMs : rebalanceTimeoutMs;
+  return { sessionTimeoutMs, rebalanceTimeoutMs: Math.max(REBALANCE_MS_MIN, askedMs), protocols };
 }
 
 function equalProtocols(a: readonly GroupProtocol[], b: readonly GroupProtocol[]): boolean {

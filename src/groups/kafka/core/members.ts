@@ -1,3 +1,4 @@
+import { Shares } from "#base";
 import type { GroupProtocol, StoredMember } from "./stored.ts";
 import type { RequestId } from "./event.ts";
 import { topicsOf } from "./subscription.ts";
@@ -9,8 +10,6 @@ export type Parked =
 
 export interface Member extends StoredMember {
   readonly kind: "member";
-  readonly clientId: string;
-  readonly clientHost: string;
   sessionTimeoutMs: number;
   rebalanceTimeoutMs: number;
   protocols: readonly GroupProtocol[];
@@ -35,7 +34,7 @@ export class Members {
   readonly #byId = new Map<string, Member>();
   readonly #idByInstance = new Map<string, string>();
   /** The number of members that support each protocol. */
-  readonly #supporters = new Map<string, number>();
+  readonly #supporters = new Shares();
   /** The number of members that subscribe to each topic. */
   readonly #subscribers = new Map<string, number>();
   #topics: readonly string[] | undefined;
@@ -129,7 +128,7 @@ export class Members {
   }
 
   #isShared(protocol: string): boolean {
-    return this.#supporters.get(protocol) === this.#byId.size;
+    return this.size > 0 && this.#supporters.of(protocol) === this.size;
   }
 
   #countTopics(protocols: readonly GroupProtocol[], sign: 1 | -1): void {
@@ -147,9 +146,7 @@ export class Members {
     this.#bytes += sign * memberBytes(member);
     if (member.parked?.kind === "join") this.#joining += sign;
     for (const name of new Set(member.protocols.map((protocol) => protocol.name))) {
-      const count = (this.#supporters.get(name) ?? 0) + sign;
-      if (count === 0) this.#supporters.delete(name);
-      else this.#supporters.set(name, count);
+      this.#supporters.add(name, sign);
     }
   }
 }

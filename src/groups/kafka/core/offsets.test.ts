@@ -56,7 +56,7 @@ describe("commits", () => {
     const request = { kind: "commit", request: 1, version: 3, isTransactional: true } as const;
     const sender = { memberId: "", instanceId: null, generationId: -1 };
     lab.table.apply({
-      payload: encodeOffsetsEntry("g", [ownerChange("alice"), offset], 2),
+      payload: encodeOffsetsEntry("g", [ownerChange("alice"), offset]),
       appendedAt: 1,
     });
     const actions = lab.groups.handle(

@@ -47,7 +47,7 @@ export function commit(group: GroupContext, event: CommitEvent): void {
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
   // The commit can create the group, also one that has been deleted or forgotten meanwhile.
   const all = owner === "" ? changes : [ownerChange(owner), ...changes];
-  return encodeOffsetsEntry(id, all, all.length);
+  return encodeOffsetsEntry(id, all);
 }
 
 /**
@@ -68,7 +68,7 @@ export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): v
 export function flushOffsets(group: GroupContext): void {
   const { changes, requests } = group.waiting;
   if (requests.length === 0) return;
-  const payload = encodeOffsetsEntry(group.id, changes.values(), changes.size);
+  const payload = encodeOffsetsEntry(group.id, [...changes.values()]);
   group.waiting.changes = new Map();
   group.waiting.requests = [];
   group.waiting.bytes = 0;
@@ -85,7 +85,7 @@ export function endOffsets(
     if (isCommitted) group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
     else refuse(group, waiting, GROUP_ERROR.notCoordinator);
   }
-  if (!isAppending(group)) flushOffsets(group);
+  if (!group.isAppending("offsets")) flushOffsets(group);
 }
 
 /** Gives the error to all partitions that had none. */
@@ -160,7 +160,7 @@ function store(
   }
   group.waiting.requests.push(waiting);
   group.waiting.bytes += bytes;
-  if (!isAppending(group)) flushOffsets(group);
+  if (!group.isAppending("offsets")) flushOffsets(group);
 }
 
 function sizeOf(changes: readonly OffsetChange[]): number {
@@ -171,11 +171,6 @@ function sizeOf(changes: readonly OffsetChange[]): number {
     if (offset < 0) bytes += CHANGE_BYTES + textFieldBytes("");
   }
   return bytes;
-}
-
-function isAppending({ appends }: GroupContext): boolean {
-  for (const { kind } of appends.values()) if (kind === "offsets") return true;
-  return false;
 }
 
 /** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */

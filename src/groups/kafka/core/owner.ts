@@ -49,8 +49,7 @@ export function claim(group: GroupContext, request: GroupRequest): void {
  */
 export function storeOwner(group: GroupContext): void {
   const { id, owner, appends, actions, host } = group;
-  if (owner === "" || host.table.owner(id) === owner) return;
-  for (const { kind } of appends.values()) if (kind === "owner") return;
+  if (owner === "" || host.table.owner(id) === owner || group.isAppending("owner")) return;
   const isStoring = actions.some(({ kind }) => kind === "append");
   if (!isStoring && host.table.bytesOf(id) === 0) return;
   const token = host.nextToken();

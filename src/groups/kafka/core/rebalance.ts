@@ -3,9 +3,8 @@ import { type GroupContext, PHASE } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { Member } from "./members.ts";
 import { joined, refuseParked } from "./replies.ts";
+import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
-
-const NOTHING = new Uint8Array(0);
 
 /** Starts a rebalance, or looks whether the present one is complete. */
 export function rebalance(group: GroupContext): void {
@@ -30,7 +29,7 @@ function prepare(group: GroupContext): void {
 export function dropAssignments(group: GroupContext, errorCode: number): void {
   group.assigning = undefined;
   for (const member of group.members) {
-    member.assignment = NOTHING;
+    member.assignment = NO_BYTES;
     if (member.parked?.kind !== "sync") continue;
     refuseParked(group, member, errorCode);
     group.renew(member);

@@ -3,8 +3,8 @@ import type { GroupContext } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupRequest } from "./event.ts";
 import type { Member } from "./members.ts";
+import { NO_BYTES } from "./stored.ts";
 
-const NOTHING = new Uint8Array(0);
 /** The first versions of JoinGroup in which the protocol can be null, and assignments be skipped. */
 const NULL_PROTOCOL_SINCE = 7;
 const SKIP_ASSIGNMENT_SINCE = 9;
@@ -70,7 +70,7 @@ export function syncError(errorCode: number): GroupReply {
     errorCode,
     protocolType: null,
     protocolName: null,
-    assignment: NOTHING,
+    assignment: NO_BYTES,
   };
 }
 
@@ -121,5 +121,5 @@ function subscriptions(group: GroupContext): JoinReply["members"] {
 
 /** The bytes that a member sent for the chosen protocol. */
 export function subscriptionOf({ protocol }: GroupContext, { protocols }: Member): Uint8Array {
-  return protocols.find(({ name }) => name === protocol)?.metadata ?? NOTHING;
+  return protocols.find(({ name }) => name === protocol)?.metadata ?? NO_BYTES;
 }

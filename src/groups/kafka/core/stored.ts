@@ -41,6 +41,9 @@ export const NEW_GROUP: StoredGroup = {
   members: [],
 };
 
+/** A missing subscription, assignment or group. */
+export const NO_BYTES: Uint8Array = new Uint8Array(0);
+
 export interface GroupPartition {
   readonly topicId: number;
   readonly partition: number;

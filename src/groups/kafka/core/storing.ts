@@ -2,8 +2,7 @@ import type { GroupContext, Purpose } from "./context.ts";
 import { encodeGroupEntry } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
 import { flushOffsets } from "./offsets.ts";
-
-const NOTHING = new Uint8Array(0);
+import { NO_BYTES } from "./stored.ts";
 
 /**
  * Appends the result of a rebalance, with these assignments or the present ones. Returns the token,
@@ -17,7 +16,7 @@ export function storeGroup(
   const { generation, protocolType, protocol, leader } = group;
   const members = Array.from(group.members, (member) => {
     if (assignments === undefined) return member;
-    return { ...member, assignment: assignments.get(member.id) ?? NOTHING };
+    return { ...member, assignment: assignments.get(member.id) ?? NO_BYTES };
   });
   const stored = { generation, protocolType, protocol, leader, members };
   const { table, quota } = group.host;

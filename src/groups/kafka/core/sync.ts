@@ -5,9 +5,8 @@ import type { HeartbeatEvent, SyncEvent } from "./event.ts";
 import type { Member } from "./members.ts";
 import { dropAssignments, rebalance } from "./rebalance.ts";
 import { refuseParked, syncError, synced } from "./replies.ts";
+import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
-
-const NOTHING = new Uint8Array(0);
 
 /** Heartbeat. The client joins again when it learns of a rebalance. */
 export function heartbeat(group: GroupContext, event: HeartbeatEvent): void {
@@ -60,7 +59,7 @@ export function endAssignment(
   let isComplete = true;
   for (const member of group.members) {
     if (member.mustSync) isComplete = false;
-    member.assignment = assignments.get(member.id) ?? NOTHING;
+    member.assignment = assignments.get(member.id) ?? NO_BYTES;
     const parked = group.release(member);
     if (parked !== undefined) group.reply(parked.request, synced(group, member));
     group.renew(member);

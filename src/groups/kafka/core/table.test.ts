@@ -46,7 +46,7 @@ const payload = fc.oneof(
   fc.tuple(groupId, group).map(([id, of]) => encodeGroupEntry(id, of)),
   fc
     .tuple(groupId, fc.array(change, { maxLength: 6 }))
-    .map(([id, changes]) => encodeOffsetsEntry(id, changes, changes.length)),
+    .map(([id, changes]) => encodeOffsetsEntry(id, changes)),
   groupId.map(encodeDeletedEntry),
 );
 const payloads = fc.array(payload, { maxLength: 20 });
@@ -82,7 +82,7 @@ describe("the table of groups", () => {
   test("equal tables have equal bytes, whatever their history is", () => {
     const one = (id: string, partition: number): Uint8Array => {
       const offset = { topicId: 1, partition, offset: 5, leaderEpoch: -1, metadata: "" };
-      return encodeOffsetsEntry(id, [offset], 1);
+      return encodeOffsetsEntry(id, [offset]);
     };
     const entries = [one("a", 0), one("b", 1), one("b", 0), one("a", 1)];
     const tables = [entries, [encodeDeletedEntry("c"), ...entries.toReversed()]].map((each) => {
@@ -133,7 +133,7 @@ describe("the table of groups", () => {
     const offsets = [1, 2].map((topicId) => {
       return { topicId, partition: 0, offset: 5, leaderEpoch: -1, metadata: "x" };
     });
-    const entry = { payload: encodeOffsetsEntry("a", offsets, 2), appendedAt: 1 };
+    const entry = { payload: encodeOffsetsEntry("a", offsets), appendedAt: 1 };
     table.apply(entry);
     table.deleteTopics(new Set([1]));
     assert.deepEqual(
@@ -146,7 +146,7 @@ describe("the table of groups", () => {
 
 test("an offset that is committed again keeps its place for a list that is read in parts", () => {
   const commit = (partition: number, offset: number): Uint8Array =>
-    encodeOffsetsEntry("a", [{ topicId: 1, partition, offset, leaderEpoch: -1, metadata: "" }], 1);
+    encodeOffsetsEntry("a", [{ topicId: 1, partition, offset, leaderEpoch: -1, metadata: "" }]);
   const table = tableOf([commit(0, 1), commit(1, 1)]);
   const bytesBefore = table.bytes;
   const seen: number[] = [];

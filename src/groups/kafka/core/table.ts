@@ -10,7 +10,7 @@ import {
   withSign,
 } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
-import { NEW_GROUP } from "./stored.ts";
+import { NEW_GROUP, NO_BYTES } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";
 
 /** An offset with its partition. */
@@ -239,7 +239,7 @@ export class GroupTable {
     if (this.#rows.size === 0) return writer.finish();
     writer.u32(VERSION);
     writer.u32(this.#rows.size);
-    for (const groupId of [...this.#rows.keys()].sort(ascending)) {
+    for (const groupId of [...this.#rows.keys()].sort(byText)) {
       const row = this.#rows.get(groupId) as Row;
       row.encoded ??= encodeRow(row);
       writer.raw(row.encoded);
@@ -288,7 +288,7 @@ export class GroupTable {
     for (let left = count, stepAt = 0; left > 0; left--) {
       const rowAt = reader.at;
       const groupId = reader.text();
-      if (last !== undefined && ascending(last, groupId) >= 0) throw outOfOrder(reader);
+      if (last !== undefined && byText(last, groupId) >= 0) throw outOfOrder(reader);
       last = groupId;
       const group = reader.bytes();
       const row = this.#add(groupId);
@@ -433,8 +433,6 @@ function setGroup(
   row.hasMembers = hasMembers;
 }
 
-const NO_BYTES = new Uint8Array(0);
-
 function encodeRow({ id, owner, group, offsets }: Row): Uint8Array {
   const writer = new FieldWriter();
   writer.text(id);
@@ -488,7 +486,7 @@ function sorted<T>(byNumber: ReadonlyMap<number, T>): (readonly [number, T])[] {
 }
 
 /** By UTF-16 units, which does not depend on a locale. */
-function ascending(a: string, b: string): number {
+export function byText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 

@@ -26,7 +26,7 @@ function openLog(server: TestServer, events: string[] = []): Promise<GroupLog> {
 }
 
 function committed(groupId: string, offset: number, metadata = ""): Uint8Array {
-  return encodeOffsetsEntry(groupId, [{ ...DEFAULT_TOPIC, offset, metadata }], 1);
+  return encodeOffsetsEntry(groupId, [{ ...DEFAULT_TOPIC, offset, metadata }]);
 }
 
 function offsetsOf({ table }: GroupLog): Record<string, number | undefined> {
@@ -109,7 +109,7 @@ test("the table has room again when a topic with offsets is deleted", async () =
   const metadata = "x".repeat(limits.groupOffsetTextBytesMax);
   const change = { ...DEFAULT_TOPIC, topicId, offset: 1, metadata };
   const { bytes } = log.table;
-  await log.append(encodeOffsetsEntry("g", [change], 1));
+  await log.append(encodeOffsetsEntry("g", [change]));
   log.forgetDeletedTopics();
   assert.ok(log.table.shares.total > bytes + metadata.length);
   await cluster.ask("DeleteTopic", { name: "old" });

@@ -175,7 +175,8 @@ export class GroupLog {
 
   /** Offsets of a deleted topic mean nothing to a new one, which has another id. */
   forgetDeletedTopics(): void {
-    const deleted = new Set([...this.table.topicIds].filter((topicId) => !this.#exists(topicId)));
+    const isDeleted = (id: number): boolean => this.#options.topics.withId(id) === undefined;
+    const deleted = new Set([...this.table.topicIds].filter(isDeleted));
     if (deleted.size > 0) this.table.deleteTopics(deleted);
   }
 
@@ -209,10 +210,6 @@ export class GroupLog {
       this.#inFlight -= 1;
       if (this.#inFlight === 0) this.#stream = {};
     }
-  }
-
-  #exists(topicId: number): boolean {
-    return this.#options.topics.withId(topicId) !== undefined;
   }
 }
 

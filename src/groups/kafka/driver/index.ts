@@ -1,9 +1,9 @@
 /**
  * # groups/kafka/driver: the groups of Kafka's clients on the leader
  *
- * `groups` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
+ * `../core` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
  * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also passes on the
- * requests of transactional producers, because they commit offsets. The commands of operators are in `group-admin`.
+ * requests of transactional producers, because they commit offsets. The commands of operators are in `groups/admin`.
  *
  * Invariants:
  *
@@ -13,7 +13,7 @@
  * - A name belongs either to Kafka's clients or to consumers. No group gets a new name until both kinds are read.
  * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for them.
  *
- * This folder knows no wire protocol: `kafka` decodes the requests and the assignments.
+ * This folder knows no wire protocol: `protocols/kafka` decodes the requests and the assignments.
  */
 export type { GroupOffsets } from "./consumer-names.ts";
 export { Coordinator, type GroupClient } from "./coordinator.ts";

@@ -23,7 +23,7 @@ function withWaitingOffsets() {
     createTopic: () => Promise.resolve(),
     letAppend: (append) => append(),
   });
-  const entry = encodeOffsetsEntry("g", [OFFSET], 1);
+  const entry = encodeOffsetsEntry("g", [OFFSET]);
   void coordinator.addOffsets({ ...SENDER, opens: true }, {}, () =>
     Promise.resolve({ kind: "commit", errorCodes: [0], entry }),
   );
@@ -54,7 +54,7 @@ test("a request that has waited is not executed after an election", async () => 
 });
 
 test("offsets claim their group between the commit of their transaction and the table", async () => {
-  const entry = encodeOffsetsEntry("g", [OFFSET], 1);
+  const entry = encodeOffsetsEntry("g", [OFFSET]);
   const transactions = {
     hasIds: true,
     allPendingOffsets: () => [],
