@@ -28,7 +28,6 @@ import { DeleteGroupDialog, ResetDialog } from "./group-dialogs.tsx";
 import { Members, memberCount, Offsets } from "./group-tables.tsx";
 import { GroupState, KIND_NAMES } from "./names.tsx";
 
-const NO_POINTS: readonly Point[] = [];
 const PARENT = { title: "Groups", href: hrefOf("/groups") };
 
 interface Loaded {
@@ -96,7 +95,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
         note="since this page was opened"
         lines={[group?.lagRecords === 1 ? "record" : "records"]}
         format={formatShort}
-        points={data?.lag ?? NO_POINTS}
+        points={data?.lag}
         idleText="Measuring…"
       />
       {may &&

@@ -77,7 +77,7 @@ function KafkaMembers({ group: { members, partitions } }: Of): VNode {
     },
     countColumn("Partitions", (member) => assigned.get(member.id) ?? 0, { width: "s" }),
   ];
-  return <Table label="Members" columns={columns} rows={members} keyOf={(member) => member.id} />;
+  return <Table label="Members" columns={columns} rows={members} />;
 }
 
 function Workers({ group: { topics } }: Of): VNode {
@@ -94,12 +94,5 @@ function Workers({ group: { topics } }: Of): VNode {
       cell: ({ order }) => <span class="muted">{order === "none" ? "None" : `By ${order}`}</span>,
     },
   ];
-  return (
-    <Table
-      label="Workers"
-      columns={columns}
-      rows={rows}
-      keyOf={({ worker, topic }) => `${topic} ${worker}`}
-    />
-  );
+  return <Table label="Workers" columns={columns} rows={rows} />;
 }

@@ -8,7 +8,6 @@ import {
   Empty,
   formatCount,
   None,
-  Notice,
   PageHeader,
   Pager,
   plural,
@@ -23,7 +22,7 @@ import { consumeExamples } from "../state/examples.ts";
 import { useLatest, usePoll } from "../state/poll.ts";
 import { groupHref, usePaging } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { GroupState, KIND_NAMES } from "./names.tsx";
+import { GroupState, KIND_COLUMN, OnlyKafka } from "./names.tsx";
 
 function trouble(count: number, tone: Tone): VNode {
   return count === 0 ? <None /> : <Badge tone={tone}>{formatCount(count)}</Badge>;
@@ -34,15 +33,10 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     title: "Group",
     cell: ({ name }) => <Printable class="name" href={groupHref(name)} text={name} />,
   },
-  {
-    title: "Clients",
-    width: "s",
-    hiddenOn: "tablet",
-    cell: ({ kind }) => <span class="muted">{KIND_NAMES[kind]}</span>,
-  },
+  { ...KIND_COLUMN, hiddenOn: "tablet" },
   {
     title: "State",
-    width: "m",
+    width: "l",
     hiddenOn: "phone",
     cell: ({ state }) => <GroupState state={state} />,
   },
@@ -81,11 +75,7 @@ export function GroupsPage(): VNode {
       <Problem error={polled.error} />
       {(data !== undefined || polled.error === undefined) && (
         <div class="card">
-          {data?.problem !== undefined && (
-            <Notice tone="warning">
-              Only the groups of Kafka’s clients are listed: {data.problem}
-            </Notice>
-          )}
+          <OnlyKafka problem={data?.problem} />
           {groups?.length !== 0 ? (
             <Table label="Groups" columns={COLUMNS} rows={groups} keyOf={({ name }) => name} />
           ) : page.prefix !== "" ? (

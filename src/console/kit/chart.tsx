@@ -13,12 +13,14 @@ export interface ChartProps {
   readonly note?: string | undefined;
   /** What follows each figure. The first line has the accent colour, a second one is grey. */
   readonly lines: readonly string[];
-  readonly points: readonly Point[];
+  /** Undefined while they are loading. */
+  readonly points: readonly Point[] | undefined;
   readonly format: (value: number) => string;
   /** Shown while there is no line to draw. */
   readonly idleText: string;
 }
 
+const NO_POINTS: readonly Point[] = [];
 const DARK = matchMedia("(prefers-color-scheme: dark)");
 const TICK_SECONDS = [15, 30, 60, 120, 300];
 
@@ -99,7 +101,7 @@ function optionsOf(
 }
 
 /** The chart as text, for screen readers. */
-function describe({ title, lines, points, format, idleText }: ChartProps): string {
+function describe({ title, lines, points = NO_POINTS, format, idleText }: ChartProps): string {
   const spanMs = (points.at(-1)?.atMs ?? 0) - (points[0]?.atMs ?? 0);
   const parts = lines.flatMap((line, at) => {
     const values = points.flatMap((point) => point.values[at] ?? []);
@@ -117,7 +119,7 @@ function describe({ title, lines, points, format, idleText }: ChartProps): strin
 }
 
 export function Chart(props: ChartProps): VNode {
-  const { title, note, lines, points, format, idleText } = props;
+  const { title, note, lines, points = NO_POINTS, format, idleText } = props;
   const id = useId();
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot | undefined>(undefined);

@@ -2,7 +2,8 @@ import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { printable } from "#base";
 import { ProglogError } from "#clients/browser";
-import { useAction } from "../state/poll.ts";
+import * as limits from "../limits.ts";
+import { refresh } from "../state/poll.ts";
 import { Button, TextField } from "./controls.tsx";
 import { Notice, sentence } from "./surfaces.tsx";
 import { toast } from "./toast.tsx";
@@ -31,15 +32,31 @@ export function FormDialog(props: FormDialogProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [asked, ask] = useState<Confirmation>();
-  const { isBusy, error, run } = useAction();
+  const [isBusy, setBusy] = useState(false);
+  const [problem, setProblem] = useState<string>();
+  // A second submit can come before the next render.
+  const isRunning = useRef(false);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const close = (): void => dialog.current?.close();
-  // Closing the dialog does not take back a request that was sent.
-  const report = (caught: unknown): never => {
-    if (dialog.current?.open !== true) toast(sentence(ProglogError.from(caught).message), "error");
-    throw caught;
+  const run = async (): Promise<void> => {
+    if (isRunning.current) return;
+    isRunning.current = true;
+    setBusy(true);
+    setProblem(undefined);
+    try {
+      await onSubmit(AbortSignal.timeout(limits.actionTimeoutMs));
+      close();
+    } catch (caught) {
+      const text = sentence(ProglogError.from(caught).message);
+      // Closing the dialog does not cancel a request that was sent.
+      if (dialog.current?.open === true) setProblem(text);
+      else toast(text, "error");
+    }
+    isRunning.current = false;
+    setBusy(false);
+    refresh();
   };
-  const start = (): void => run((signal) => onSubmit(signal).then(close, report));
+  const start = (): void => void run();
   const submit = (event: Event): void => {
     event.preventDefault();
     if (!canSubmit) return;
@@ -53,7 +70,7 @@ export function FormDialog(props: FormDialogProps): VNode {
           <h2 id={id}>{title}</h2>
           <div class="dialog-body">
             {props.children}
-            {error && <Notice tone="danger">{sentence(error.message)}</Notice>}
+            {problem && <Notice tone="danger">{problem}</Notice>}
           </div>
           <div class="dialog-footer">
             <Button onClick={close}>{isBusy ? "Close" : "Cancel"}</Button>

@@ -43,7 +43,8 @@ export interface TableProps<Row> {
   readonly columns: readonly Column<Row>[];
   /** Undefined while they are loading. */
   readonly rows: readonly Row[] | undefined;
-  readonly keyOf: (row: Row) => string | number;
+  /** Rows with a link need it, so that the focus stays with its row. Default: the position. */
+  readonly keyOf?: (row: Row) => string | number;
 }
 
 const LOADING_ROWS = [0, 1, 2];
@@ -76,7 +77,7 @@ export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): VN
         <tbody>
           {rows === undefined
             ? LOADING_ROWS.map((at) => line(`loading ${at}`, () => <Skeleton />))
-            : shown.map((row) => line(keyOf(row), ({ cell }) => cell(row)))}
+            : shown.map((row, at) => line(keyOf?.(row) ?? at, ({ cell }) => cell(row)))}
         </tbody>
       </table>
       {pager}

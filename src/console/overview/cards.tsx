@@ -78,12 +78,7 @@ export function Servers({ status }: { readonly status: ServerStatus | undefined 
   );
   return (
     <Card title="Servers" actions={position}>
-      <Table
-        label="Servers"
-        columns={COLUMNS}
-        rows={status?.members.toSorted(byName)}
-        keyOf={({ name }) => name}
-      />
+      <Table label="Servers" columns={COLUMNS} rows={status?.members.toSorted(byName)} />
     </Card>
   );
 }
@@ -99,7 +94,7 @@ export function ListedServers(): VNode {
   const rows = data?.servers.map((server) => ({ ...server, name: server.id })).sort(byName);
   return (
     <Card title="Servers">
-      <Table label="Servers" columns={IDENTITY} rows={rows} keyOf={({ name }) => name} />
+      <Table label="Servers" columns={IDENTITY} rows={rows} />
     </Card>
   );
 }
@@ -160,12 +155,9 @@ export function Archive({ archive }: { readonly archive: ArchiveStatus }): VNode
             {lagMs === null ? <None /> : lagMs === 0 ? "None" : formatAge(lagMs)}
           </Fact>
           <Fact name="Archived index">{formatCount(archivedIndex)}</Fact>
-          <div>
-            <dt>Location</dt>
-            <dd class="mono" title={printable(location)}>
-              {printable(location)}
-            </dd>
-          </div>
+          <Fact name="Location">
+            <Printable class="mono" text={location} />
+          </Fact>
         </dl>
         {problem !== null && <p class="hint problem">{sentence(problem)}</p>}
       </div>

@@ -20,13 +20,11 @@ import {
 } from "../kit/index.ts";
 import { appendExamples } from "../state/examples.ts";
 import { hrefOf } from "../state/router.ts";
-import type { Point } from "../state/series.ts";
 import { isReachable } from "../state/server.ts";
 import { type Monitored, useSession } from "../state/session.ts";
 import { useStore } from "../state/store.ts";
 import { Archive, Disk, ListedServers, Servers } from "./cards.tsx";
 
-const NO_POINTS: readonly Point[] = [];
 const PERCENTILES = ["p99", "median"];
 
 export function OverviewPage(): VNode {
@@ -76,16 +74,11 @@ export function OverviewPage(): VNode {
 
 function Health({ status: { warnings } }: { readonly status: ServerStatus }): VNode {
   if (!useStore(isReachable)) return <Badge dot>Unknown</Badge>;
-  if (warnings.length === 0)
-    return (
-      <Badge tone="good" dot>
-        Healthy
-      </Badge>
-    );
   const isCritical = warnings.some(({ severity }) => severity === "critical");
+  const tone = isCritical ? "danger" : warnings.length > 0 ? "warning" : "good";
   return (
-    <Badge tone={isCritical ? "danger" : "warning"} dot>
-      {plural(warnings.length, isCritical ? "problem" : "warning")}
+    <Badge tone={tone} dot>
+      {tone === "good" ? "Healthy" : plural(warnings.length, isCritical ? "problem" : "warning")}
     </Badge>
   );
 }
@@ -136,19 +129,19 @@ function Charts({ monitored }: { readonly monitored: Monitored | undefined }): V
         {...rate}
         title="Appends"
         note={bytes === null ? undefined : `${formatBytes(bytes)}/s in the cluster`}
-        points={monitored?.appends ?? NO_POINTS}
+        points={monitored?.appends}
       />
-      <Chart {...rate} title="Reads" note={server} points={monitored?.reads ?? NO_POINTS} />
+      <Chart {...rate} title="Reads" note={server} points={monitored?.reads} />
       <Chart
         {...time}
         title="Append latency"
-        points={monitored?.appendLatency ?? NO_POINTS}
+        points={monitored?.appendLatency}
         idleText="No recent appends through this server"
       />
       <Chart
         {...time}
         title="Fsync time"
-        points={monitored?.fsyncTime ?? NO_POINTS}
+        points={monitored?.fsyncTime}
         idleText="No recent fsync"
       />
     </div>

@@ -2,9 +2,10 @@
 import "./records.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { ClientPermissions, SearchField, TopicInfo } from "#clients/browser";
+import type { SearchField, TopicInfo } from "#clients/browser";
 import { Button, SearchBox } from "../kit/index.ts";
 import { useRoute } from "../state/router.ts";
+import type { TopicPermissions } from "../state/session.ts";
 import { AppendDialog, JumpDialog, PartitionSelect } from "./dialogs.tsx";
 import { FeedCard } from "./feed-card.tsx";
 import { hrefOfView, showView, type View, viewOf } from "./view.ts";
@@ -12,7 +13,7 @@ import { hrefOfView, showView, type View, viewOf } from "./view.ts";
 export interface RecordsProps {
   /** Loaded again every two seconds. */
   readonly topic: TopicInfo;
-  readonly may: ClientPermissions["topics"][number];
+  readonly may: TopicPermissions;
 }
 
 export function Records({ topic, may }: RecordsProps): VNode {

@@ -13,7 +13,7 @@ import { markedPart } from "./text.tsx";
 /** Each row names its parts for screen readers, so these titles are hidden from them. */
 export function ColumnTitles(): VNode {
   return (
-    <div class="record-columns record-titles" aria-hidden="true">
+    <div class="record-columns column-titles" aria-hidden="true">
       <span />
       <span class="record-time">Time</span>
       <span class="record-partition">Partition</span>

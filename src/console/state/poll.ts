@@ -1,4 +1,4 @@
-import { useCallback, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ProglogError } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { isReachable, isVisible } from "./server.ts";
@@ -91,35 +91,6 @@ export function usePoll<T>(
   }, [key, everyMs]);
   const isCurrent = state !== undefined && state.key === key;
   return isCurrent ? state.polled : { data: undefined, error: undefined };
-}
-
-export interface Action {
-  readonly isBusy: boolean;
-  readonly error: ProglogError | undefined;
-  /** Runs a change, unless one is running, and then refreshes the page. */
-  readonly run: (work: (signal: AbortSignal) => Promise<void>) => void;
-}
-
-export function useAction(): Action {
-  const [state, setState] = useState<Omit<Action, "run">>({ isBusy: false, error: undefined });
-  const isRunning = useRef(false);
-  const run = useCallback<Action["run"]>((work) => {
-    if (isRunning.current) return;
-    isRunning.current = true;
-    setState({ isBusy: true, error: undefined });
-    const end = (error: ProglogError | undefined): void => {
-      isRunning.current = false;
-      setState({ isBusy: false, error });
-      refresh();
-    };
-    Promise.resolve(AbortSignal.timeout(limits.actionTimeoutMs))
-      .then(work)
-      .then(
-        () => end(undefined),
-        (caught: unknown) => end(ProglogError.from(caught, "INTERNAL")),
-      );
-  }, []);
-  return { ...state, run };
 }
 
 /** The value, or while it is undefined the one before. It keeps a list in place while its next page loads. */

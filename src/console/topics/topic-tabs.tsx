@@ -13,7 +13,7 @@ import {
   storedSettings,
 } from "#base";
 import type { TopicInfo, TopicReader } from "#clients/browser";
-import { KIND_NAMES } from "../groups/names.tsx";
+import { KIND_COLUMN, OnlyKafka } from "../groups/names.tsx";
 import {
   Badge,
   Button,
@@ -22,7 +22,6 @@ import {
   countColumn,
   Empty,
   formatBytes,
-  formatCount,
   formatPeriod,
   formatTime,
   Notice,
@@ -47,17 +46,9 @@ import {
 const READER_COLUMNS: readonly Column<TopicReader>[] = [
   {
     title: "Group",
-    cell: ({ group }) => (
-      <a class="name" href={groupHref(group)}>
-        {printable(group)}
-      </a>
-    ),
+    cell: ({ group }) => <Printable class="name" href={groupHref(group)} text={group} />,
   },
-  {
-    title: "Clients",
-    width: "s",
-    cell: ({ kind }) => <span class="muted">{KIND_NAMES[kind]}</span>,
-  },
+  KIND_COLUMN,
   countColumn("Lag", (row) => row.lagRecords, { width: "m" }),
 ];
 
@@ -72,11 +63,7 @@ export function Readers({
   return (
     <>
       <Problem error={error} />
-      {data?.problem !== undefined && (
-        <Notice tone="warning">
-          Only the groups of Kafka’s clients are listed: {data.problem}
-        </Notice>
-      )}
+      <OnlyKafka problem={data?.problem} />
       {data?.incomplete.includes(topic) && (
         <Notice tone="accent">
           More groups read this topic than this list has.{" "}
@@ -135,12 +122,7 @@ export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
   ];
   return (
     <div class="card">
-      <Table
-        label="Partitions"
-        columns={columns}
-        rows={rows}
-        keyOf={({ partition }) => partition}
-      />
+      <Table label="Partitions" columns={columns} rows={rows} />
     </div>
   );
 }
@@ -221,12 +203,7 @@ export function Settings({
         note="The names are Kafka’s. Retention applies to each partition."
         actions={mayChange && <Button onClick={() => open("change")}>Change</Button>}
       >
-        <Table
-          label="Settings"
-          columns={SETTING_COLUMNS}
-          rows={settingsOf(topic)}
-          keyOf={({ name }) => name}
-        />
+        <Table label="Settings" columns={SETTING_COLUMNS} rows={settingsOf(topic)} />
       </Card>
       {mayChange && (
         <Card
@@ -273,11 +250,7 @@ const COMPACTION_COLUMNS: readonly Column<PartitionCompaction & { readonly parti
       cell: ({ lastRound }) =>
         lastRound ? formatTime(lastRound.timeMs) : <span class="faint">None yet</span>,
     },
-    {
-      title: "Removed records",
-      isNumber: true,
-      cell: ({ lastRound }) => (lastRound ? formatCount(lastRound.removedRecords) : "–"),
-    },
+    countColumn("Removed records", ({ lastRound }) => lastRound?.removedRecords ?? null),
     sizeColumn("Removed size", ({ lastRound }) => lastRound?.removedBytes ?? null, {
       hiddenOn: "tablet",
     }),
@@ -294,12 +267,7 @@ export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | nu
       title="Compaction"
       note="A round removes each record that has a later one with the same key."
     >
-      <Table
-        label="Compaction"
-        columns={COMPACTION_COLUMNS}
-        rows={rows}
-        keyOf={({ partition }) => partition}
-      />
+      <Table label="Compaction" columns={COMPACTION_COLUMNS} rows={rows} />
     </Card>
   );
 }

@@ -15,6 +15,7 @@ import {
   PageHeader,
   Pager,
   plural,
+  Printable,
   Problem,
   SearchBox,
   sizeColumn,
@@ -37,13 +38,11 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
     title: "Topic",
     cell: ({ name, isInternal, compaction }) => (
       <span class="row">
-        <a
+        <Printable
           class={isInternal ? "name truncated muted" : "name truncated"}
           href={topicHref(name)}
-          title={name}
-        >
-          {name}
-        </a>
+          text={name}
+        />
         {isInternal && <Badge>Internal</Badge>}
         <CompactionBadge state={compaction} />
       </span>
