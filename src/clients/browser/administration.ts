@@ -3,7 +3,7 @@ import { checkTopicName, type PartitionCompaction, renamedKeys, type TopicInfo }
 import type { AdminPorts } from "#clients/core";
 import { httpRequestOf, responseFromJson } from "#protocols/methods";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
-import { asObject, type Json, unreadable } from "./record-json.ts";
+import { asObject, asObjects, type Json, unreadable } from "./record-json.ts";
 
 export function adminPorts(endpoint: Endpoint): AdminPorts {
   return {
@@ -20,8 +20,7 @@ export function adminPorts(endpoint: Endpoint): AdminPorts {
     async listTopics(prefix, after, signal) {
       const path = `/v1/topics?${new URLSearchParams({ prefix, after }).toString()}`;
       const { topics, more } = await endpoint.get(path, signal, bodyOf);
-      if (!Array.isArray(topics)) throw unreadable();
-      return { topics: topics.map(asObject).map(topicFromJson), more: more === true };
+      return { topics: asObjects(topics).map(topicFromJson), more: more === true };
     },
   };
 }
@@ -37,14 +36,13 @@ export async function describeTopic(
 
 function topicFromJson(topic: Json): TopicInfo {
   const { name, id, settings, compaction: state, partitions } = topic;
-  if (!Array.isArray(partitions)) throw unreadable();
   return {
     name: String(name),
     id: String(id),
     settings: asObject(settings) as TopicInfo["settings"],
     ...((state === "enabled" || state === "disabled") && { compaction: state }),
-    partitions: partitions.map((each: unknown) => {
-      const { lowest, next, stable, size_bytes: sizeBytes, compaction } = asObject(each);
+    partitions: asObjects(partitions).map((each) => {
+      const { lowest, next, stable, size_bytes: sizeBytes, compaction } = each;
       return {
         lowest: Number(lowest),
         next: Number(next),

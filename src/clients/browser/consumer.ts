@@ -18,7 +18,7 @@ import {
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { heldBackIn } from "./offsets.ts";
-import { asObject, type Json, recordFromJson, recordToJson, unreadable } from "./record-json.ts";
+import { asObjects, type Json, recordFromJson, recordToJson, unreadable } from "./record-json.ts";
 
 /** The names of JSON fields. With them, the largest call fits into the body of a request. */
 const FRAMING_BYTES = 64;
@@ -84,11 +84,10 @@ function resultToJson(result: WorkResult, { warnings }: Endpoint): Json {
 
 function responseFromJson(json: Json): WorkResponse {
   const { leases, refused, lag_records: lagRecords, topic_epoch: topicEpoch } = json;
-  if (!Array.isArray(leases) || !Array.isArray(refused)) throw unreadable();
   return {
-    leases: leases.map((lease: unknown) => leaseFromJson(asObject(lease))),
-    refused: refused.map((each: unknown) => ({
-      lease: String(asObject(each)["lease"]),
+    leases: asObjects(leases).map(leaseFromJson),
+    refused: asObjects(refused).map((each) => ({
+      lease: String(each["lease"]),
       error: errorOfBody(each),
     })),
     lagRecords: Number(lagRecords),
@@ -105,12 +104,8 @@ function leaseFromJson(json: Json): Lease {
   const source = { topic: String(topic), partition: Number(partition) };
   return {
     lease,
-    topic: source.topic,
-    partition: source.partition,
+    ...source,
     attempt: Number(attempt),
-    records: records.map((each: unknown) => {
-      const { offset, timestampMs, key, value, headers } = recordFromJson(each, source);
-      return { offset, term: 0, timestampMs, key, value, headers };
-    }),
+    records: records.map((each: unknown) => ({ term: 0, ...recordFromJson(each, source) })),
   };
 }

@@ -6,7 +6,7 @@ import {
   type TopicPartition,
   Warnings,
 } from "#base";
-import { laterEnd, type OwnEnd, type WholeTopicsDefault } from "#clients/core";
+import { laterEnd, type OwnEnd, type SignalOptions, type WholeTopicsDefault } from "#clients/core";
 import { readEvents } from "./event-stream.ts";
 import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
@@ -25,8 +25,6 @@ export interface BrowserOptions {
 
 export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
 
-export type { SignalOptions } from "#clients/core";
-
 /** The log changes all the time, so responses must not be cached. */
 const NOT_CACHED = { cache: "no-store" } as const;
 /** The server has used partition 0 of so many, because the request has named none. */
@@ -39,7 +37,7 @@ export function warn(text: string): void {
 
 /** The requests to one server, and what all topics of a `connect()` share. */
 export class Endpoint {
-  readonly attemptsMax: number;
+  readonly #attemptsMax: number;
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly warnings: Warnings = new Warnings(warn);
   readonly #base: string;
@@ -51,7 +49,7 @@ export class Endpoint {
   constructor(url: string, options: AnyBrowserOptions) {
     this.#base = checkedUrl(url);
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
-    this.attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
+    this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.#credentials = options.credentials;
   }
@@ -70,17 +68,8 @@ export class Endpoint {
   }
 
   /** Retries only if the request has certainly changed nothing. */
-  async post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
-    const retries = new Retries(this.attemptsMax);
-    for (;;) {
-      try {
-        return await this.postOnce(path, body, signal);
-      } catch (caught) {
-        const error = caught as ProglogError;
-        if (!error.notAppended) throw error;
-        await retries.failed(error, signal);
-      }
-    }
+  post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
+    return this.retrying(() => this.postOnce(path, body, signal), { signal, changes: true });
   }
 
   async postOnce(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
@@ -97,16 +86,29 @@ export class Endpoint {
     signal: AbortSignal | undefined,
     read: (response: Response) => Promise<T>,
   ): Promise<T> {
-    const retries = new Retries(this.attemptsMax);
-    return reading(async () => {
-      for (;;) {
-        try {
-          return await read(await this.request(path, {}, signal));
-        } catch (caught) {
-          await retries.failed(this.errorOf(caught, signal), signal);
-        }
+    const attempt = async (): Promise<T> => read(await this.request(path, {}, signal));
+    return reading(() => this.retrying(attempt, { signal }));
+  }
+
+  /** With `follow`, the attempts outlast the restart of a server. */
+  retries(follow = false): Retries {
+    return new Retries(follow ? limits.followRetryAttemptsMax : this.#attemptsMax);
+  }
+
+  async retrying<T>(
+    attempt: () => Promise<T>,
+    { signal, follow, changes = false }: SignalOptions & { follow?: boolean; changes?: boolean },
+  ): Promise<T> {
+    const retries = this.retries(follow);
+    for (;;) {
+      try {
+        return await attempt();
+      } catch (caught) {
+        const error = this.errorOf(caught, signal);
+        if (changes && !error.notAppended) throw error;
+        await retries.failed(error, signal);
       }
-    });
+    }
   }
 
   /** The data of the events of one response, without retries. `onId` is that of `readEvents`. */
@@ -152,6 +154,11 @@ export class Endpoint {
     if (!response.ok) throw await errorOfResponse(response);
     return response;
   }
+}
+
+/** Excludes a later topic with the same name, whose offsets mean other records. `default` has no epoch. */
+export function epochParameter(topicEpoch = 0): string {
+  return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
 }
 
 export function queryOf(path: string): URLSearchParams {

@@ -23,6 +23,7 @@ import {
   type DecodingTableOptions,
   type OwnEnd,
   type Position,
+  type SignalOptions,
   streamOf,
   type StreamOptions,
   type Table,
@@ -39,7 +40,7 @@ import {
   bodyOf,
   type BrowserOptions,
   Endpoint,
-  type SignalOptions,
+  epochParameter,
   warn,
 } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
@@ -47,7 +48,9 @@ import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from
 import { Reconnects } from "./reconnects.ts";
 import {
   asObject,
+  asObjects,
   type HttpRecordInput,
+  type Json,
   parseJson,
   type ReadRecord,
   recordFromJson,
@@ -322,30 +325,13 @@ export class HttpLog extends Admin {
   }
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {
-    return this.#offsets(options).then(({ lowest, next, atTimestamp, stable }) => ({
-      lowest,
-      next,
-      atTimestamp,
-      ...(stable !== undefined && { stable }),
-    }));
+    return this.#offsets(options).then(offsetsFromJson);
   }
 
-  #offsets({
-    timestampMs,
-    signal,
-  }: OffsetsOptions): Promise<
-    Offsets & { readonly topicEpoch: number; readonly ends: PartitionEnds }
-  > {
+  #offsets({ timestampMs, signal }: OffsetsOptions): Promise<Json> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     const path = withQuery("/v1/offsets", `${this.#topic}${time}${this.#epochMin}`);
-    return this.#endpoint.get(path, signal, async (response) => {
-      const json = await bodyOf(response);
-      return {
-        ...offsetsFromJson(json),
-        ends: endsFromJson(json),
-        topicEpoch: Number(json["topic_epoch"] ?? 0),
-      };
-    });
+    return this.#endpoint.get(path, signal, bodyOf);
   }
 
   /** Lists the servers of the cluster, and which of them is the leader. */
@@ -357,15 +343,14 @@ export class HttpLog extends Admin {
       return {
         clusterId: String(clusterId),
         term: Number(term),
-        servers: servers.map((server: unknown) => listingOf(asObject(server))),
+        servers: asObjects(servers).map(listingOf),
       };
     });
   }
 
   #streamPath(from: number, recordsMax: number, topicEpoch: number, options: ReadOptions): string {
     const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
-    // After a deletion, another topic may have the name. Its offsets mean other records.
-    const topic = `${this.#topic}${topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`}`;
+    const topic = this.#topic + epochParameter(topicEpoch);
     return `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
   }
 
@@ -376,8 +361,10 @@ export class HttpLog extends Admin {
     if (typeof from === "number" && follow && !isNamed)
       return { start: from, logEnd: Infinity, topicEpoch: 0 };
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const offsets = await this.#offsets({ timestampMs, signal });
-    const { lowest, next, stable = next, atTimestamp, topicEpoch, ends } = offsets;
+    const json = await this.#offsets({ timestampMs, signal });
+    const { lowest, next, stable = next, atTimestamp } = offsetsFromJson(json);
+    const ends = endsFromJson(json);
+    const topicEpoch = Number(json["topic_epoch"] ?? 0);
     if (typeof from === "number" && follow) return { start: from, logEnd: Infinity, topicEpoch };
     const own = this.#ownEnd;
     const ownNext = own?.topicEpoch === topicEpoch ? own.next : 0;
@@ -426,17 +413,14 @@ function withQuery(path: string, parameters: string): string {
   return parameters === "" ? path : `${path}?${parameters.slice(1)}`;
 }
 
-function wholeOrNone(json: unknown): number | undefined {
-  return typeof json === "number" ? json : undefined;
-}
-
-function listingOf(server: Readonly<Record<string, unknown>>): ServerListing {
+function listingOf(server: Json): ServerListing {
+  const { high_watermark: highWatermark } = server;
   return {
     id: String(server["id"]),
     rpcAddress: String(server["rpc_addr"]),
     httpAddress: String(server["http_addr"]),
     isLeader: server["is_leader"] === true,
     role: server["role"] === "learner" ? "learner" : "voter",
-    highWatermark: wholeOrNone(server["high_watermark"]),
+    highWatermark: typeof highWatermark === "number" ? highWatermark : undefined,
   };
 }

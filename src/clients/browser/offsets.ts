@@ -1,5 +1,5 @@
 import type { HeldRange, Offsets, PartitionEnds } from "#base";
-import type { SignalOptions } from "./endpoint.ts";
+import type { SignalOptions } from "#clients/core";
 import { asObject, type Json } from "./record-json.ts";
 
 export type { Offsets };

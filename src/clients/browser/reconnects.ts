@@ -1,7 +1,7 @@
 import { limits, type ProglogError } from "#base";
 import type { StreamOptions } from "#clients/core";
 import { type Endpoint, queryOf } from "./endpoint.ts";
-import { Retries } from "./retries.ts";
+import type { Retries } from "./retries.ts";
 
 /** Decides whether and when a stream of records connects again. */
 export class Reconnects {
@@ -15,7 +15,7 @@ export class Reconnects {
     this.#endpoint = endpoint;
     this.#follow = follow;
     this.#signal = signal;
-    this.#retries = new Retries(follow ? limits.followRetryAttemptsMax : endpoint.attemptsMax);
+    this.#retries = endpoint.retries(follow);
   }
 
   /** A record has arrived, so the next failure counts as the first. */

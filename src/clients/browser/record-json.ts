@@ -1,31 +1,24 @@
 import {
+  type DecodedRecord,
   located,
   type ProducerRecord,
   ProglogError,
   readable,
+  type RecordHeader,
+  rejected,
   type TopicPartition,
   type ValueReader,
   type Warnings,
 } from "#base";
 import { fromBase64, toBase64 } from "./base64.ts";
 
-export interface HttpHeader {
-  readonly key: string;
-  readonly value: Uint8Array | null;
-}
+export type HttpHeader = RecordHeader;
 
 /**
  * The data of a record in the log. `read` and `records` return a `ReadRecord`, which also has
  * `text()` and `json()`.
  */
-export interface HttpRecord {
-  readonly offset: number;
-  /** Milliseconds since 1970. */
-  readonly timestampMs: number;
-  readonly key: Uint8Array | null;
-  readonly value: Uint8Array | null;
-  readonly headers: readonly HttpHeader[];
-}
+export type HttpRecord = DecodedRecord;
 
 /** A record that was read: `record.text()` is its value as text, `record.json<Order>()` as JSON. */
 export interface ReadRecord extends HttpRecord, ValueReader, TopicPartition {}
@@ -65,8 +58,7 @@ function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[]
   if (isList(headers)) return headers.map(({ key, value }) => toJson(key, value));
   // The entries of a `Map` or of `Headers` are not properties, and would be lost.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
-    const message = "a record's headers must be a plain object, or a list of { key, value }";
-    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+    throw rejected("a record's headers must be a plain object, or a list of { key, value }");
   }
   return Object.entries(headers).flatMap(([key, value]) =>
     value === undefined ? [] : [toJson(key, value)],
@@ -80,17 +72,15 @@ function isList(value: unknown): value is readonly unknown[] {
 /** Throws `INTERNAL` if the server's record is malformed. */
 export function recordFromJson(json: unknown, source: TopicPartition): ReadRecord {
   const { offset, timestamp_ms: timestampMs, headers = [] } = asObject(json);
-  if (!Number.isSafeInteger(offset) || typeof timestampMs !== "number" || !Array.isArray(headers)) {
-    throw unreadable();
-  }
+  if (!Number.isSafeInteger(offset) || typeof timestampMs !== "number") throw unreadable();
   const record = readable({
     offset: offset as number,
     timestampMs,
     key: bytesFromJson(asObject(json), "key"),
     value: bytesFromJson(asObject(json), "value"),
-    headers: headers.map((header: unknown) => ({
-      key: String(asObject(header)["key"]),
-      value: bytesFromJson(asObject(header), "value"),
+    headers: asObjects(headers).map((header) => ({
+      key: String(header["key"]),
+      value: bytesFromJson(header, "value"),
     })),
   });
   return located(record, source);
@@ -108,6 +98,12 @@ export function parseJson(text: string): unknown {
 export function asObject(json: unknown): Json {
   if (typeof json !== "object" || json === null) throw unreadable();
   return json as Json;
+}
+
+/** Throws `INTERNAL` for anything but a list of objects. */
+export function asObjects(json: unknown): Json[] {
+  if (!Array.isArray(json)) throw unreadable();
+  return json.map(asObject);
 }
 
 function bytesToJson(name: string, value: string | Uint8Array | null): Json {

@@ -1,10 +1,17 @@
-import { DEFAULT_TOPIC, limits, pause } from "#base";
-import type { FoundFacts, SearchLimit, SearchOptions, SearchPage, SearchRequest } from "#base";
+import {
+  DEFAULT_TOPIC,
+  type FoundFacts,
+  limits,
+  pause,
+  type SearchLimit,
+  type SearchOptions,
+  type SearchPage,
+  type SearchRequest,
+} from "#base";
 import { searchPages } from "#clients/core";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { heldBackIn } from "./offsets.ts";
 import { asObject, type Json, type ReadRecord, recordFromJson, unreadable } from "./record-json.ts";
-import { Retries } from "./retries.ts";
 
 /** A record that a search has found. */
 export interface FoundRecord extends ReadRecord, FoundFacts {}
@@ -22,15 +29,9 @@ export function search(
   const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
     const epoch = request.topicEpoch === undefined ? "" : `&topic_epoch=${request.topicEpoch}`;
     const path = `/v1/search?linearizable=${request.linearizable}${selection}${epoch}`;
-    const retries = new Retries(follow ? limits.followRetryAttemptsMax : endpoint.attemptsMax);
-    for (;;) {
-      try {
-        const json = await endpoint.postOnce(path, requestToJson(request), signal);
-        return pageFromJson(json, target.log || DEFAULT_TOPIC);
-      } catch (caught) {
-        await retries.failed(endpoint.errorOf(caught, signal), signal);
-      }
-    }
+    const attempt = (): Promise<Json> => endpoint.postOnce(path, requestToJson(request), signal);
+    const json = await endpoint.retrying(attempt, { signal, follow });
+    return pageFromJson(json, target.log || DEFAULT_TOPIC);
   };
   return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
 }

@@ -6,6 +6,7 @@ import {
   limits,
   type PartitionEnds,
   ProglogError,
+  rejected,
   reportIncomplete,
   type SearchOptions,
   systemClock,
@@ -15,6 +16,7 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   openTable,
+  type SignalOptions,
   streamOf,
   type StreamOptions,
   type Table,
@@ -25,12 +27,14 @@ import {
 } from "#clients/core";
 import { describeTopic } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
-import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
+import { bodyOf, type Endpoint, epochParameter, warn } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import { Reconnects } from "./reconnects.ts";
 import {
   asObject,
+  asObjects,
   type HttpRecordInput,
+  type Json,
   type ReadRecord,
   recordFromJson,
   recordToJson,
@@ -96,8 +100,7 @@ export class WholeTopic {
     options: SignalOptions = {},
   ): Promise<readonly PartitionAnswer[]> {
     if ("expectedOffset" in options && options.expectedOffset !== undefined) {
-      const message = 'expectedOffset applies to one partition: give its number instead of "all"';
-      throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+      throw rejected('expectedOffset applies to one partition: give its number instead of "all"');
     }
     const endpoint = this.#endpoint;
     const path = `/v1/records?${this.#query}${this.#create ? "&create=true" : ""}`;
@@ -137,11 +140,14 @@ export class WholeTopic {
   }
 
   async #ends(signal: AbortSignal): Promise<TopicEnds> {
-    const [{ partitions, lastErasures, topicEpoch }, topic] = await Promise.all([
+    const [{ partitions, topicEpoch }, topic] = await Promise.all([
       this.#offsets({ signal }, { isLinearizable: true }),
       this.#name === DEFAULT_TOPIC ? undefined : describeTopic(this.#endpoint, this.#name, signal),
     ]);
-    const offsets = partitions.map((each, at) => ({ ...each, lastErasure: lastErasures[at] }));
+    const offsets = partitions.map((each) => ({
+      lastErasure: Number(each["last_erasure"] ?? 0),
+      ...offsetsFromJson(each),
+    }));
     return topicEndsOf(offsets, topicEpoch, topic);
   }
 
@@ -153,7 +159,7 @@ export class WholeTopic {
 
   /** The offsets of each partition. */
   async offsets(options: OffsetsOptions = {}): Promise<readonly Offsets[]> {
-    return (await this.#offsets(options)).partitions;
+    return (await this.#offsets(options)).partitions.map(offsetsFromJson);
   }
 
   /**
@@ -232,13 +238,14 @@ export class WholeTopic {
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { partitions, ends, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
+    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
     if (isList) position.push(...(from as readonly number[]));
-    for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
+    for (const each of partitions.slice(position.length)) {
+      const { lowest, next, stable = next, atTimestamp } = offsetsFromJson(each);
       if (isList || from === "start") position.push(lowest);
       else position.push(from === "end" ? stable : (atTimestamp ?? next));
     }
-    return { epoch: epochParameter(topicEpoch), ends };
+    return { epoch: epochParameter(topicEpoch), ends: partitions.map(endsFromJson) };
   }
 
   #recordOf(json: unknown): ReadRecord {
@@ -252,36 +259,15 @@ export class WholeTopic {
   #offsets(
     { timestampMs, signal }: OffsetsOptions,
     { isLinearizable = false, topicEpoch: askedEpoch = 0 }: Demands = {},
-  ): Promise<{
-    readonly partitions: Offsets[];
-    readonly ends: PartitionEnds[];
-    readonly lastErasures: number[];
-    readonly topicEpoch: number;
-  }> {
+  ): Promise<{ readonly partitions: Json[]; readonly topicEpoch: number }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     // The server may be behind the page's own appends.
     const fresh =
       isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
-    return this.#endpoint.get(
-      `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`,
-      signal,
-      async (answer) => {
-        const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
-        if (!Array.isArray(partitions)) throw unreadable();
-        return {
-          partitions: partitions.map((each: unknown) => offsetsFromJson(asObject(each))),
-          ends: partitions.map((each: unknown) => endsFromJson(asObject(each))),
-          lastErasures: partitions.map((each: unknown) =>
-            Number(asObject(each)["last_erasure"] ?? 0),
-          ),
-          topicEpoch: Number(topicEpoch),
-        };
-      },
-    );
+    const path = `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`;
+    return this.#endpoint.get(path, signal, async (answer) => {
+      const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
+      return { partitions: asObjects(partitions), topicEpoch: Number(topicEpoch) };
+    });
   }
-}
-
-/** `default` has no epoch, which is 0 here. */
-function epochParameter(topicEpoch: number): string {
-  return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
 }
