@@ -7,13 +7,14 @@
  * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
  */
 export { Admin, type AdminPorts } from "./admin/admin.ts";
+export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
 export * from "./reads.ts";
 export { searchPages } from "./search.ts";
-export { checkTablePartition, openTable } from "./table/table.ts";
-export { topicEndsOf } from "./table/topic-ends.ts";
+export { checkTablePartition, openTable, topicEndsOf } from "./table/table.ts";
 export type * from "./table/types.ts";
 export type * from "./worker/consumer-types.ts";
+export { unshared } from "./worker/delivery.ts";
 export { GroupConsumer } from "./worker/group-consumer.ts";
 export { checkWholeTopic } from "./worker/options.ts";
 export type { HandlerSpan, RunningConsumer, WorkerPorts } from "./worker/ports.ts";

@@ -8,8 +8,7 @@
  * which Raft forbids.
  */
 export { EmbeddedRecords } from "./records.ts";
-export type { BatchesOptions, DurableRecords } from "./records.ts";
-export type { EmbeddedRecord } from "./read-record.ts";
+export type { BatchesOptions, DurableRecords, EmbeddedRecord } from "./records.ts";
 export { durableRecords } from "./topics.ts";
 export type { CreateTopicOptions } from "./topics.ts";
 export { EmbeddedLog, openLog } from "./open-log.ts";

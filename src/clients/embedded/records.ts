@@ -2,19 +2,25 @@ import { Readable } from "node:stream";
 import {
   assert,
   batchEndOffset,
+  type DecodedRecord,
   DEFAULT_TARGET,
   heldRange,
+  type IncompleteOptions,
   invalid,
   isCompressed,
+  located,
   offsetOutOfRange,
   partitionEnds,
+  type ProducerRecord,
+  readable,
+  type RecordCursor,
   reportIncomplete,
+  type TopicPartition,
+  type ValueReader,
 } from "#base";
-import type { IncompleteOptions, ProducerRecord, TopicPartition } from "#base";
 import { cursorIn, openBatch } from "#storage/compression";
 import type { PartitionReads, ReadBatchesOptions } from "#storage/log";
 import * as limits from "./limits.ts";
-import { type EmbeddedRecord, plainRecord, sharedRecord } from "./read-record.ts";
 import { warn, warnings } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
@@ -183,4 +189,32 @@ function endOf(batches: readonly Uint8Array[]): number {
   const last = batches.at(-1);
   assert(last !== undefined, "an offset inside the log has a batch");
   return batchEndOffset(last);
+}
+
+/** A record that was read. `text()`, `json()`, `topic` and `partition` are not enumerable. */
+export interface EmbeddedRecord extends DecodedRecord, TopicPartition, ValueReader {}
+
+/** The record at the cursor, as an object literal. */
+function plainRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
+  return located(readable(cursor.record()), of);
+}
+
+const prototypes = new WeakMap<TopicPartition, object>();
+
+/** The same, much faster, with a prototype that strict comparisons detect. */
+function sharedRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
+  let prototype = prototypes.get(of);
+  if (prototype === undefined) {
+    prototype = located(readable({} as DecodedRecord), of);
+    prototypes.set(of, prototype);
+  }
+  const record = Object.create(prototype) as {
+    -readonly [K in keyof EmbeddedRecord]: EmbeddedRecord[K];
+  };
+  record.offset = cursor.offset;
+  record.timestampMs = cursor.timestampMs;
+  record.key = cursor.key();
+  record.value = cursor.value();
+  record.headers = cursor.headers();
+  return record;
 }

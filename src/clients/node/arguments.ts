@@ -1,12 +1,6 @@
 import type { RequestedTarget } from "#protocols/api";
-import {
-  checkRecord,
-  checkTopicName,
-  encodeTexts,
-  invalid,
-  type ProducerRecord,
-  type RecordInput,
-} from "#base";
+import { checkRecord, encodeTexts, invalid, type ProducerRecord, type RecordInput } from "#base";
+import { checkName } from "#clients/core";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions, RecordsOptions } from "./options.ts";
 import { warnOfIgnoredFields } from "./warnings.ts";
@@ -45,8 +39,7 @@ export function checkOffset(offset: number, name = "an offset"): void {
 /** Returns a valid target. Throws `INVALID_ARGUMENT`. */
 export function checkTarget<T extends RequestedTarget>(target: T): T {
   const { log, partition } = target;
-  if (typeof log !== "string") throw notSent(invalid("the name of a topic must be a string"));
-  checkTopicName(log);
+  checkName(log);
   if (partition !== undefined) checkOffset(partition, "partition");
   return target;
 }

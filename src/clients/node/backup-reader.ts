@@ -1,13 +1,22 @@
-import type { ClientDuplexStream } from "@grpc/grpc-js";
-import { decodeBackupResponse, encodeBackupRequest } from "#protocols/api";
-import type { BackupCursor, BackupRequest, BackupResponse, BackupState } from "#protocols/api";
-import { abortError, misconfigured, onAbort, ProglogError, Semaphore } from "#base";
-import { type Connection, decodeAnswer, serverOf } from "./connection/connection.ts";
+import {
+  type BackupCursor,
+  type BackupRequest,
+  type BackupResponse,
+  type BackupState,
+  decodeBackupResponse,
+  encodeBackupRequest,
+} from "#protocols/api";
+import { misconfigured, onAbort, ProglogError, Semaphore, throwIfAborted } from "#base";
+import {
+  type Connection,
+  decodeAnswer,
+  type DuplexCall,
+  type OpenCall,
+  serverOf,
+} from "./connection/connection.ts";
 
-interface Session {
-  readonly call: ClientDuplexStream<Buffer, Buffer>;
+interface Session extends OpenCall<DuplexCall> {
   readonly messages: AsyncIterator<Buffer>;
-  readonly release: () => void;
 }
 
 /**
@@ -80,7 +89,7 @@ export class BackupReader {
   }
 
   async #send(request: BackupRequest, signal: AbortSignal | undefined): Promise<void> {
-    if (signal?.aborted === true) throw abortError(signal);
+    throwIfAborted(signal);
     // Another server may be behind the one that named the indexes.
     if (this.#session === undefined && request.kind !== "barrier") await this.#barrier(signal);
     if (this.#session === undefined) {
@@ -104,7 +113,7 @@ export class BackupReader {
     }, this.#timeoutMs);
     const unsubscribe = onAbort(signal, session.release);
     try {
-      if (signal?.aborted === true) throw abortError(signal);
+      throwIfAborted(signal);
       const next = await session.messages.next();
       if (next.done === true) throw new ProglogError("UNAVAILABLE", "the server ended the backup");
       const response = decodeAnswer(decodeBackupResponse, next.value);

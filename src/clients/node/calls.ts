@@ -100,12 +100,9 @@ export class Calls {
 
   acknowledged(
     target: RequestedTopic,
-    {
-      baseOffset,
-      recordCount,
-      topicEpoch,
-    }: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+    answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
+    const { baseOffset, recordCount, topicEpoch } = answer;
     this.counts.sawEpoch(target.log, topicEpoch);
     const key = this.#use(target);
     const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;

@@ -10,12 +10,11 @@ import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
-import { Topic } from "./topic.ts";
-import { adminPorts, describeTopic, listTopics } from "./topics/administration.ts";
+import { CALL_OPTIONS, Topic } from "./topic.ts";
+import { adminPorts, describeTopic, topicPage } from "./topics/administration.ts";
 import { WholeTopic } from "./topics/whole-topic.ts";
-import { warnOfUnknown } from "./warnings.ts";
+import { warnings } from "./warnings.ts";
 
-const CALL_OPTIONS: Readonly<Record<keyof CallOptions, true>> = { signal: true };
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
 
 interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
@@ -75,7 +74,7 @@ export class Client extends Topic implements AsyncDisposable {
   /** One partition or all of them, as decided at run time. */
   topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
   topic(name: string, options: AnyTopicOptions = {}): Topic | WholeTopic {
-    warnOfUnknown("topic()", options, TOPIC_OPTIONS);
+    warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
     const { partition = this.#calls.defaultPartition, create } = options;
     if (partition === ALL_PARTITIONS) {
       return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
@@ -88,14 +87,14 @@ export class Client extends Topic implements AsyncDisposable {
    * may be behind. Rejects with `UNKNOWN_LOG`.
    */
   describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
-    warnOfUnknown("describeTopic()", options, CALL_OPTIONS);
+    warnings.ofOptions("describeTopic()", options, CALL_OPTIONS);
     return reading(() => describeTopic(this.#calls, name, options));
   }
 
   /** The removed records on the disk of the server that answers. */
   async reclaimStatus(options: CallOptions = {}): Promise<ReclaimStatus> {
-    warnOfUnknown("reclaimStatus()", options, CALL_OPTIONS);
-    const page = await listTopics(this.#calls, { prefix: "", after: "", limit: 1 }, options.signal);
+    warnings.ofOptions("reclaimStatus()", options, CALL_OPTIONS);
+    const page = await topicPage(this.#calls, { prefix: "", after: "", limit: 1 }, options.signal);
     const { reclaimableBytes, reclaimedBytes, pendingErasures } = page;
     return { reclaimableBytes, reclaimedBytes, pendingErasures };
   }
@@ -110,13 +109,13 @@ export class Client extends Topic implements AsyncDisposable {
     appends: readonly TopicAppend[],
     options: CallOptions = {},
   ): Promise<readonly AppendResult[]> {
-    warnOfUnknown("produceAll()", options, CALL_OPTIONS);
+    warnings.ofOptions("produceAll()", options, CALL_OPTIONS);
     return produceAll(this.#calls, appends, options);
   }
 
   /** Lists the servers of the cluster, and which of them is the leader. */
   servers(options: CallOptions = {}): Promise<ServerListings> {
-    warnOfUnknown("servers()", options, CALL_OPTIONS);
+    warnings.ofOptions("servers()", options, CALL_OPTIONS);
     const request = encodeGetServersRequest();
     return reading(() =>
       this.#calls.read("GetServers", request, decodeGetServersResponse, options),

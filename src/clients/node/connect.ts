@@ -4,7 +4,7 @@ import { ownTopic } from "./arguments.ts";
 import { Client, type WholeTopicClient } from "./client.ts";
 import { defaultAddress, defaultPartition, defaultTls } from "./environment.ts";
 import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
-import { warnOfUnknown, warnOnce } from "./warnings.ts";
+import { warnings } from "./warnings.ts";
 
 const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   timeoutMs: true,
@@ -40,9 +40,9 @@ export function connect(
   // An explicit undefined is rejected: with an unset variable, the client must not connect to the
   // default log.
   if (given.length > 0 && !isObject(first)) {
-    warnOfUnknown("connect()", options, OPTIONS);
+    warnings.ofOptions("connect()", options, OPTIONS);
     const ignored = unusableOption({ partition: options.partition }, OPTIONS);
-    if (ignored !== undefined) warnOnce(`${ignored}. The option is ignored.`);
+    if (ignored !== undefined) warnings.once(`${ignored}. The option is ignored.`);
     checkOwnTopic(options);
     return new Client(first as string, options);
   }

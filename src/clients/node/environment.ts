@@ -3,7 +3,7 @@ import { homedir } from "node:os";
 import { ALL_PARTITIONS, asMeant, pathAsMeant, ProglogError, withFields } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { ClientTls } from "./connection/credentials.ts";
-import { warnOnce } from "./warnings.ts";
+import { warnings } from "./warnings.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
@@ -43,7 +43,7 @@ export function defaultTls(): ClientTls | undefined {
 export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
   const value = variable("PROGLOG_PARTITION");
   if (value === undefined || value === ALL_PARTITIONS) return value;
-  warnOnce(
+  warnings.once(
     `PROGLOG_PARTITION is ignored: a client accepts only "all", not ${JSON.stringify(value)}`,
   );
   return undefined;

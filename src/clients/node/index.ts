@@ -116,7 +116,6 @@ export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
 export type { TypedDelivery } from "./typed/typed-consumer.ts";
-export type { TypedTopic, TypedTopicStream } from "./typed/typed-topic.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
 export { ClusterClient } from "./cluster.ts";
 export { connect } from "./connect.ts";
@@ -155,6 +154,8 @@ export {
   TypedLog,
   TypedProducer,
   type TypedRecord,
+  type TypedTopic,
+  type TypedTopicStream,
   type ValidRecord,
   type ValuesOptions,
 } from "./typed/typed-log.ts";

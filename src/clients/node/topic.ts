@@ -1,11 +1,5 @@
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
-import {
-  decodeProduceAllResponse,
-  encodeProduceAllRequest,
-  encodeProduceRequest,
-  type Offsets,
-  type RequestedTarget,
-} from "#protocols/api";
+import { encodeProduceRequest, type Offsets, type RequestedTarget } from "#protocols/api";
 import {
   batchBaseOffset,
   batchEndOffset,
@@ -26,6 +20,7 @@ import {
 } from "#clients/core";
 import { checkAppend } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
+import type { CallOptions } from "./connection/connection.ts";
 import { PartitionReader } from "./consume/partition-reader.ts";
 import type { BatchSource } from "./consume/read-batches.ts";
 import { PARTITION_RECORDS, type ReadRecord } from "./consume/read-record.ts";
@@ -38,31 +33,30 @@ import type {
   ProduceOptions,
   ReadOptions,
   RecordsOptions,
+  TopicRecordsOptions,
 } from "./options.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
-import { isNotAppended } from "./retry.ts";
 import { type Codec, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
-import { warnOfUnknown } from "./warnings.ts";
+import { warnings } from "./warnings.ts";
+import { sendParts } from "./produce/produce-all.ts";
 
-const PRODUCE_OPTIONS: Readonly<Record<keyof ProduceOptions, true>> = {
-  signal: true,
-  expectedOffset: true,
-};
-const READ_OPTIONS: Readonly<Record<keyof ReadOptions, true>> = {
-  signal: true,
-  consistency: true,
-  minOffset: true,
-};
-const RECORDS_OPTIONS: Readonly<Record<keyof RecordsOptions, true>> = {
+type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
+
+export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
+const PRODUCE_OPTIONS: OptionNames<ProduceOptions> = { signal: true, expectedOffset: true };
+const READ_OPTIONS: OptionNames<ReadOptions> = { signal: true, consistency: true, minOffset: true };
+export const TOPIC_RECORDS_OPTIONS: OptionNames<TopicRecordsOptions> = {
   from: true,
   follow: true,
   limit: true,
   closeSignal: true,
   onIncomplete: true,
-  ...READ_OPTIONS,
+  signal: true,
+  consistency: true,
 };
-export const OFFSETS_OPTIONS: Readonly<Record<keyof OffsetsOptions, true>> = {
+const RECORDS_OPTIONS: OptionNames<RecordsOptions> = { ...TOPIC_RECORDS_OPTIONS, minOffset: true };
+export const OFFSETS_OPTIONS: OptionNames<OffsetsOptions> = {
   timestampMs: true,
   consistency: true,
   signal: true,
@@ -97,7 +91,7 @@ export class Topic {
    */
   produce(input: ProducerRecord, options: ProduceOptions = {}): Promise<ProduceAnswer> {
     return new Promise((resolve, reject) => {
-      warnOfUnknown("produce()", options, PRODUCE_OPTIONS);
+      warnings.ofOptions("produce()", options, PRODUCE_OPTIONS);
       const { expectedOffset, signal } = options;
       const record = checkAppend(input, expectedOffset);
       checkSignal(signal);
@@ -129,20 +123,12 @@ export class Topic {
   ): Promise<void> {
     const { log, partition, create } = this.#target;
     let next = firstOffset;
-    const request = encodeProduceAllRequest(
-      batches.map((batch) => {
-        const expectedOffset = next;
-        next += batchEndOffset(batch) - batchBaseOffset(batch);
-        return { log, partition, create, batch, expectedOffset };
-      }),
-    );
-    const { connection, appends: turns } = this.#calls;
-    const answers = await this.#calls.attempts(
-      { signal, isRepeatable: isNotAppended, turns },
-      (timeoutMs) =>
-        connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
-    );
-    for (const answer of answers) this.#calls.acknowledged(this.#target, answer);
+    const parts = batches.map((batch) => {
+      const expectedOffset = next;
+      next += batchEndOffset(batch) - batchBaseOffset(batch);
+      return { log, partition, create, batch, expectedOffset };
+    });
+    await sendParts(this.#calls, parts, signal);
   }
 
   /**
@@ -150,7 +136,7 @@ export class Topic {
    * `OFFSET_OUT_OF_RANGE` has `lowest` and `next` in its details.
    */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
-    warnOfUnknown("read()", options, READ_OPTIONS);
+    warnings.ofOptions("read()", options, READ_OPTIONS);
     return this.#reader().read(offset, options);
   }
 
@@ -160,7 +146,7 @@ export class Topic {
    * `closeSignal`.
    */
   records(options: RecordsOptions = {}): RecordStream {
-    warnOfUnknown("records()", options, RECORDS_OPTIONS);
+    warnings.ofOptions("records()", options, RECORDS_OPTIONS);
     const open = (signal: AbortSignal): MessageSource => this.#messages(options, signal);
     return new RecordStream(open, options, PARTITION_RECORDS, options.limit);
   }
@@ -171,7 +157,7 @@ export class Topic {
    * one may end after it. Batches without records take the place of aborted records and of markers.
    */
   batches(options: RecordsOptions = {}): ClosableStream<readonly Uint8Array[]> {
-    warnOfUnknown("batches()", options, RECORDS_OPTIONS);
+    warnings.ofOptions("batches()", options, RECORDS_OPTIONS);
     return streamOf(options, (signal) => this.#batches(options, signal));
   }
 
@@ -231,7 +217,7 @@ export class Topic {
    * `timestampMs` may then be slightly too early, but never too late.
    */
   async offsets(options: OffsetsOptions = {}): Promise<Offsets> {
-    warnOfUnknown("offsets()", options, OFFSETS_OPTIONS);
+    warnings.ofOptions("offsets()", options, OFFSETS_OPTIONS);
     return this.#reader().offsets(options);
   }
 

@@ -13,19 +13,6 @@ export const warnings: Warnings = processWarnings();
 /** Apart from the others, so that records with ever new fields do not use up their limit. */
 const fieldWarnings = processWarnings();
 
-/** Emits a process warning, once for each text. */
-export function warnOnce(text: string): void {
-  warnings.once(text);
-}
-
-export function warnOfUnknown(
-  call: string,
-  options: object,
-  known: Readonly<Record<string, true>>,
-): void {
-  warnings.ofOptions(call, options, known);
-}
-
 export function warnOfIgnoredFields(record: unknown): void {
   fieldWarnings.ofFields(record, "client.topic");
 }

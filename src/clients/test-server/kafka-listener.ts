@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { type KafkaListener, parseAddress } from "#server/agent";
-import { formatAddress, ProglogError } from "#base";
+import { formatAddress, misconfigured } from "#base";
 
 const ALL_IPV4 = "0.0.0.0";
 
@@ -12,8 +12,7 @@ export function kafkaListenerOf(
 ): KafkaListener {
   const host = typeof given === "string" ? parseAddress(formatAddress(given, 1))?.host : undefined;
   if (host === undefined || (host.includes(":") && isIP(host) === 0)) {
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       `"host" must be a host name or an IP address without a port, not ${JSON.stringify(given)}`,
     );
   }
@@ -28,8 +27,7 @@ export function kafkaListenerOf(
       return family === "IPv4" && !internal && !address.startsWith("169.254.");
     });
   if (own === undefined) {
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       `"host" is ${host}, but this machine has no IPv4 address besides loopback: ` +
         "set it to the name or address under which the container reaches this machine",
     );

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Agent, type AgentConfig, startAgent } from "#server/agent";
-import { ProglogError, unknownOptions } from "#base";
+import { misconfigured, unknownOptions } from "#base";
 import {
   type Client,
   connect,
@@ -69,8 +69,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   if (problem !== undefined) process.emitWarning(problem, "ProglogWarning");
   const topics = checkTopics(options.topics ?? []);
   if (topics.length > 0 && settings?.bootstrap === false) {
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
     );
   }
@@ -99,7 +98,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     };
     agent = await startAgent(config, { kafkaListener });
     await createTopics(agent, topics);
-    return new RunningServer(agent, removeData);
+    return runningServer(agent, removeData);
   } catch (error) {
     await agent?.close().catch(() => undefined);
     await removeData();
@@ -107,56 +106,27 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   }
 }
 
-class RunningServer implements TestServer {
-  readonly agent: Agent;
-  readonly #removeData: () => Promise<void>;
-  readonly #clients = new Set<Client>();
-  #closing: Promise<void> | undefined;
-
-  constructor(agent: Agent, removeData: () => Promise<void>) {
-    this.agent = agent;
-    this.#removeData = removeData;
-  }
-
-  get address(): string {
-    return this.agent.rpcAddress;
-  }
-
-  get httpUrl(): string {
-    return `http://${this.agent.httpAddress ?? this.agent.rpcAddress}`;
-  }
-
-  get consoleUrl(): string {
-    return this.agent.consoleUrl ?? "";
-  }
-
-  get kafka(): string {
-    return this.agent.kafkaAddress ?? "";
-  }
-
-  client(options: WholeTopicConnectOptions): WholeTopicClient;
-  client(options?: ConnectOptions): Client;
-  client(options: ConnectOptions = {}): Client | WholeTopicClient {
-    const client = connect(this.address, options);
-    this.#clients.add(client);
-    return client;
-  }
-
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.close();
-  }
-
-  async #close(): Promise<void> {
-    for (const client of this.#clients) await client.close();
-    try {
-      await this.agent.close();
-    } finally {
-      await this.#removeData();
-    }
-  }
+function runningServer(agent: Agent, removeData: () => Promise<void>): TestServer {
+  const clients = new Set<Client>();
+  const client = (options: ConnectOptions = {}): Client => {
+    const opened = connect(agent.rpcAddress, options);
+    clients.add(opened);
+    return opened;
+  };
+  const closeAll = async (): Promise<void> => {
+    for (const each of clients) await each.close();
+    await agent.close().finally(removeData);
+  };
+  let closing: Promise<void> | undefined;
+  const close = (): Promise<void> => (closing ??= closeAll());
+  return {
+    agent,
+    address: agent.rpcAddress,
+    httpUrl: `http://${agent.httpAddress ?? agent.rpcAddress}`,
+    consoleUrl: agent.consoleUrl ?? "",
+    kafka: agent.kafkaAddress ?? "",
+    client,
+    close,
+    [Symbol.asyncDispose]: close,
+  };
 }

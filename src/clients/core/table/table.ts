@@ -13,6 +13,7 @@
  * After an erasure it reads everything again, because no record says which key has lost its value.
  */
 import {
+  compactedEndOf,
   keepAlive,
   limits,
   printable,
@@ -20,6 +21,8 @@ import {
   readError,
   reading,
   throwIfAborted,
+  tombstoneMsOf,
+  type TopicInfo,
   unknownOptions,
   unlessAborted,
 } from "#base";
@@ -467,4 +470,24 @@ function unusable(
   const message = `the record at offset ${offset} of partition ${partition} ${problem}`;
   const details = { partition: String(partition), offset: String(offset) };
   return new ProglogError("INVALID_ARGUMENT", message, { cause, details });
+}
+
+/** `offsets` must be linearizable. `default` has no description. */
+export function topicEndsOf(
+  offsets: readonly {
+    readonly lowest: number;
+    readonly next: number;
+    readonly lastErasure?: number | undefined;
+  }[],
+  topicEpoch: number | undefined,
+  description: TopicInfo | undefined,
+): TopicEnds {
+  return {
+    starts: offsets.map(({ lowest }) => lowest),
+    ends: offsets.map(({ next }) => next),
+    compactedTo: description?.partitions.map(compactedEndOf) ?? [],
+    lastErasures: offsets.map(({ lastErasure = 0 }) => lastErasure),
+    topicEpoch,
+    tombstoneMs: tombstoneMsOf(description),
+  };
 }

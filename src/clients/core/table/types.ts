@@ -1,5 +1,5 @@
 /** What programs see of a table, and what a table needs from its client. */
-import type { Clock, ProglogError, RecordHeader, ValueReader } from "#base";
+import type { Clock, DecodedRecord, ProglogError, ValueReader } from "#base";
 
 export interface TableOptions {
   /**
@@ -22,13 +22,9 @@ export interface DecodingTableOptions<Value> extends TableOptions {
 }
 
 /** The last record of a key. */
-export interface TableRecord extends ValueReader {
-  readonly partition: number;
-  readonly offset: number;
-  readonly timestampMs: number;
+export interface TableRecord extends SourceRecord, ValueReader {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
-  readonly headers: readonly RecordHeader[];
 }
 
 /** `value` is undefined if the key was deleted, and `previous` if it is new. */
@@ -63,9 +59,8 @@ export interface Table<Value = TableRecord> extends Iterable<[string, Value]>, A
   close(): Promise<void>;
 }
 
-export interface SourceRecord extends Omit<TableRecord, "key" | "value" | keyof ValueReader> {
-  readonly key: Uint8Array | null;
-  readonly value: Uint8Array | null;
+export interface SourceRecord extends DecodedRecord {
+  readonly partition: number;
 }
 
 export interface TopicEnds {

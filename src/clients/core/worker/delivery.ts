@@ -159,8 +159,8 @@ function checkOutputTopic(topic: string): void {
   }
 }
 
-/** Copies the arrays of the handler, which may reuse them before the output is sent. */
-function unshared(record: RecordInput, input: ProducerRecord): RecordInput {
+/** Copies the arrays that came with `input`: the program may reuse them before the record is sent. */
+export function unshared(record: RecordInput, input: ProducerRecord): RecordInput {
   const { value, key, headers, timestampMs } = record;
   return {
     value: value && value === input.value ? new Uint8Array(value) : value,

@@ -8,7 +8,7 @@ import type {
   WorkRequest,
   WorkResponse,
 } from "#base";
-import type { Delivery } from "./consumer-types.ts";
+import type { Consumer, Delivery } from "./consumer-types.ts";
 
 export interface WorkerPorts {
   /** One attempt. The worker repeats calls, and aborts the signal when it has waited long enough. */
@@ -30,10 +30,8 @@ export interface WorkerPorts {
   readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
 }
 
-export interface RunningConsumer {
-  /** `Consumer.close`. It can resolve before the consumer has ended. */
-  close(): Promise<void>;
-}
+/** Its `close` can resolve before the consumer has ended. */
+export type RunningConsumer = Pick<Consumer, "close">;
 
 export interface HandlerSpan {
   /** Calls the handler with this span as the active one. */

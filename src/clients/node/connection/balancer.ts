@@ -7,7 +7,7 @@ import { Discovery } from "./discovery.ts";
 import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
 import { ServerHealth } from "./server-health.ts";
-import { tlsNameOf } from "./tls-name.ts";
+import { tlsNameOf } from "./credentials.ts";
 
 type LoadBalancer = experimental.LoadBalancer;
 

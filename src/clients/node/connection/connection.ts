@@ -6,32 +6,27 @@ import {
   type ClientDuplexStream,
   type ClientReadableStream,
   credentials as grpcCredentials,
+  Metadata,
 } from "@grpc/grpc-js";
-import {
-  fromServiceError,
-  GRPC_STATUS,
-  LOG_METHODS,
-  type LogMethodName,
-  METHODS,
-} from "#protocols/api";
+import { context, propagation, type TextMapSetter } from "@opentelemetry/api";
+import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#protocols/api";
 import { abortError, onAbort, ProglogError } from "#base";
 import type { ControlMethodName } from "#protocols/methods";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { targetOf } from "./addresses.ts";
 import { TLS_NAMES_OPTION } from "./balancer.ts";
-import { callMetadata, streamMetadata } from "./call-metadata.ts";
 import {
   type ClientTls,
   ownCredentials,
   secureCredentials,
   type TlsMaterial,
+  tlsNameOf,
 } from "./credentials.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { type Route, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
 import { TlsFiles } from "./tls-files.ts";
-import { tlsNameOf } from "./tls-name.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.max_send_message_length": limits.grpcMessageBytesMax,
@@ -48,11 +43,19 @@ const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.use_local_subchannel_pool": 1,
 };
 
+export interface OpenCall<Call> {
+  readonly call: Call;
+  /** The caller must call it. It cancels the call if that is still running. */
+  readonly release: () => void;
+}
+
+export type DuplexCall = ClientDuplexStream<Buffer, Buffer>;
+
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface UnaryOptions extends CallOptions {
+export interface UnaryOptions extends CallOptions {
   readonly timeoutMs: number;
   /** The client's own call, which `endCalls` does not affect. */
   readonly isBackground?: boolean;
@@ -146,18 +149,15 @@ export class Connection {
     });
   }
 
-  /**
-   * A call with a stream of responses. The caller must call `release`, which cancels the call if it
-   * is still running.
-   */
+  /** A call with a stream of responses. */
   readStream(
     name: LogMethodName,
     request: Buffer,
     options: CallOptions = {},
     routing?: Routing,
-  ): { call: ClientReadableStream<Buffer>; release: () => void } {
+  ): OpenCall<ClientReadableStream<Buffer>> {
     this.#assertOpen(options.signal);
-    const { path, requestSerialize, responseDeserialize } = LOG_METHODS[name];
+    const { path, requestSerialize, responseDeserialize } = METHODS[name];
     const call = this.#grpc.makeServerStreamRequest(
       path,
       requestSerialize,
@@ -168,14 +168,8 @@ export class Connection {
     return { call, release: this.#trackStream(call, options.signal) };
   }
 
-  /**
-   * A call with streams in both directions. The caller must call `release`, which cancels the call
-   * if it is still running.
-   */
-  duplex(name: LogMethodName | "Backup"): {
-    call: ClientDuplexStream<Buffer, Buffer>;
-    release: () => void;
-  } {
+  /** A call with streams in both directions. */
+  duplex(name: LogMethodName | "Backup"): OpenCall<DuplexCall> {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
     const call = this.#grpc.makeBidiStreamRequest(
@@ -237,7 +231,7 @@ export class Connection {
     if (signal?.aborted) throw notSent(abortError(signal));
   }
 
-  #trackStream(call: { on: EmitsErrors; cancel(): void }, signal?: AbortSignal): () => void {
+  #trackStream(call: ClientReadableStream<Buffer>, signal?: AbortSignal): () => void {
     // Cancelling emits an error, which would be uncaught if the caller has removed its listener.
     call.on("error", () => undefined);
     const forget = this.#track(() => call.cancel(), signal);
@@ -256,8 +250,6 @@ export class Connection {
     };
   }
 }
-
-type EmitsErrors = (event: "error", listener: () => void) => unknown;
 
 /**
  * Whether the server stopped in the middle of the call. The gRPC status alone does not tell: a
@@ -329,4 +321,29 @@ export function decodeAnswer<T>(decode: (bytes: Uint8Array) => T, bytes: Uint8Ar
   } catch (cause) {
     throw new ProglogError("INTERNAL", "the server's response cannot be decoded", { cause });
   }
+}
+
+const setter: TextMapSetter<Metadata> = {
+  set: (metadata, key, value) => metadata.set(key, value),
+};
+
+/**
+ * Metadata of a call: the current trace context, if the program uses OpenTelemetry with a
+ * propagator. A stream belongs to the trace in which it was opened.
+ */
+function callMetadata(): Metadata {
+  const metadata = new Metadata();
+  propagation.inject(context.active(), metadata, setter);
+  return metadata;
+}
+
+/**
+ * Metadata of a stream. `priority: i` (RFC 9218) lets the server interleave its responses with
+ * those of other calls. Without it, servers on Node 24 and later finish the oldest stream first, so
+ * a few streams that use the whole connection would delay every later call.
+ */
+function streamMetadata(): Metadata {
+  const metadata = callMetadata();
+  metadata.set("priority", "i");
+  return metadata;
 }

@@ -75,14 +75,10 @@ export class Discovery {
     this.#isDoubted = false;
     await this.#askOneOf(candidates);
     this.#isAsking = false;
-    if (this.#isDisposed()) return;
+    // After `close`, the host and `#schedule` ignore these calls.
     this.#isInformed = true;
     this.#host.asked();
     this.#schedule(this.#pauseMs());
-  }
-
-  #isDisposed(): boolean {
-    return this.#isClosed;
   }
 
   async #askOneOf(candidates: readonly ServerConnection[]): Promise<void> {

@@ -1,12 +1,15 @@
 import { experimental, type Metadata } from "@grpc/grpc-js";
-import { fromServiceError, GRPC_STATUS } from "#protocols/api";
-import { isRoute, type Route, ROUTE_KEY, routingOf } from "./route.ts";
+import { fromServiceError, GRPC_STATUS, toServiceError } from "#protocols/api";
+import { NOT_RETRYABLE, ProglogError } from "#base";
+import { type Route, ROUTE_KEY, routingOf } from "./route.ts";
 import type { ServerConnection } from "./server-connection.ts";
 import type { ServerHealth } from "./server-health.ts";
-import { unavailableStatus } from "./unavailable.ts";
 
 type PickResult = ReturnType<experimental.Picker["pick"]>;
-type Subchannel = ServerConnection["subchannel"];
+
+const { COMPLETE, QUEUE, TRANSIENT_FAILURE } = experimental.PickResultType;
+const NO_CALL = { subchannel: null, onCallStarted: null, onCallEnded: null };
+const QUEUED: PickResult = { pickResultType: QUEUE, status: null, ...NO_CALL };
 
 /** The state of all connections at one moment. */
 export interface Servers {
@@ -56,21 +59,22 @@ export class ClusterPicker implements experimental.Picker {
 
   pick({ metadata, extraPickInfo }: experimental.PickArgs): PickResult {
     const routing = routingOf(metadata);
-    const word = routing?.route ?? extraPickInfo[ROUTE_KEY];
-    const route = isRoute(word) ? word : "any";
+    const route = routing?.route ?? (extraPickInfo[ROUTE_KEY] as Route | undefined) ?? "any";
     const choice = this.#choose(route);
-    if (choice === "wait") return queued();
+    if (choice === "wait") return QUEUED;
     if (choice === "none") return unavailable(this.#servers.all);
     if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
     let untrack: (() => void) | undefined;
-    const onStarted = (): void => {
+    const onCallStarted = (): void => {
       if (route !== "leader") untrack = this.#servers.health.track(choice, routing?.onUnready);
     };
-    return complete(choice.subchannel, onStarted, (code, _details, trailers) => {
+    const onCallEnded: PickResult["onCallEnded"] = (code, _details, trailers) => {
       untrack?.();
       const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
       if (doubt !== undefined) this.#onDoubt(choice, doubt);
-    });
+    };
+    const { subchannel } = choice;
+    return { pickResultType: COMPLETE, subchannel, status: null, onCallStarted, onCallEnded };
   }
 
   #choose(route: Route): ServerConnection | "wait" | "none" {
@@ -138,36 +142,16 @@ function doubtOf(
   return route === "leader" && !isLeader ? "not-leader" : "leaving";
 }
 
-function queued(): PickResult {
-  return {
-    pickResultType: experimental.PickResultType.QUEUE,
-    subchannel: null,
-    status: null,
-    onCallStarted: null,
-    onCallEnded: null,
-  };
-}
-
-function complete(
-  subchannel: Subchannel,
-  onCallStarted: () => void,
-  onCallEnded: PickResult["onCallEnded"],
-): PickResult {
-  return {
-    pickResultType: experimental.PickResultType.COMPLETE,
-    subchannel,
-    status: null,
-    onCallStarted,
-    onCallEnded,
-  };
-}
-
+/**
+ * The result if no server is reachable. It says that nothing was sent, in the same form as a server's
+ * error. If every connection fails for a reason of TLS, a retry cannot help.
+ */
 function unavailable(servers: readonly ServerConnection[]): PickResult {
-  return {
-    pickResultType: experimental.PickResultType.TRANSIENT_FAILURE,
-    subchannel: null,
-    status: unavailableStatus(servers),
-    onCallStarted: null,
-    onCallEnded: null,
-  };
+  const problems = servers.map(({ address, problem }) => `${address}: ${problem}`);
+  const message = `no server can be reached (${problems.join("; ")})`;
+  const [tls] = servers.map(({ tlsProblem }) => tlsProblem);
+  const isFinal = tls !== undefined && servers.every(({ tlsProblem }) => tlsProblem !== undefined);
+  const details = isFinal ? { tls, ...NOT_RETRYABLE } : {};
+  const error = new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
+  return { pickResultType: TRANSIENT_FAILURE, status: toServiceError(error), ...NO_CALL };
 }

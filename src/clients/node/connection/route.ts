@@ -42,7 +42,3 @@ export function setRouting(metadata: Metadata, routing: Routing | undefined): Me
 export function routingOf(metadata: Metadata): Routing | undefined {
   return (metadata.getOptions() as { routing?: Routing }).routing;
 }
-
-export function isRoute(word: string | undefined): word is Route {
-  return word === "leader" || word === "follower" || word === "any";
-}

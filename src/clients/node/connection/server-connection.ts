@@ -1,6 +1,7 @@
+import { connect } from "node:tls";
 import { type ChannelOptions, connectivityState, type experimental } from "@grpc/grpc-js";
+import { onAbort, withFields } from "#base";
 import * as limits from "../limits.ts";
-import { withFields } from "#base";
 import { formatHostPort, type HostPort } from "./addresses.ts";
 import {
   CERTIFICATE_REFUSED,
@@ -9,7 +10,6 @@ import {
   NEEDS_TLS,
   type TlsProblem,
 } from "./connect-problem.ts";
-import { requiresTls } from "./tls-probe.ts";
 
 /**
  * A channel option: the time limit of the first connection attempt. Default:
@@ -245,4 +245,30 @@ export class ServerConnection {
     this.#problem = isTls ? NEEDS_TLS : problem;
     this.#events.changed(this);
   }
+}
+
+/**
+ * Whether a server that closed a plaintext connection without a reason requires TLS. It makes one
+ * handshake and sends no data, so the certificate is not verified. Never rejects.
+ */
+function requiresTls({ host, port }: HostPort, signal: AbortSignal): Promise<boolean> {
+  if (signal.aborted) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const socket = connect({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"] });
+    const end = (answer: boolean): void => {
+      clearTimeout(timer);
+      release();
+      socket.destroy();
+      resolve(answer);
+    };
+    const stop = (): void => end(false);
+    const timer = setTimeout(stop, limits.tlsProbeTimeoutMs);
+    const release = onAbort(signal, stop);
+    socket.once("secureConnect", () => end(true));
+    // A TLS alert also shows that the server uses TLS.
+    socket.on("error", ({ code = "" }: NodeJS.ErrnoException) =>
+      end(/^ERR_SSL_.*ALERT/.test(code)),
+    );
+    socket.once("close", stop);
+  });
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { isShortage, ProglogError } from "#base";
+import { isShortage, misconfigured, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ClientTls, TlsMaterial } from "./credentials.ts";
 
@@ -35,8 +35,7 @@ export class TlsFiles implements Disposable {
       try {
         return readFileSync(path);
       } catch (cause) {
-        const message = `${path} cannot be read: ${ProglogError.from(cause).message}`;
-        throw new ProglogError("CONFIGURATION", message, { cause });
+        throw misconfigured(`${path} cannot be read: ${ProglogError.from(cause).message}`, cause);
       }
     };
     return {

@@ -18,7 +18,6 @@ import {
   offsetOutOfRange,
   type PartitionEnds,
   readable,
-  readBatchHeader,
   reading,
   reportIncomplete,
   type TopicPartition,
@@ -30,7 +29,13 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { OffsetsOptions, ReadOptions, RecordsOptions } from "../options.ts";
 import { warn } from "../warnings.ts";
-import { type BatchSource, type LastBatch, readBatches, type ReadRange } from "./read-batches.ts";
+import {
+  type BatchSource,
+  countRecords,
+  type LastBatch,
+  readBatches,
+  type ReadRange,
+} from "./read-batches.ts";
 import type { ReadRecord } from "./read-record.ts";
 
 /** A range, and the committed records that it leaves out. */
@@ -102,10 +107,7 @@ export class PartitionReader implements TopicPartition {
   async *#reporting(source: BatchSource, range: ResolvedRange): BatchSource {
     let left = range.limit ?? Infinity;
     for await (const batches of source) {
-      for (const batch of batches) {
-        const { baseOffset, recordCount } = readBatchHeader(batch);
-        left -= Math.max(0, recordCount - Math.max(0, range.from - baseOffset));
-      }
+      left -= countRecords(batches, range.from);
       yield batches;
     }
     if (left > 0) reportIncomplete(this.topic, range.heldBack, range, warn);
@@ -170,12 +172,8 @@ export class PartitionReader implements TopicPartition {
     const offsets = await reading(() =>
       this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
     );
-    return offsets ?? { next: await this.#endByError(signal) };
-  }
-
-  /** The same for a server of version 0.1.0, which has no linearizable `GetOffsets`. */
-  #endByError(signal: AbortSignal | undefined): Promise<number> {
-    return endByError((offset) => this.read(offset, { signal }));
+    // A server of version 0.1.0 has no linearizable `GetOffsets`.
+    return offsets ?? { next: await endByError((offset) => this.read(offset, { signal })) };
   }
 
   get #ownEnd(): OwnEnd {

@@ -196,7 +196,7 @@ function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): b
 }
 
 /** The records from an offset on. It counts too few if the offset is within a batch with gaps. */
-function countRecords(batches: readonly Uint8Array[], from: number): number {
+export function countRecords(batches: readonly Uint8Array[], from: number): number {
   let count = 0;
   for (const batch of batches) {
     const { baseOffset, recordCount } = readBatchHeader(batch);

@@ -1,4 +1,5 @@
 import {
+  type DecodedRecord,
   located,
   readable,
   type RecordCursor,
@@ -11,15 +12,9 @@ import {
  * The data of a record in the log. `client.read` and `client.records` return a `ReadRecord`, which
  * also has `text()` and `json()`.
  */
-export interface LogRecord {
-  readonly offset: number;
+export interface LogRecord extends DecodedRecord {
   /** The term of the leader that accepted the record. */
   readonly term: number;
-  /** Milliseconds since 1970. */
-  readonly timestampMs: number;
-  readonly key: Uint8Array | null;
-  readonly value: Uint8Array | null;
-  readonly headers: readonly RecordHeader[];
 }
 
 /**

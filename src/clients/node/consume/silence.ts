@@ -30,7 +30,7 @@ export class Silence {
   readonly #range: WatchedRange;
   readonly #limitMs: number;
   readonly #unreadyMs: number;
-  readonly #onTooLong: (silentMs: number) => void;
+  readonly #onTooLong: () => void;
   #timer: NodeJS.Timeout | undefined;
   #beganMs = 0;
 
@@ -42,7 +42,7 @@ export class Silence {
   ) {
     this.#connection = connection;
     this.#range = range;
-    this.#onTooLong = onTooLong;
+    this.#onTooLong = () => onTooLong(this.#limitMs);
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = range.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
@@ -66,8 +66,8 @@ export class Silence {
   }
 
   #wait(offset: number): void {
-    if (this.#range.follow) this.#after(this.#limitMs, () => void this.#check(offset));
-    else this.#after(this.#limitMs, () => this.#onTooLong(this.#limitMs));
+    const due = this.#range.follow ? () => void this.#check(offset) : this.#onTooLong;
+    this.#timer = setTimeout(due, this.#limitMs);
   }
 
   /** A record has arrived, or the stream has ended. */
@@ -76,17 +76,12 @@ export class Silence {
     this.#timer = undefined;
   }
 
-  #after(ms: number, callback: () => void): void {
-    this.#timer = setTimeout(callback, ms);
-  }
-
   async #check(offset: number): Promise<void> {
     const timer = this.#timer;
     const exists = await leaderHas(this.#connection, this.#range, offset);
     if (timer !== this.#timer) return;
     // A record that was appended just now may be on its way.
-    if (exists === true)
-      this.#after(limits.followSilenceMsMin, () => this.#onTooLong(this.#limitMs));
+    if (exists === true) this.#timer = setTimeout(this.#onTooLong, limits.followSilenceMsMin);
     else this.#wait(offset);
   }
 }

@@ -1,5 +1,5 @@
 import { onAbort, ProglogError } from "#base";
-import type { Connection } from "../connection/connection.ts";
+import type { Connection, DuplexCall } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 interface Waiter {
@@ -40,7 +40,7 @@ export class WorkStreams {
 
 class WorkStream {
   readonly cancel: () => void;
-  readonly #call: ReturnType<Connection["duplex"]>["call"];
+  readonly #call: DuplexCall;
   /** Has this stream while it can take a call. */
   readonly #idle: Set<WorkStream>;
   readonly #timer: NodeJS.Timeout;

@@ -1,4 +1,3 @@
-import type { ClientDuplexStream } from "@grpc/grpc-js";
 import {
   type BatchAnswer,
   decodeBatchAnswers,
@@ -7,8 +6,13 @@ import {
   encodeSeveral,
   type RequestedTarget,
 } from "#protocols/api";
-import { backoffMs, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
-import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import { backoffMs, Deferred, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
+import {
+  type Connection,
+  decodeAnswer,
+  type DuplexCall,
+  serverOf,
+} from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
 import type { BatchQueue, SendTarget } from "./batch-queue.ts";
@@ -63,10 +67,9 @@ export class Delivery {
   readonly #events: DeliveryEvents;
   readonly #stop = new AbortController();
   readonly #backoff: Backoff;
-  readonly #identity: Promise<void>;
-  readonly #identityEvents: { readonly known: () => void; readonly failed: (error: Error) => void };
+  readonly #identity = new Deferred<void>();
   #running: Promise<void> | undefined;
-  #call: ClientDuplexStream<Buffer, Buffer> | undefined;
+  #call: DuplexCall | undefined;
   #failStream: ((error: ProglogError) => void) | undefined;
   #isCounting = false;
   #acceptsSeveral = false;
@@ -92,15 +95,6 @@ export class Delivery {
     this.#options = options;
     this.#events = events;
     this.#backoff = new Backoff(options.retry);
-    let known: () => void = () => undefined;
-    let failed: (error: Error) => void = () => undefined;
-    this.#identity = new Promise((resolve, reject) => {
-      known = resolve;
-      failed = reject;
-    });
-    // Most producers never call `identified`.
-    this.#identity.catch(() => undefined);
-    this.#identityEvents = { known, failed };
   }
 
   /**
@@ -109,7 +103,7 @@ export class Delivery {
   identified(): Promise<void> {
     this.#isAwaited = !this.#queue.isStamping;
     this.#running ??= this.#run();
-    return this.#identity;
+    return this.#identity.promise;
   }
 
   /** Called with the first record of a batch, which becomes due after the linger time. */
@@ -196,7 +190,7 @@ export class Delivery {
     const timer = setTimeout(() => this.#stop.abort(), HALF_CLOSE_TIMEOUT_MS);
     await this.#running;
     clearTimeout(timer);
-    this.#identityEvents.failed(new ProglogError("CLOSED", "the producer is closed"));
+    this.#identity.reject(new ProglogError("CLOSED", "the producer is closed"));
   }
 
   /** Ends the delivery at once; unsettled batches fail with `error`. */
@@ -259,7 +253,7 @@ export class Delivery {
     if (count !== undefined) this.#queue.setPartitionsCount(target, count);
     this.#progressed();
     this.#isAwaited = false;
-    this.#identityEvents.known();
+    this.#identity.resolve();
     this.#events.room();
   }
 
@@ -333,7 +327,7 @@ export class Delivery {
    * Rejects if batches are in flight and the server sends no answer in time: it may be connected
    * but stuck.
    */
-  #watch(call: ClientDuplexStream<Buffer, Buffer>): { overdue: Promise<never>; stop: () => void } {
+  #watch(call: DuplexCall): { overdue: Promise<never>; stop: () => void } {
     const patienceMs = this.#patienceMs();
     let timer: NodeJS.Timeout | undefined;
     const overdue = new Promise<never>((_, reject) => {
@@ -386,7 +380,7 @@ export class Delivery {
 
   #fail(error: ProglogError): void {
     this.#cancelDue?.();
-    this.#identityEvents.failed(error);
+    this.#identity.reject(error);
     const hadRecords = !this.#queue.isEmpty;
     const notAppended = this.#queue.failAll(error);
     this.#events.failed(withOutcome(error, notAppended), hadRecords);
@@ -394,7 +388,7 @@ export class Delivery {
 }
 
 /** The number of batches in flight is limited, so the stream's own back-pressure can be ignored. */
-function write(call: ClientDuplexStream<Buffer, Buffer>, requests: readonly Buffer[]): void {
+function write(call: DuplexCall, requests: readonly Buffer[]): void {
   if (requests.length === 1) call.write(requests[0] as Buffer);
   else if (requests.length > 1) call.write(encodeSeveral(requests));
 }

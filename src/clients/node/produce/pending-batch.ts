@@ -1,5 +1,5 @@
 import type { BatchAnswer, RequestedTarget } from "#protocols/api";
-import { type BatchBuilder, DEFAULT_TOPIC, ProglogError } from "#base";
+import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError } from "#base";
 
 /** The acknowledgement of a durable record. */
 export interface Ack {
@@ -74,8 +74,7 @@ export class PendingBatch {
   /** The number of streams on which it was sent and that did not report its outcome. */
   openAttempts = 0;
   #outcome: Outcome | undefined;
-  #promise: Promise<Answer> | undefined;
-  #settle: ((outcome: Outcome) => void) | undefined;
+  #answer: Deferred<Answer> | undefined;
 
   constructor(destination: Destination, openedAt: number) {
     this.openedAt = openedAt;
@@ -91,21 +90,16 @@ export class PendingBatch {
     // The caller may keep a `Sent`, and with it this batch.
     this.placed = undefined;
     this.serials = undefined;
-    this.#settle?.(outcome);
+    if ("answer" in outcome) this.#answer?.resolve(outcome.answer);
+    else this.#answer?.reject(outcome.error);
   }
 
   answered(): Promise<Answer> {
-    if (this.#promise === undefined) {
-      this.#promise = new Promise((resolve, reject) => {
-        this.#settle = (outcome) => {
-          if ("answer" in outcome) resolve(outcome.answer);
-          else reject(outcome.error);
-        };
-        if (this.#outcome !== undefined) this.#settle(this.#outcome);
-      });
-      this.#promise.catch(ignore);
+    if (this.#answer === undefined) {
+      this.#answer = new Deferred();
+      if (this.#outcome !== undefined) this.settle(this.#outcome);
     }
-    return this.#promise;
+    return this.#answer.promise;
   }
 }
 

@@ -22,7 +22,7 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";
 import { isNotAppended } from "../retry.ts";
-import { warnOfUnknown } from "../warnings.ts";
+import { warnings } from "../warnings.ts";
 
 /** Records for one topic, in an append to several. */
 export interface TopicAppend {
@@ -66,7 +66,7 @@ export async function produceAll(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
   );
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
-    const answers = await send(calls, parts.flat(), signal);
+    const answers = await sendParts(calls, parts.flat(), signal);
     let next = 0;
     return parts.map((ofTopic, at) => {
       const partitions = ofTopic.map(({ partition = 0 }) => ({
@@ -87,7 +87,8 @@ export async function produceAll(
   });
 }
 
-async function send(
+/** Repeats the call only if it certainly appended nothing. */
+export async function sendParts(
   calls: Calls,
   parts: readonly Part[],
   signal: AbortSignal | undefined,
@@ -107,7 +108,7 @@ async function send(
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnOfUnknown("an append of produceAll()", append, FIELDS);
+    warnings.ofOptions("an append of produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {

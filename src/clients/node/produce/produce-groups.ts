@@ -1,4 +1,3 @@
-import type { ClientDuplexStream } from "@grpc/grpc-js";
 import {
   decodeProduceGroupResult,
   decodeProduceResponse,
@@ -14,7 +13,13 @@ import {
   type Semaphore,
 } from "#base";
 import { slotOf, timedOutInQueue } from "../call-limit.ts";
-import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import {
+  type Connection,
+  decodeAnswer,
+  type DuplexCall,
+  type OpenCall,
+  serverOf,
+} from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
@@ -61,9 +66,7 @@ interface Attempt {
 }
 
 /** A stream, and its groups that are not answered. */
-interface OpenStream {
-  readonly call: ClientDuplexStream<Buffer, Buffer>;
-  readonly release: () => void;
+interface OpenStream extends OpenCall<DuplexCall> {
   readonly openedAtMs: number;
   readonly groups: PendingMap<readonly Attempt[]>;
   /** One timer for all calls. It is due at or before the earliest of their deadlines. */

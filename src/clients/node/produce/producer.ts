@@ -16,7 +16,7 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
-import { warnOfUnknown, warnOnce } from "../warnings.ts";
+import { warnings } from "../warnings.ts";
 import { BatchQueue, type SendTarget } from "./batch-queue.ts";
 import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
@@ -116,7 +116,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
 
   /** @private Made by `Client.producer`. */
   constructor(calls: Calls, target: SendTarget, options: ProducerOptions) {
-    warnOfUnknown("producer()", options, OPTIONS);
+    warnings.ofOptions("producer()", options, OPTIONS);
     const { timeoutMs, retry } = calls;
     const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
     const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
@@ -185,7 +185,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   trySend(record: ProducerRecord, options: Omit<SendOptions, "signal"> = {}): Sent<A> | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#closing !== undefined) throw notSent(closedError());
-    warnOfUnknown("send()", options, SEND_OPTIONS);
+    warnings.ofOptions("send()", options, SEND_OPTIONS);
     const bytes = inBytes(record);
     if (this.#waiting.length > 0) return undefined;
     try {
@@ -214,10 +214,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   expectOffset(offset: number): void {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#target.isWholeTopic === true) {
-      throw notSent(
-        invalid(
-          "expectOffset() needs a producer of one partition, because each has its own offsets",
-        ),
+      throw rejected(
+        "expectOffset() needs a producer of one partition, because each has its own offsets",
       );
     }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
@@ -377,7 +375,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     for (const unwatch of this.#watches.values()) unwatch();
     if (error.code === "UNKNOWN_LOG") this.#calls.counts.forget(this.#target.log);
     if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {
-      warnOnce(
+      warnings.once(
         "A client was closed before its producer: records that were not durable yet are lost.",
       );
     }

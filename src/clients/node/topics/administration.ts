@@ -1,9 +1,7 @@
 /** The transport of `Admin` over gRPC, and the descriptions of topics. */
 import {
   CONTROL_METHODS,
-  decodeListTopicsResponse,
   defaultRetentionOf,
-  encodeListTopicsRequest,
   type ListTopicsRequest,
   type TopicPage,
 } from "#protocols/api";
@@ -27,13 +25,13 @@ import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { isNotAppended } from "../retry.ts";
 import { warnings } from "../warnings.ts";
-import { listTopic } from "./partition-counts.ts";
+import { listTopic, listTopics } from "./partition-counts.ts";
 
 export function adminPorts(calls: Calls): AdminPorts {
   return {
     warnings,
     call: (name, request, signal) => reading(() => call(calls, name, request, signal)),
-    listTopics: (prefix, after, signal) => listTopics(calls, { prefix, after, limit: 0 }, signal),
+    listTopics: (prefix, after, signal) => topicPage(calls, { prefix, after, limit: 0 }, signal),
   };
 }
 
@@ -67,13 +65,16 @@ async function call<Name extends ControlMethodName>(
   return response;
 }
 
-export function listTopics(
+export function topicPage(
   calls: Calls,
   request: ListTopicsRequest,
   signal: AbortSignal | undefined,
 ): Promise<TopicPage> {
-  const bytes = encodeListTopicsRequest(request);
-  return reading(() => calls.read("ListTopics", bytes, decodeListTopicsResponse, { signal }));
+  return reading(() =>
+    calls.reading(signal, (timeoutMs) =>
+      listTopics(calls.connection, request, { signal, timeoutMs }),
+    ),
+  );
 }
 
 export async function describeTopic(

@@ -5,19 +5,22 @@ import {
   encodeGetOffsetsRequest,
   encodeListTopicsRequest,
   encodeProduceAllRequest,
+  type ListTopicsRequest,
   type RequestedTarget,
+  type TopicPage,
 } from "#protocols/api";
 import {
   checkSignal,
   DEFAULT_TOPIC,
   encodeBatch,
+  hasCode,
   partitionCountIn,
   placementsMax,
   ProglogError,
   type TopicInfo,
   unlessAborted,
 } from "#base";
-import type { Connection } from "../connection/connection.ts";
+import type { Connection, UnaryOptions } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { OffsetsOptions } from "../options.ts";
@@ -194,9 +197,11 @@ export class PartitionCounts {
   /** Calls back with each number that is learnt, and asks regularly. Returns a function that ends this. */
   watch(topic: string, listener: (count: number) => void): () => void {
     if (topic === DEFAULT_TOPIC) return () => undefined;
+    // After a failure the former number stays. The calls of the watchers report lasting problems.
+    const refresh = (): void => void this.#askShared(topic).catch(() => undefined);
     const watch = this.#watches.get(topic) ?? {
       listeners: new Set(),
-      timer: setInterval(() => void this.#refresh(topic), limits.partitionCountMs).unref(),
+      timer: setInterval(refresh, limits.partitionCountMs).unref(),
     };
     this.#watches.set(topic, watch);
     watch.listeners.add(listener);
@@ -209,11 +214,6 @@ export class PartitionCounts {
 
   close(): void {
     for (const { timer } of this.#watches.values()) clearInterval(timer);
-  }
-
-  async #refresh(topic: string): Promise<void> {
-    // After a failure the former number stays. The calls of the watchers report lasting problems.
-    await this.#askShared(topic).catch(() => undefined);
   }
 
   /** Creates a topic unless it exists, and asks for its number. */
@@ -255,18 +255,13 @@ export class PartitionCounts {
   }
 }
 
-interface AttemptOptions {
-  readonly signal?: AbortSignal | undefined;
-  readonly timeoutMs: number;
-}
-
 /** Servers of version 0.2.0 have the number only in the message. */
 const COUNT_IN_MESSAGE = /has no partition \d+; it has (\d+),/;
 
 async function askCount(
   connection: Connection,
   topic: string,
-  options: AttemptOptions,
+  options: UnaryOptions,
 ): Promise<number> {
   const partition = 2 ** 31 - 1;
   const request = encodeGetOffsetsRequest({ log: topic, partition, timestampMs: undefined });
@@ -288,7 +283,7 @@ async function askCount(
 async function createByAppend(
   connection: Connection,
   log: string,
-  options: AttemptOptions,
+  options: UnaryOptions,
 ): Promise<void> {
   const batch = encodeBatch([{ value: null }], { nowMs: 0 });
   const expectedOffset = Number.MAX_SAFE_INTEGER;
@@ -304,18 +299,22 @@ async function createByAppend(
 export async function listTopic(
   connection: Connection,
   topic: string,
-  options: AttemptOptions,
+  options: UnaryOptions,
 ): Promise<TopicInfo | undefined> {
-  const request = encodeListTopicsRequest({ prefix: topic, after: "", limit: 1 });
-  const { topics } = await connection.unary(
-    "ListTopics",
-    request,
-    decodeListTopicsResponse,
-    options,
-  );
+  const { topics } = await listTopics(connection, { prefix: topic, after: "", limit: 1 }, options);
   return topics.find(({ name }) => name === topic);
 }
 
+/** One attempt to get a page of topics. */
+export function listTopics(
+  connection: Connection,
+  request: ListTopicsRequest,
+  options: UnaryOptions,
+): Promise<TopicPage> {
+  const bytes = encodeListTopicsRequest(request);
+  return connection.unary("ListTopics", bytes, decodeListTopicsResponse, options);
+}
+
 function isUnknown(error: unknown): error is ProglogError {
-  return error instanceof ProglogError && error.code === "UNKNOWN_LOG";
+  return hasCode(error, "UNKNOWN_LOG");
 }

@@ -1,14 +1,9 @@
-import {
-  decodeListTopicsResponse,
-  encodeListTopicsRequest,
-  type ListTopicsRequest,
-  type RequestedTopic,
-} from "#protocols/api";
+import type { ListTopicsRequest, RequestedTopic } from "#protocols/api";
 import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "#base";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { processWarnings } from "../warnings.ts";
-import type { PartitionCounts } from "./partition-counts.ts";
+import { listTopics, type PartitionCounts } from "./partition-counts.ts";
 
 const warnings = processWarnings();
 
@@ -105,16 +100,8 @@ export class UnnamedPartitions {
   /** Lists one page, which decides at least the first waiting topic. */
   async #lookUp(): Promise<void> {
     const names = [...this.#waiting].sort();
-    const request = encodeListTopicsRequest(requestFor(names));
-    const { topics, more } = await this.#connection.unary(
-      "ListTopics",
-      request,
-      decodeListTopicsResponse,
-      {
-        timeoutMs: limits.unnamedLookupTimeoutMs,
-        isBackground: true,
-      },
-    );
+    const options = { timeoutMs: limits.unnamedLookupTimeoutMs, isBackground: true };
+    const { topics, more } = await listTopics(this.#connection, requestFor(names), options);
     for (const { name, partitions } of topics) {
       if (this.#waiting.delete(name)) warnIfSeveral(name, partitions.length);
     }

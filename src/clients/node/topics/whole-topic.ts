@@ -1,20 +1,20 @@
 import type { Offsets, RequestedTarget } from "#protocols/api";
 import {
   ALL_PARTITIONS,
-  invalid,
   partitionOfKey,
   type ProducerRecord,
   reading,
-  type RecordInput,
+  rejected,
   type SearchOptions,
   withFields,
 } from "#base";
-import type {
-  Consumer,
-  ConsumerOptions,
-  DecodingTableOptions,
-  Table,
-  TableOptions,
+import {
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
+  type Table,
+  type TableOptions,
+  unshared,
 } from "#clients/core";
 import { checkAppend } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -24,7 +24,6 @@ import { search, type SearchPages } from "../consume/search.ts";
 import { tableOf } from "../consume/table.ts";
 import { TopicStream } from "../consume/topic-stream.ts";
 import * as limits from "../limits.ts";
-import { notSent } from "../not-sent.ts";
 import type {
   OffsetsOptions,
   ProduceOptions,
@@ -33,25 +32,14 @@ import type {
 } from "../options.ts";
 import type { TopicAck } from "../produce/pending-batch.ts";
 import { Producer, type ProducerOptions } from "../produce/producer.ts";
-import { OFFSETS_OPTIONS, Topic } from "../topic.ts";
+import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../topic.ts";
 import { type Codec, json, type JsonValue } from "../typed/codec.ts";
-import { TypedTopic } from "../typed/typed-topic.ts";
-import { warnOfUnknown } from "../warnings.ts";
+import { TypedTopic } from "../typed/typed-log.ts";
+import { warnings } from "../warnings.ts";
 
 export interface PartitionOffsets extends Offsets {
   readonly partition: number;
 }
-
-const PRODUCE_OPTIONS: Readonly<Record<keyof CallOptions, true>> = { signal: true };
-const RECORDS_OPTIONS: Readonly<Record<keyof TopicRecordsOptions, true>> = {
-  from: true,
-  follow: true,
-  limit: true,
-  closeSignal: true,
-  onIncomplete: true,
-  signal: true,
-  consistency: true,
-};
 
 /**
  * All partitions of a topic. The key of a record chooses its partition as in Kafka's Java client, so the
@@ -76,10 +64,10 @@ export class WholeTopic {
   /** Like `Topic.produce`. Records without a key go to the partitions in turn. */
   async produce(input: ProducerRecord, options: CallOptions = {}): Promise<TopicProduceAnswer> {
     if ((options as ProduceOptions).expectedOffset !== undefined) {
-      throw notSent(invalid('"expectedOffset" needs one partition, not "all"'));
+      throw rejected('"expectedOffset" needs one partition, not "all"');
     }
-    warnOfUnknown("produce() of a whole topic", options, PRODUCE_OPTIONS);
-    const record = copyOf(checkAppend(input, undefined));
+    warnings.ofOptions("produce() of a whole topic", options, CALL_OPTIONS);
+    const record = unshared(checkAppend(input, undefined), input);
     const { signal } = options;
     const { log, create } = this.#target;
     return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
@@ -104,7 +92,7 @@ export class WholeTopic {
    * among them. With `follow`, new partitions are read from their start.
    */
   records(options: TopicRecordsOptions = {}): TopicStream {
-    warnOfUnknown("records() of a whole topic", options, RECORDS_OPTIONS);
+    warnings.ofOptions("records() of a whole topic", options, TOPIC_RECORDS_OPTIONS);
     return new TopicStream(this.#calls, this.name, options);
   }
 
@@ -128,7 +116,7 @@ export class WholeTopic {
 
   /** Like `Topic.offsets`, for each partition, in the order of their numbers. */
   offsets(options: OffsetsOptions = {}): Promise<PartitionOffsets[]> {
-    warnOfUnknown("offsets()", options, OFFSETS_OPTIONS);
+    warnings.ofOptions("offsets()", options, OFFSETS_OPTIONS);
     const log = this.name;
     return reading(async () => {
       const length = await this.#calls.counts.forRead(log, options);
@@ -149,17 +137,4 @@ export class WholeTopic {
   typed(codec: Codec<never, unknown> = json()): unknown {
     return new TypedTopic(this, codec);
   }
-}
-
-/** The caller may reuse its arrays while the record waits for the number of partitions. */
-function copyOf({ value, key, headers, timestampMs }: RecordInput): RecordInput {
-  return {
-    value: value && Buffer.from(value),
-    key: key && Buffer.from(key),
-    headers: headers?.map((each) => ({
-      key: each.key,
-      value: each.value && Buffer.from(each.value),
-    })),
-    timestampMs,
-  };
 }

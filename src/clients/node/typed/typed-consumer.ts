@@ -1,21 +1,10 @@
 import { type ProducerRecord, ProglogError, type RecordHeader } from "#base";
-import type {
-  Consumer,
-  ConsumerCloseOptions,
-  ConsumerOptions,
-  Delivery,
-  RunOptions,
-} from "#clients/core";
+import type { Consumer, ConsumerCloseOptions, Delivery, RunOptions } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
 /** A `Delivery` with a valid value. Outputs are bytes or strings, because their topics have other types. */
 export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "json"> {
   readonly value: T;
-}
-
-/** A topic of bytes that has consumers. */
-export interface Consumable {
-  consumer(group: string, options?: ConsumerOptions): Consumer;
 }
 
 /** A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. */

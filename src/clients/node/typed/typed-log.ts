@@ -6,6 +6,7 @@ import {
   ProglogError,
   readError,
   type RecordInput,
+  rejected,
   type TopicPartition,
   unlessAborted,
   withFields,
@@ -21,12 +22,20 @@ import { inBytes } from "../arguments.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { LogRecord, ReadRecord } from "../consume/read-record.ts";
 import type { RecordStream } from "../consume/record-stream.ts";
-import type { ProduceAnswer, ProduceOptions, ReadOptions, RecordsOptions } from "../options.ts";
-import type { Ack, Sent } from "../produce/pending-batch.ts";
+import type { TopicStream } from "../consume/topic-stream.ts";
+import type {
+  ProduceAnswer,
+  ProduceOptions,
+  ReadOptions,
+  RecordsOptions,
+  TopicProduceAnswer,
+  TopicRecordsOptions,
+} from "../options.ts";
+import type { Ack, Sent, TopicAck } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
-import { warnOfUnknown, warnOnce } from "../warnings.ts";
+import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
-import { type Consumable, TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
+import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 
 /** The log of bytes below a typed log. */
 export interface BytesLog {
@@ -36,13 +45,14 @@ export interface BytesLog {
   producer(options?: ProducerOptions): Producer;
 }
 
-/** What a typed log or topic needs for its table. */
-export interface TableOpener {
+/** What a partition and a whole topic of bytes have in common. */
+interface BytesReaders {
+  consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
 
-export function typedTable<Output>(
-  topic: TableOpener,
+function typedTable<Output>(
+  topic: BytesReaders,
   codec: Codec<never, Output>,
   options: TableOptions,
 ): Promise<Table<Output>> {
@@ -81,11 +91,11 @@ export interface ValuesOptions extends RecordsOptions {
  * fail validation are returned as invalid, and reading continues.
  */
 export class TypedLog<Input, Output = Input> {
-  readonly #log: BytesLog & Consumable & TableOpener;
+  readonly #log: BytesLog & BytesReaders;
   readonly #codec: Codec<Input, Output>;
 
   /** @private Made by `Client.typed`. */
-  constructor(log: BytesLog & Consumable & TableOpener, codec: Codec<Input, Output>) {
+  constructor(log: BytesLog & BytesReaders, codec: Codec<Input, Output>) {
     this.#log = log;
     this.#codec = codec;
   }
@@ -140,15 +150,14 @@ export class TypedLog<Input, Output = Input> {
 }
 
 /** Without a key, the record would delete nothing. */
-export function tombstone(key: unknown): ProducerRecord {
+function tombstone(key: unknown): ProducerRecord {
   if (typeof key === "string" || ArrayBuffer.isView(key)) {
     return { key: key as string | Uint8Array, value: null };
   }
-  const message = `delete() needs a key as a string or bytes, not ${String(key)}`;
-  throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  throw rejected(`delete() needs a key as a string or bytes, not ${String(key)}`);
 }
 
-export async function* decoded<Output>(
+async function* decoded<Output>(
   codec: Codec<never, Output>,
   records: RecordStream,
 ): AsyncGenerator<TypedRecord<Output>, void, undefined> {
@@ -174,7 +183,7 @@ async function decode<Output>(
   }
 }
 
-export async function* validOnes<T>(
+async function* validOnes<T>(
   records: AsyncIterable<TypedRecord<T>>,
   onInvalid: ValuesOptions["onInvalid"],
 ): AsyncGenerator<ValidRecord<T>, void, undefined> {
@@ -207,7 +216,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     value: Input,
     options: RecordMeta<string | Uint8Array> & CallOptions = {},
   ): Promise<Sent<A>> {
-    warnOfUnknown("send() of values", options, SEND_OPTIONS);
+    warnings.ofOptions("send() of values", options, SEND_OPTIONS);
     const { key, headers, timestampMs, signal } = options;
     const bytes = encode(this.#codec, value, key);
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
@@ -244,13 +253,13 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   }
 }
 
-export async function encode<Input>(
+async function encode<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
   key: ProducerRecord["key"],
 ): Promise<Uint8Array> {
   if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
-    warnOnce(
+    warnings.once(
       "typed() stores { key, value } whole, as the value of a record without a key. " +
         "To set the key, use produce(value, { key }) or send(value, { key }); with { key: null } there is no warning.",
     );
@@ -269,4 +278,73 @@ function looksLikeRecord(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (!("key" in value && "value" in value)) return false;
   return Object.keys(value).every((name) => RECORD_FIELDS.includes(name));
+}
+
+/** The `WholeTopic` below a typed one. */
+interface BytesTopic extends BytesReaders {
+  produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
+  producer(options: ProducerOptions): Producer<TopicAck>;
+  records(options: TopicRecordsOptions): TopicStream;
+}
+
+export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "position">;
+
+/** A whole topic with values of one type. Its methods are those of `TypedLog`. */
+export class TypedTopic<Input, Output = Input> {
+  readonly #topic: BytesTopic;
+  readonly #codec: Codec<Input, Output>;
+
+  /** @private Made by `WholeTopic.typed`. */
+  constructor(topic: BytesTopic, codec: Codec<Input, Output>) {
+    this.#topic = topic;
+    this.#codec = codec;
+  }
+
+  async produce(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & CallOptions = {},
+  ): Promise<TopicProduceAnswer> {
+    const { key, headers, timestampMs, ...rest } = options;
+    const bytes = await encode(this.#codec, value, key);
+    return this.#topic.produce({ value: bytes, key, headers, timestampMs }, rest);
+  }
+
+  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<TopicProduceAnswer> {
+    return this.#topic.produce(tombstone(key), options);
+  }
+
+  table(options: TableOptions = {}): Promise<Table<Output>> {
+    return typedTable(this.#topic, this.#codec, options);
+  }
+
+  producer(options: ProducerOptions = {}): TypedProducer<Input, TopicAck> {
+    return new TypedProducer(this.#topic.producer(options), this.#codec);
+  }
+
+  consumer(group: string, options: ConsumerOptions = {}): Consumer<TypedDelivery<Output>> {
+    return new TypedConsumer(this.#topic.consumer(group, options), this.#codec);
+  }
+
+  records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {
+    const records = this.#topic.records(options);
+    return withPosition(decoded(this.#codec, records), records);
+  }
+
+  values(
+    options: TopicRecordsOptions & Pick<ValuesOptions, "onInvalid">,
+  ): TypedTopicStream<ValidRecord<Output>> {
+    const { onInvalid, ...range } = options;
+    const records = this.#topic.records(range);
+    return withPosition(validOnes(decoded(this.#codec, records), onInvalid), records);
+  }
+}
+
+function withPosition<T>(
+  generator: AsyncGenerator<T, void, undefined>,
+  records: TopicStream,
+): TypedTopicStream<T> {
+  const stream = closable(generator, () => records.return());
+  return Object.defineProperty(stream, "position", {
+    get: () => records.position,
+  }) as TypedTopicStream<T>;
 }
