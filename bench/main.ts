@@ -51,7 +51,11 @@ async function bench(options: BenchOptions, signal: AbortSignal): Promise<number
 }
 
 function modeOf({ quick, full, check }: BenchOptions): string {
-  const words = [quick ? "quick" : "whole", full ? "with 10 GB" : "", check ? "checked" : ""];
+  const words = [
+    quick ? "quick benchmark" : "full benchmark",
+    full ? "10 GB of data" : "",
+    check ? "checked" : "",
+  ];
   return words.filter((word) => word !== "").join(", ");
 }
 

@@ -19,7 +19,7 @@ export function describeEnvironment(directory: string, mode: string): Environmen
     memoryGB: Math.round(totalmem() / 1e9),
     disk: mountOf(directory),
     node: process.version,
-    fsync: "fdatasync after each group",
+    fsync: "every group of appends fsynced",
     mode,
     date: new Date().toISOString(),
   };

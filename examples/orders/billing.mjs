@@ -1,5 +1,5 @@
 export function bill(order) {
-  const customer = new TextDecoder().decode(order.key);
+  const customer = order.keyText();
   const { cents } = order.json();
   if (!Number.isInteger(cents)) throw new Error(`${JSON.stringify(cents)} is no amount`);
   order.produce("invoices", { key: customer, value: JSON.stringify({ customer, cents }) });

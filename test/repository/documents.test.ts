@@ -1,24 +1,16 @@
 /** Documents are of the repository: their links lead to what is there. */
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 
 import { USER_ROWS } from "../../bench/runner/user-rows.ts";
 import { root } from "../support/root.ts";
+import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
+import { findDocuments, readDocument } from "./documents.ts";
+import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
 import { findShellComments } from "./snippets.ts";
-
-function findDocuments(): string[] {
-  const inFolders = ["docs", "deploy"].flatMap((folder) =>
-    readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map((name) =>
-      join(folder, name),
-    ),
-  );
-  return [...readdirSync(root), ...inFolders, join("bench", "README.md")]
-    .filter((name) => name.endsWith(".md"))
-    .sort();
-}
 
 /** The anchors that GitHub gives to the headings of a page. */
 function findAnchors(markdown: string): string[] {
@@ -47,22 +39,44 @@ function findLinks(markdown: string): string[] {
 describe("documents", () => {
   for (const name of findDocuments()) {
     test(`${name}: links lead somewhere`, () => {
-      const links = findLinks(readFileSync(join(root, name), "utf8"));
+      const links = findLinks(readDocument(name));
       const broken = links.filter((link) => !/^https?:/.test(link) && !leadsSomewhere(name, link));
       assert.deepEqual(broken, []);
     });
   }
 
+  test("the paths in src/ that they name exist", () => {
+    const named = findDocuments().flatMap((name) =>
+      [...readDocument(name).matchAll(/(?<![\w/])src\/[\w./-]*\w/g)].map(([path]) => ({
+        name,
+        path,
+      })),
+    );
+    assert.ok(named.length > 50, `${named.length} paths`);
+    assert.deepEqual(
+      named.filter(({ path }) => !existsSync(join(root, path))),
+      [],
+    );
+  });
+
+  test("the metrics that they name exist", () => {
+    const known = new Set(DEFINITIONS.map(({ name }) => `proglog_${name}`));
+    const named = findDocuments().flatMap((name) => [...metricNamesIn(name)]);
+    assert.deepEqual(
+      named.filter((name) => !known.has(name)),
+      [],
+    );
+  });
+
   test("commands can be pasted: shell blocks have no comments", () => {
     const found = findDocuments().flatMap((name) =>
-      findShellComments(readFileSync(join(root, name), "utf8")).map((line) => `${name}: ${line}`),
+      findShellComments(readDocument(name)).map((line) => `${name}: ${line}`),
     );
     assert.deepEqual(found, []);
   });
 
   test("documents, chart and image name the version of package.json", () => {
-    const read = (name: string): string => readFileSync(join(root, name), "utf8");
-    const { version } = JSON.parse(read("package.json")) as { version: string };
+    const { version } = JSON.parse(readDocument("package.json")) as { version: string };
     for (const [name, pattern] of [
       ["README.md", /proglog-(\d\S*)\.tgz/g],
       ["deploy/systemd/README.md", /proglog-(\d\S*)\.tgz/g],
@@ -70,14 +84,13 @@ describe("documents", () => {
       ["deploy/Dockerfile", /VERSION=(\S+)/g],
       ["deploy/helm/proglog/Chart.yaml", /^appVersion: "(.+)"$/gm],
     ] as const) {
-      const named = [...read(name).matchAll(pattern)].map((match) => match[1]);
+      const named = [...readDocument(name).matchAll(pattern)].map((match) => match[1]);
       assert.deepEqual([...new Set(named)], [version], name);
     }
   });
 
   test("each row for users is one that the benchmark has, and is in the manual", () => {
-    const rowsOf = (name: string): string =>
-      readFileSync(join(root, name), "utf8").replaceAll(/ +/g, " ");
+    const rowsOf = (name: string): string => readDocument(name).replaceAll(/ +/g, " ");
     const [bench, manual] = [rowsOf("bench/README.md"), rowsOf("docs/performance.md")];
     for (const { row, what } of USER_ROWS) {
       assert.ok(bench.includes(`| ${row} | [in the manual]`), row);

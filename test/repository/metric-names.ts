@@ -7,7 +7,7 @@ import { root } from "../support/root.ts";
 export const METRIC_READERS: readonly string[] = [
   "deploy/grafana/proglog.json",
   "deploy/prometheus-rules.yaml",
-  "docs/monitoring.md",
+  "docs/reference/metrics.md",
 ];
 
 /** The metric names in a file, without the suffixes that Prometheus adds for histograms. */

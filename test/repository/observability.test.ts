@@ -69,8 +69,8 @@ test("every metric in the source is in the catalogue", () => {
   );
 });
 
-test("docs/monitoring.md lists every metric", async (t) => {
-  const documented = metricNamesIn("docs/monitoring.md");
+test("docs/reference/metrics.md lists every metric", async (t) => {
+  const documented = metricNamesIn("docs/reference/metrics.md");
   const exported = metricNamesOf(await metricsOfUsedServer(t));
   assert.deepEqual(
     [...exported].filter((name) => !documented.has(name)),
@@ -78,9 +78,9 @@ test("docs/monitoring.md lists every metric", async (t) => {
   );
 });
 
-describe("log events in docs/monitoring.md", () => {
-  const page = readFileSync(join(root, "docs", "monitoring.md"), "utf8");
-  const cells = [...page.matchAll(/^\| (`[^|]+`) +\| (?:debug|info|warn|error) /gm)];
+describe("log events in docs/reference/events.md", () => {
+  const page = readFileSync(join(root, "docs", "reference", "events.md"), "utf8");
+  const cells = [...page.matchAll(/^- (`.+`) \((?:debug|info|warn|error)\):/gm)];
   const documented = cells.flatMap(([, cell = ""]) =>
     [...cell.matchAll(/`([a-z_-]+\.[a-z-]+)`/g)].map(([, name = ""]) => name),
   );

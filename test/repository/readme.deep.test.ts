@@ -1,24 +1,17 @@
 /** Runs the marked blocks of the documentation. Each document has a new server, and its blocks run in their order. */
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
 import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { needsCurl } from "../support/sessions.ts";
+import { findDocuments, readDocument } from "./documents.ts";
 import { runExamples, saveExamples } from "./examples.ts";
 import { differs, findSnippets, findShellComments } from "./snippets.ts";
 
-const DOCUMENTS = [
-  "README.md",
-  "docs/tutorial.md",
-  "docs/client.md",
-  "docs/consumers.md",
-  "docs/api.md",
-
-  "docs/reference/command-line.md",
-];
+const DOCUMENTS = findDocuments().filter((name) => findSnippets(readDocument(name)).length > 0);
 
 const TSCONFIG = {
   compilerOptions: {
@@ -50,7 +43,7 @@ function prepare(folder: string): void {
 
 for (const document of DOCUMENTS) {
   test(`${document}: the examples work`, needsCurl, async (t) => {
-    const page = readFileSync(join(root, document), "utf8");
+    const page = readDocument(document);
     const folder = makeFolder(t);
     prepare(folder);
     const env = { ...freePorts(join(folder, "data")), PROGLOG_KAFKA_GROUP_DELAY: "0" };
@@ -78,6 +71,12 @@ describe("snippets", () => {
     printed: ["(1) …"],
     isInterrupted: false,
   };
+
+  test("are found in the README, the guide and the reference", () => {
+    for (const name of ["README.md", "docs/consumers.md", "docs/reference/client.md"]) {
+      assert.ok(DOCUMENTS.includes(name), name);
+    }
+  });
 
   test("are found with their expected output", () => {
     const output = "\nOutput:\n\n```text\n(1) …\n```\n";

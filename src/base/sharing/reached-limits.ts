@@ -7,7 +7,7 @@ import type { Fields, Observer } from "../observer.ts";
 const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
 const REPAIR = "Repair the handlers that fail: proglog group list shows their waiting keys.";
 
-/** The values of the label `limit`, and what an operator can do. `docs/monitoring.md` describes them. */
+/** The values of the label `limit`, and what an operator can do. `docs/reference/metrics.md` describes them. */
 const REMEDIES = {
   connections: "Let the client reuse its connections, or raise the server's limit of open files.",
   calls: "Let the client run fewer calls at once, or give the server more memory.",

@@ -1,4 +1,4 @@
-/** The tables that subjects share, with the capacities that docs/concepts.md states. */
+/** The tables that subjects share, with the capacities that docs/reference/limits.md states. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, encodeBatch, GROUPS_TOPIC, ProglogError, seededRandom } from "#base";

@@ -20,7 +20,7 @@ const TOPIC = ["topic", "partition"];
 const GROUP = ["group", "topic"];
 
 /**
- * Every metric of this version, with its help text and labels. `docs/monitoring.md` lists them for operators.
+ * Every metric of this version, with its help text and labels. `docs/reference/metrics.md` lists them for operators.
  * A metric that is missing here is exported too, with a help text made from its name.
  */
 export const DEFINITIONS: readonly Definition[] = [

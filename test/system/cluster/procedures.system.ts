@@ -1,4 +1,4 @@
-/** Runs the marked shell blocks of docs/operations.md and backup.md on five servers with certificates and an access list. */
+/** Runs the marked shell blocks of the manual on five servers with certificates and an access list. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -10,12 +10,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
+import { findDocuments, readDocument } from "../../repository/documents.ts";
 import { makeFolder } from "../../support/program.ts";
-import { root } from "../../support/root.ts";
 import { findBlocks, Machines } from "./machines.ts";
 import type { Block } from "./machines.ts";
 
-const PAGES = ["operations.md", "backup.md"].map((name) => join(root, "docs", name));
 const NAMES = ["a", "b", "c"] as const;
 const ALL = ["a", "b", "c", "d", "e"] as const;
 const RECORDS = 150;
@@ -34,8 +33,8 @@ interface Rest {
   readonly next: () => Promise<void>;
 }
 
-test("the procedures of docs/operations.md work on five servers", async (t) => {
-  const blocks = PAGES.flatMap((page) => findBlocks(readFileSync(page, "utf8")));
+test("the procedures of the manual work on five servers", async (t) => {
+  const blocks = findDocuments().flatMap((name) => findBlocks(readDocument(name)));
   await using machines = await Machines.make(makeFolder(t), ALL);
   const certs = join(machines.home, "certs");
   const done = new Set<Block>();

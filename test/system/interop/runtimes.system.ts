@@ -20,8 +20,11 @@ import { installRuntime } from "./runtimes/install.ts";
 
 /** A program that does not end by itself is killed after this time, and fails. */
 const RUN_MS_MAX = 120_000;
-const README = readFileSync(join(root, "README.md"), "utf8");
-const README_ADDRESS = '"127.0.0.1:8400"';
+/** These pages have `broker.mjs` and `orders.mjs`. */
+const PAGES = ["README.md", "docs/client.md"]
+  .map((name) => readFileSync(join(root, name), "utf8"))
+  .join("\n");
+const DEFAULT_ADDRESS = '"127.0.0.1:8400"';
 const PROGRAMS = ["broker.mjs", "orders.mjs", "entries.mjs"];
 /** Neither runtime may call its maker, or keep a cache in the home directory. */
 const OFFLINE = {
@@ -64,9 +67,9 @@ async function makeProject(t: TestContext): Promise<string> {
   installOffline(project, pack(project));
   addKafkaJs(project);
   writeFileSync(join(project, "package.json"), "{}");
-  for (const [name, text] of findFiles(README)) {
+  for (const [name, text] of findFiles(PAGES)) {
     // The default port may belong to another server.
-    writeFileSync(join(project, name), text.replace(README_ADDRESS, "process.argv[2]"));
+    writeFileSync(join(project, name), text.replace(DEFAULT_ADDRESS, "process.argv[2]"));
   }
   assert.match(readFileSync(join(project, "orders.mjs"), "utf8"), /connect\(process\.argv/);
   const sources = join(import.meta.dirname, "runtimes");
@@ -85,8 +88,8 @@ async function runPrograms(
 ): Promise<string> {
   await using server = await startTestServer();
   for (const name of ["broker.mjs", "orders.mjs"]) {
-    const snippet = findSnippets(README).find(({ text }) => text === `node ${name}`);
-    assert.ok(snippet?.printed !== undefined, `the README has the output of ${name}`);
+    const snippet = findSnippets(PAGES).find(({ text }) => text === `node ${name}`);
+    assert.ok(snippet?.printed !== undefined, `the manual has the output of ${name}`);
     assert.equal(differs(snippet, await run(cwd, [...launch(name), server.address])), undefined);
   }
   const dataDir = join(makeFolder(t), "data");

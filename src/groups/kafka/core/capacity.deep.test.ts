@@ -1,4 +1,4 @@
-/** The capacities in docs/kafka.md: those of one subject, with the names and bytes of Java's consumer. */
+/** The capacities in docs/reference/limits.md: those of one subject, with the names and bytes of Java's consumer. */
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";

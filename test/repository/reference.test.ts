@@ -1,20 +1,27 @@
-/** `docs/reference/configuration.md` has the settings, options, exit codes and limits of the code. */
+/** `docs/reference` has the settings, limits, errors, routes and metrics of the code. */
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
+import { PAGES, regenerated } from "../../scripts/reference/pages.ts";
+import { settingsWithoutTopic } from "../../scripts/reference/settings.ts";
 import { loadConfig } from "../../src/server/agent/index.ts";
 import { makeFolder } from "../support/program.ts";
-import { root } from "../support/root.ts";
-import { PAGE, settingsWithoutTopic, withTables } from "./configuration-page.ts";
+import { readDocument } from "./documents.ts";
 
-describe(PAGE, () => {
-  const page = readFileSync(join(root, PAGE), "utf8");
+for (const path of Object.keys(PAGES)) {
+  test(`${path} has the lists that the code gives`, async () => {
+    const page = readDocument(path);
+    const remedy = "run: node --import tsx scripts/reference.ts";
+    assert.equal(page, await regenerated(path, page), remedy);
+  });
+}
 
-  test("has the tables that the code gives", async () => {
-    const remedy = "run: node --import tsx scripts/configuration.ts";
-    assert.equal(page, await withTables(page), remedy);
+describe("the page on configuration", () => {
+  const page = readDocument("docs/reference/configuration.md");
+
+  test("has every setting", () => {
     assert.deepEqual(settingsWithoutTopic(), []);
   });
 
