@@ -1,6 +1,8 @@
 /** Behaviour that all commands share: help, errors, output. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { type AddressInfo, createServer, type Socket } from "node:net";
 import { homedir } from "node:os";
 import { describe, test } from "node:test";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
@@ -99,6 +101,18 @@ describe("the command line", () => {
     const { error } = JSON.parse(json.stderr) as { error: { code: string; message: string } };
     assert.equal(error.code, "CONFIGURATION");
     assert.match(error.message, /--replicas 30/);
+  });
+
+  test("Ctrl-C ends a command that waits for its answer with 130, and without an error", async (t) => {
+    const silent = createServer().listen(0, "127.0.0.1");
+    t.after(() => silent.close());
+    await once(silent, "listening");
+    const { port } = silent.address() as AddressInfo;
+    const run = beginCli(["cluster", "status", "--address", `127.0.0.1:${port}`]);
+    const [socket] = (await once(silent, "connection")) as [Socket];
+    t.after(() => socket.destroy());
+    run.signal("SIGINT");
+    assert.deepEqual(await run.ended, { code: 130, stdout: "", stderr: "" });
   });
 
   test("without a server, a command fails and names the address", async () => {

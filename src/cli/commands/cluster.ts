@@ -1,5 +1,4 @@
 import type { Command } from "commander";
-import { onAbort } from "#base";
 import type { ClusterClient, ClusterMember, ClusterStatus } from "#clients/node";
 import { wholeNumber } from "../client-options.ts";
 import { counted, offsetsInWords, rangeInWords } from "../output/words.ts";
@@ -44,7 +43,6 @@ export function define(command: Command, run: Run): void {
       description,
       async (context, options, words) => {
         await using client = clientOf(context, options, options.topic);
-        onAbort(context.signal, () => client.close());
         await work(context, client, options, words);
       },
     );
@@ -53,7 +51,7 @@ export function define(command: Command, run: Run): void {
     "status",
     "show the members, the leader, the size of all topics, and how far each server has replicated them",
     async (context, client) => {
-      const status = await client.ask("GetStatus", {});
+      const status = await client.ask("GetStatus", {}, { signal: context.signal });
       if (context.json) context.out.json(status);
       else showStatus(context, status);
     },
@@ -61,8 +59,12 @@ export function define(command: Command, run: Run): void {
   addCommand(
     "transfer-leader",
     "transfer the leadership to another voter",
-    async ({ out, json }, client, { to = "" }) => {
-      const { leader } = await client.ask("TransferLeadership", { to: to.toLowerCase() });
+    async ({ out, json, signal }, client, { to = "" }) => {
+      const { leader } = await client.ask(
+        "TransferLeadership",
+        { to: to.toLowerCase() },
+        { signal },
+      );
       if (json) out.json({ leader });
       else out.line(`${leader} leads`);
     },
@@ -70,8 +72,8 @@ export function define(command: Command, run: Run): void {
   addCommand(
     "add <name>",
     "add a running server that gossip knows; it becomes a voter when it has caught up",
-    async ({ out, json }, client, _options, [name = ""]) => {
-      const { member } = await client.ask("AddMember", { name: name.toLowerCase() });
+    async ({ out, json, signal }, client, _options, [name = ""]) => {
+      const { member } = await client.ask("AddMember", { name: name.toLowerCase() }, { signal });
       if (json) out.json(member);
       else out.line(`${member.name} is now a ${member.role}`);
     },
@@ -79,8 +81,8 @@ export function define(command: Command, run: Run): void {
   addCommand(
     "remove <name>",
     "remove a server permanently; its process ends with exit code 77",
-    async ({ out, json }, client, { force = false }, [name = ""]) => {
-      await client.ask("RemoveMember", { name: name.toLowerCase(), force });
+    async ({ out, json, signal }, client, { force = false }, [name = ""]) => {
+      await client.ask("RemoveMember", { name: name.toLowerCase(), force }, { signal });
       if (json) out.json({ removed: name });
       else out.line(`${name} was removed`);
     },
@@ -88,8 +90,12 @@ export function define(command: Command, run: Run): void {
   addCommand(
     "set",
     "change the retention of the topic default on all servers",
-    async ({ out, json }, client, { retentionBytes, retention, retentionMs = retention }) => {
-      const kept = await client.ask("SetRetention", { retentionBytes, retentionMs });
+    async (
+      { out, json, signal },
+      client,
+      { retentionBytes, retention, retentionMs = retention },
+    ) => {
+      const kept = await client.ask("SetRetention", { retentionBytes, retentionMs }, { signal });
       if (json) out.json(kept);
       else out.line(retentionLine(kept));
     },
@@ -114,7 +120,11 @@ export function define(command: Command, run: Run): void {
     async (context, client, options, [word = ""]) => {
       const offset = Number(word);
       const { topic, partition, lowest: former } = await findPartition(context, options);
-      const { lowest } = await client.ask("DeleteBefore", { offset, partition });
+      const { lowest } = await client.ask(
+        "DeleteBefore",
+        { offset, partition },
+        { signal: context.signal },
+      );
       const from = former === undefined ? undefined : Math.min(former, offset);
       if (context.json) {
         context.out.json({ topic, partition, from, to: offset, lowest });
