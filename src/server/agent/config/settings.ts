@@ -143,6 +143,8 @@ export interface Setting<T> {
   readonly withoutUnit?: "refuse" | "warn";
 }
 
+const LISTENING = "the address that the server listens on";
+
 /**
  * All settings. The flag, the key in a file and the variable follow from the name: `dataDir` is
  * `--data-dir`, `data-dir` and `PROGLOG_DATA_DIR`. `docs/reference/configuration.md` is generated from this table.
@@ -183,27 +185,12 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.port,
     fallback: () => 8400,
   },
-  httpPort: {
-    argument: "<port>",
-    description: "additional port for HTTP only; 0: off, auto: any free port",
-    schema: values.optionalPort,
-    fallback: () => 0,
-  },
-  healthPort: {
-    argument: "<port>",
-    description:
-      "port for health checks and Prometheus metrics, without TLS; 0: off, auto: any free port",
-    schema: values.optionalPort,
-    fallback: () => 0,
-  },
-  externalPort: {
-    argument: "<port>",
-    description:
-      "additional port for clients outside the network, which get the --advertise-external-addr " +
-      "of each server; 0: off, auto: any free port",
-    schema: values.optionalPort,
-    fallback: () => 0,
-  },
+  httpPort: optionalPort("additional port for HTTP only"),
+  healthPort: optionalPort("port for health checks and Prometheus metrics, without TLS"),
+  externalPort: optionalPort(
+    "additional port for clients outside the network, which get the --advertise-external-addr " +
+      "of each server",
+  ),
   kafkaPort: {
     argument: "<port>",
     description:
@@ -211,11 +198,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.kafkaPort,
     fallback: () => 0,
   },
-  kafkaCreateTopics: {
-    description: "create a topic when a Kafka client asks for one that does not exist",
-    schema: values.flag,
-    fallback: () => false,
-  },
+  kafkaCreateTopics: flag("create a topic when a Kafka client asks for one that does not exist"),
   kafkaTopicPartitions: {
     argument: "<number>",
     description:
@@ -223,23 +206,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.positiveCount(limits.topicPartitionsMax),
     fallback: () => DEFAULT_PARTITIONS,
   },
-  kafkaTopicRetentionMs: {
-    argument: "<duration>",
-    description: "retention.ms of a new topic that a Kafka client creates without it, like 7d",
-    schema: values.retentionDuration,
-    isRetention: true,
-    fallback: () => 0,
-    fallbackText: "unlimited",
-  },
-  kafkaTopicRetentionBytes: {
-    argument: "<size>",
-    description:
-      "retention.bytes of a new topic that a Kafka client creates without it, for each partition",
-    schema: values.retentionSize,
-    isRetention: true,
-    fallback: () => 0,
-    fallbackText: "unlimited",
-  },
+  kafkaTopicRetentionMs: retention(
+    "duration",
+    "retention.ms of a new topic that a Kafka client creates without it, like 7d",
+  ),
+  kafkaTopicRetentionBytes: retention(
+    "size",
+    "retention.bytes of a new topic that a Kafka client creates without it, for each partition",
+  ),
   kafkaGroupDelay: {
     argument: "<duration>",
     description: "wait for further members before a new Kafka consumer group gets its partitions",
@@ -247,11 +221,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => limits.groupInitialDelayMs,
     fallbackText: "3s",
   },
-  console: {
-    description: "serve the console, a web page for topics, records and groups, under /console",
-    schema: values.flag,
-    fallback: () => false,
-  },
+  console: flag("serve the console, a web page for topics, records and groups, under /console"),
   httpAllowOrigin: {
     argument: "<origins>",
     description:
@@ -268,108 +238,49 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => [],
     fallbackText: "only the server's own names and addresses; beyond loopback, also private names",
   },
-  insecure: {
-    description:
-      "allow plaintext beyond loopback, where every client that reaches a port has all permissions",
-    schema: values.flag,
-    fallback: () => false,
-  },
-  serverTlsCertFile: {
-    argument: "<file>",
-    description:
-      "certificate for clients, in PEM; enables TLS on the RPC, HTTP, external and Kafka ports",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  serverTlsKeyFile: {
-    argument: "<file>",
-    description: "private key of --server-tls-cert-file, in PEM",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  serverTlsCaFile: {
-    argument: "<file>",
-    description:
-      "authorities that sign clients, in PEM; with it, clients must present a certificate",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  peerTlsCertFile: {
-    argument: "<file>",
-    description: "certificate for connections between servers, in PEM",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "--server-tls-cert-file",
-  },
-  peerTlsKeyFile: {
-    argument: "<file>",
-    description: "private key of --peer-tls-cert-file, in PEM",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  peerTlsCaFile: {
-    argument: "<file>",
-    description:
-      "authorities that sign servers, in PEM; if an authority does not sign clients too, all its " +
+  insecure: flag(
+    "allow plaintext beyond loopback, where every client that reaches a port has all permissions",
+  ),
+  serverTlsCertFile: file(
+    "certificate for clients, in PEM; enables TLS on the RPC, HTTP, external and Kafka ports",
+  ),
+  serverTlsKeyFile: file("private key of --server-tls-cert-file, in PEM"),
+  serverTlsCaFile: file(
+    "authorities that sign clients, in PEM; with it, clients must present a certificate",
+  ),
+  peerTlsCertFile: file(
+    "certificate for connections between servers, in PEM",
+    "--server-tls-cert-file",
+  ),
+  peerTlsKeyFile: file("private key of --peer-tls-cert-file, in PEM"),
+  peerTlsCaFile: file(
+    "authorities that sign servers, in PEM; if an authority does not sign clients too, all its " +
       "certificates are accepted as those of servers",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  peerTlsShared: {
-    description: "accept one certificate for all servers; then its key can act as any of them",
-    schema: values.flag,
-    fallback: () => false,
-  },
-  aclModelFile: {
-    argument: "<file>",
-    description: "Casbin model that evaluates --acl-policy-file",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "built in: subject, object and action must be equal",
-  },
-  aclPolicyFile: {
-    argument: "<file>",
-    description:
-      "Casbin policy with the permissions of clients, in lines like: p, root, *, produce",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none: every client has all permissions",
-  },
-  kafkaUsersFile: {
-    argument: "<file>",
-    description:
-      "users and passwords of Kafka clients, in lines of proglog kafka-user; with it, they must " +
+  ),
+  peerTlsShared: flag(
+    "accept one certificate for all servers; then its key can act as any of them",
+  ),
+  aclModelFile: file(
+    "Casbin model that evaluates --acl-policy-file",
+    "built in: subject, object and action must be equal",
+  ),
+  aclPolicyFile: file(
+    "Casbin policy with the permissions of clients, in lines like: p, root, *, produce",
+    "none: every client has all permissions",
+  ),
+  kafkaUsersFile: file(
+    "users and passwords of Kafka clients, in lines of proglog kafka-user; with it, they must " +
       "authenticate by a password or a certificate",
-    schema: values.optionalText("a path"),
-    isPath: true,
-    fallback: () => "",
-    fallbackText: "none: Kafka clients need no password",
-  },
-  aclAudit: {
-    argument: "<denied|all>",
-    description: "decisions of the access list to log: only denied calls, or all calls",
-    schema: values.oneOf("denied", "all"),
-    fallback: () => "denied",
-  },
-  bootstrap: {
-    description:
-      "create a cluster with this server alone, which others can join; without --start-join-addrs this happens anyway",
-    schema: values.flag,
-    fallback: () => false,
-  },
+    "none: Kafka clients need no password",
+  ),
+  aclAudit: choice(
+    "decisions of the access list to log: only denied calls, or all calls",
+    ["denied", "all"],
+    "denied",
+  ),
+  bootstrap: flag(
+    "create a cluster with this server alone, which others can join; without --start-join-addrs this happens anyway",
+  ),
   bootstrapExpect: {
     argument: "<number>",
     description:
@@ -391,41 +302,20 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.count(limits.raftMembersMax),
     fallback: () => 3,
   },
-  advertiseRpcAddr: {
-    argument: "<host:port>",
-    description: "address of --rpc-port for clients and other servers",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "the address that the server listens on",
-  },
-  advertiseHttpAddr: {
-    argument: "<host:port>",
-    description: "address of --http-port for clients",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "the address that the server listens on",
-  },
-  advertiseGossipAddr: {
-    argument: "<host:port>",
-    description: "gossip address for other servers",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "the address that the server listens on",
-  },
-  advertiseExternalAddr: {
-    argument: "<host:port>",
-    description: "address of --external-port for clients outside the network",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "none",
-  },
-  advertiseKafkaAddr: {
-    argument: "<host:port>",
-    description: "address of --kafka-port for Kafka clients",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "the host of the address for gRPC, with this port",
-  },
+  advertiseRpcAddr: optionalAddress(
+    "address of --rpc-port for clients and other servers",
+    LISTENING,
+  ),
+  advertiseHttpAddr: optionalAddress("address of --http-port for clients", LISTENING),
+  advertiseGossipAddr: optionalAddress("gossip address for other servers", LISTENING),
+  advertiseExternalAddr: optionalAddress(
+    "address of --external-port for clients outside the network",
+    "none",
+  ),
+  advertiseKafkaAddr: optionalAddress(
+    "address of --kafka-port for Kafka clients",
+    "the host of the address for gRPC, with this port",
+  ),
   startJoinAddrs: {
     argument: "<addresses>",
     description:
@@ -444,13 +334,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => [],
     fallbackText: "none: gossip in plaintext, on loopback only",
   },
-  serfRpcAddr: {
-    argument: "<host:port>",
-    description: "loopback address for Serf's tools, like serf members -rpc-addr",
-    schema: values.optionalAddress,
-    fallback: () => "",
-    fallbackText: "off",
-  },
+  serfRpcAddr: optionalAddress(
+    "loopback address for Serf's tools, like serf members -rpc-addr",
+    "off",
+  ),
   serfRpcAuth: {
     argument: "<token>",
     description:
@@ -461,66 +348,39 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => "",
     fallbackText: "none",
   },
-  fsync: {
-    argument: "<always|relaxed>",
-    description:
-      "always: acknowledge a record after its fsync; relaxed: before it, for development only",
-    schema: values.oneOf("always", "relaxed"),
-    fallback: () => "always",
-  },
-  segmentBytes: {
-    argument: "<size>",
-    description: "size at which a segment file is closed and the next one begins",
-    schema: values.bytes(limits.segmentBytesMin, limits.segmentBytesHighest),
-    fallback: () => limits.segmentBytesMax,
-    fallbackText: "128MiB",
-  },
-  retentionBytes: {
-    argument: "<size>",
-    description:
-      "delete the oldest records of the topic default when it is larger than this. " +
+  fsync: choice(
+    "always: acknowledge a record after its fsync; relaxed: before it, for development only",
+    ["always", "relaxed"],
+    "always",
+  ),
+  segmentBytes: size(
+    "size at which a segment file is closed and the next one begins",
+    limits.segmentBytesMax,
+    values.bytes(limits.segmentBytesMin, limits.segmentBytesHighest),
+  ),
+  retentionBytes: retention(
+    "size",
+    "delete the oldest records of the topic default when it is larger than this. " +
       "Only for a new log; to change it later, use proglog cluster set",
-    schema: values.retentionSize,
-    isRetention: true,
-    fallback: () => 0,
-    fallbackText: "unlimited",
-  },
-  retentionMs: {
-    argument: "<duration>",
-    description:
-      "delete records of the topic default that are older than this, like 7d. " +
+  ),
+  retentionMs: retention(
+    "duration",
+    "delete records of the topic default that are older than this, like 7d. " +
       "Only for a new log; to change it later, use proglog cluster set",
-    schema: values.retentionDuration,
-    isRetention: true,
-    fallback: () => 0,
-    fallbackText: "unlimited",
-  },
-  retentionTotalBytes: {
-    argument: "<size>",
-    description:
-      "delete the oldest records of all topics when the log is larger than this, whatever their own " +
+  ),
+  retentionTotalBytes: retention(
+    "size",
+    "delete the oldest records of all topics when the log is larger than this, whatever their own " +
       "retention is. The leader's value applies, so give all servers the same",
-    schema: values.retentionSize,
-    isRetention: true,
-    fallback: () => 0,
-    fallbackText: "unlimited",
-  },
-  scrubBytesPerSecond: {
-    argument: "<size>",
-    description:
-      "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",
-    schema: values.bytes(0),
-    fallback: () => limits.scrubBytesPerSecond,
-    fallbackText: "8MiB",
-  },
-  catchUpBytesPerSecond: {
-    argument: "<size>",
-    description:
-      "bytes per second that the leader reads for each server that is behind; 0: no limit",
-    schema: values.bytes(0),
-    fallback: () => limits.catchUpBytesPerSecond,
-    fallbackText: "32MiB",
-  },
+  ),
+  scrubBytesPerSecond: size(
+    "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",
+    limits.scrubBytesPerSecond,
+  ),
+  catchUpBytesPerSecond: size(
+    "bytes per second that the leader reads for each server that is behind; 0: no limit",
+    limits.catchUpBytesPerSecond,
+  ),
   compactionInterval: {
     argument: "<duration>",
     description: "time between two searches for partitions to compact",
@@ -529,28 +389,19 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => limits.compaction.intervalMs,
     fallbackText: "10s",
   },
-  compactionBytesPerSecond: {
-    argument: "<size>",
-    description: "bytes per second that compaction writes; 0: no limit",
-    schema: values.bytes(0),
-    fallback: () => limits.compaction.bytesPerSecond,
-    fallbackText: "8MiB",
-  },
-  compactionExtraBytesPerHour: {
-    argument: "<size>",
-    description:
-      "what compaction may copy of each topic beyond four times its appends; 0: no limit",
-    schema: values.bytes(0),
-    fallback: () => 32 * 1024 * 1024,
-    fallbackText: "32MiB",
-  },
-  compactionKeyTableBytes: {
-    argument: "<size>",
-    description: "memory for the keys of a partition; with less, compaction reads it more often",
-    schema: values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
-    fallback: () => limits.compaction.keyTableBytesMax,
-    fallbackText: "48MiB",
-  },
+  compactionBytesPerSecond: size(
+    "bytes per second that compaction writes; 0: no limit",
+    limits.compaction.bytesPerSecond,
+  ),
+  compactionExtraBytesPerHour: size(
+    "what compaction may copy of each topic beyond four times its appends; 0: no limit",
+    32 * 1024 * 1024,
+  ),
+  compactionKeyTableBytes: size(
+    "memory for the keys of a partition; with less, compaction reads it more often",
+    limits.compaction.keyTableBytesMax,
+    values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
+  ),
   archive: {
     argument: "<location>",
     description:
@@ -579,12 +430,9 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => 7 * 86_400_000,
     fallbackText: "7d",
   },
-  archiveRestore: {
-    description:
-      "with an empty data directory, restore the archive and continue it; only for a single server",
-    schema: values.flag,
-    fallback: () => false,
-  },
+  archiveRestore: flag(
+    "with an empty data directory, restore the archive and continue it; only for a single server",
+  ),
   archiveEndpoint: {
     argument: "<url>",
     description: "URL of the S3 service",
@@ -599,13 +447,11 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => "",
     fallbackText: "AWS_REGION",
   },
-  archiveCredentials: {
-    argument: "<env|aws>",
-    description:
-      "env: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also roles of pods, containers and instances",
-    schema: values.oneOf("env", "aws"),
-    fallback: () => "env",
-  },
+  archiveCredentials: choice(
+    "env: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also roles of pods, containers and instances",
+    ["env", "aws"],
+    "env",
+  ),
   archiveEncryption: {
     argument: "<method>",
     description:
@@ -620,24 +466,21 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => "",
     fallbackText: "the store's own key",
   },
-  logLevel: {
-    argument: "<debug|info|warn|error>",
-    description: "lowest level of the events that are logged, on standard error",
-    schema: values.oneOf("debug", "info", "warn", "error"),
-    fallback: () => "info",
-  },
-  logFormat: {
-    argument: "<auto|json|text>",
-    description: "format of the log lines; auto: text on a terminal, json elsewhere",
-    schema: values.oneOf("auto", "json", "text"),
-    fallback: () => "auto",
-  },
-  accessLog: {
-    argument: "<off|errors|all>",
-    description: "calls to log: none, only those that failed, or all",
-    schema: values.oneOf("off", "errors", "all"),
-    fallback: () => "off",
-  },
+  logLevel: choice(
+    "lowest level of the events that are logged, on standard error",
+    ["debug", "info", "warn", "error"],
+    "info",
+  ),
+  logFormat: choice(
+    "format of the log lines; auto: text on a terminal, json elsewhere",
+    ["auto", "json", "text"],
+    "auto",
+  ),
+  accessLog: choice(
+    "calls to log: none, only those that failed, or all",
+    ["off", "errors", "all"],
+    "off",
+  ),
   telemetry: {
     description:
       "collect metrics, and send traces to the address in OTEL_EXPORTER_OTLP_ENDPOINT if it is set",
@@ -662,6 +505,41 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallbackText: "none",
   },
 };
+
+function flag(description: string): Setting<boolean> {
+  return { description, schema: values.flag, fallback: () => false };
+}
+
+function choice<const T extends string>(description: string, words: T[], usual: T): Setting<T> {
+  const argument = `<${words.join("|")}>`;
+  return { argument, description, schema: values.oneOf(...words), fallback: () => usual };
+}
+
+function file(description: string, fallbackText = "none"): Setting<string> {
+  const type = { argument: "<file>", schema: values.optionalText("a path"), isPath: true };
+  return { ...type, description, fallback: () => "", fallbackText };
+}
+
+function optionalAddress(description: string, fallbackText: string): Setting<string> {
+  const type = { argument: "<host:port>", schema: values.optionalAddress };
+  return { ...type, description, fallback: () => "", fallbackText };
+}
+
+function optionalPort(purpose: string): Setting<number | "auto"> {
+  const description = `${purpose}; 0: off, auto: any free port`;
+  return { argument: "<port>", description, schema: values.optionalPort, fallback: () => 0 };
+}
+
+function size(description: string, usualBytes: number, schema = values.bytes(0)): Setting<number> {
+  const fallbackText = `${usualBytes / 2 ** 20}MiB`;
+  return { argument: "<size>", description, schema, fallback: () => usualBytes, fallbackText };
+}
+
+function retention(by: "duration" | "size", description: string): Setting<number> {
+  const schema = by === "size" ? values.retentionSize : values.retentionDuration;
+  const type = { argument: `<${by}>`, schema, isRetention: true };
+  return { ...type, description, fallback: () => 0, fallbackText: "unlimited" };
+}
 
 /** `dataDir` → `data-dir`: the key in a file, and with two hyphens the flag. */
 export function keyOf(name: string): string {

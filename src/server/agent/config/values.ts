@@ -56,19 +56,16 @@ export const ratio: ValueSchema<number | "auto"> = value(
     return typeof number === "number" && number >= 0 && number <= 1 ? number : undefined;
   },
 );
+
 /** A whole number; the empty text is 0. */
 export function count(max: number): ValueSchema<number> {
-  return value(`a number from 0 to ${max}`, (given) => {
-    const number = given === "" ? 0 : wholeNumber(given);
-    return number !== undefined && number <= max ? number : undefined;
-  });
+  return value(`a number from 0 to ${max}`, (given) =>
+    given === "" ? 0 : between(0, max, wholeNumber(given)),
+  );
 }
 
 export function positiveCount(max: number): ValueSchema<number> {
-  return value(`a number from 1 to ${max}`, (given) => {
-    const number = atLeastOrNothing(wholeNumber(given), 1);
-    return number !== undefined && number <= max ? number : undefined;
-  });
+  return value(`a number from 1 to ${max}`, (given) => between(1, max, wholeNumber(given)));
 }
 
 /** A DNS label or the empty text, converted to lower case. */
@@ -112,8 +109,7 @@ export const kafkaPort: ValueSchema<number | "auto" | "if-free"> = value(
 );
 
 function readPort(given: unknown): number | undefined {
-  const number = wholeNumber(given);
-  return number !== undefined && number <= 65_535 ? number : undefined;
+  return between(0, 65_535, wholeNumber(given));
 }
 
 function wholeNumber(given: unknown): number | undefined {
@@ -145,10 +141,9 @@ export function bytes(
     atMost === Number.MAX_SAFE_INTEGER
       ? `of at least ${atLeast} bytes`
       : `from ${atLeast} to ${atMost} bytes`;
-  return value(`a size ${range}, like 1048576, 64MiB or 1.5GB`, (given) => {
-    const size = atLeastOrNothing(withUnit(given, BYTES), atLeast);
-    return size === undefined || size > atMost ? undefined : size;
-  });
+  return value(`a size ${range}, like 1048576, 64MiB or 1.5GB`, (given) =>
+    between(atLeast, atMost, withUnit(given, BYTES)),
+  );
 }
 
 const MILLISECONDS: Readonly<Record<string, number>> = {
@@ -178,10 +173,9 @@ export const retentionSize: ValueSchema<number> = value(
 );
 
 export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {
-  return value(`a duration from ${msMin}ms to ${msMax / 1_000}s`, (given) => {
-    const ms = atLeastOrNothing(withUnit(given, MILLISECONDS), msMin);
-    return ms === undefined || ms > msMax ? undefined : ms;
-  });
+  return value(`a duration from ${msMin}ms to ${msMax / 1_000}s`, (given) =>
+    between(msMin, msMax, withUnit(given, MILLISECONDS)),
+  );
 }
 
 function withUnit(given: unknown, units: Readonly<Record<string, number>>): number | undefined {
@@ -192,8 +186,8 @@ function withUnit(given: unknown, units: Readonly<Record<string, number>>): numb
   return wholeNumber(Math.round(Number(match[1]) * (units[unit] ?? 1)));
 }
 
-function atLeastOrNothing(number: number | undefined, least: number): number | undefined {
-  return number !== undefined && number >= least ? number : undefined;
+function between(min: number, max: number, number: number | undefined): number | undefined {
+  return number !== undefined && number >= min && number <= max ? number : undefined;
 }
 
 export interface HostAndPort {
@@ -215,63 +209,53 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }
 
-export const address: ValueSchema<string> = value("an address: host:port", (given) =>
-  typeof given === "string" && parseAddress(given) !== undefined ? given : undefined,
-);
+function readAddress(given: unknown): string | undefined {
+  return typeof given === "string" && parseAddress(given) !== undefined ? given : undefined;
+}
+
+export const address: ValueSchema<string> = value("an address: host:port", readAddress);
 
 /** An address, or the empty text. */
 export const optionalAddress: ValueSchema<string> = value("an address: host:port", (given) =>
-  given === "" || (typeof given === "string" && parseAddress(given) !== undefined)
-    ? given
-    : undefined,
+  given === "" ? given : readAddress(given),
 );
 
-/** Web origins, as a list or as text with commas. `*` stands for all. */
-export const origins: ValueSchema<readonly string[]> = value(
-  "a list of origins, like http://localhost:3000,https://example.org, or *",
-  (given) => {
-    const read = commaList(given)?.map(readOrigin);
-    return read?.every((origin) => origin !== undefined) ? read : undefined;
-  },
-);
+type ListSchema = ValueSchema<readonly string[]>;
 
-/** Hosts without port, as a list or as text with commas. `*` stands for all. */
-export const hosts: ValueSchema<readonly string[]> = value(
-  "a list of host names without port, like log.example.org, or *",
-  (given) => {
-    const read = commaList(given)?.map(readHost);
-    return read?.every((host) => host !== undefined) ? read : undefined;
-  },
-);
-
-/** Addresses, as a list or as text with commas. */
-export const addresses: ValueSchema<readonly string[]> = value(
-  "a list of addresses, like 10.0.0.1:8401,seed.example.org:8401",
-  (given) => {
-    const list = commaList(given);
-    return list?.every((text) => parseAddress(text) !== undefined) ? list : undefined;
-  },
-);
-
-/** Keys for gossip, as a list or as text with commas. */
-export const gossipKeys: ValueSchema<readonly string[]> = value(
-  "a key of 16, 24 or 32 bytes in base64, or several",
-  (given) => {
-    const list = commaList(given);
-    return list?.every(isGossipKey) ? list : undefined;
-  },
-);
-
-function isGossipKey(text: string): boolean {
-  const bytes = Buffer.from(text, "base64");
-  return [16, 24, 32].includes(bytes.length) && bytes.toString("base64") === text;
+/** An array, or text with commas. One invalid item makes the list invalid. */
+function list(expected: string, readItem: (given: string) => string | undefined): ListSchema {
+  return value(expected, (given) => {
+    const parts: unknown = typeof given === "string" ? given.split(",") : given;
+    if (!Array.isArray(parts) || !parts.every((part) => typeof part === "string")) return undefined;
+    const texts = parts.map(asMeant).filter((part) => part !== "");
+    const items = texts.map(readItem);
+    return items.every((item) => item !== undefined) ? items : undefined;
+  });
 }
 
-function commaList(given: unknown): string[] | undefined {
-  const parts: unknown[] | undefined =
-    typeof given === "string" ? given.split(",") : Array.isArray(given) ? given : undefined;
-  if (!parts?.every((part) => typeof part === "string")) return undefined;
-  return parts.map(asMeant).filter((part) => part !== "");
+export const origins: ListSchema = list(
+  "a list of origins, like http://localhost:3000,https://example.org, or *",
+  readOrigin,
+);
+
+export const hosts: ListSchema = list(
+  "a list of host names without port, like log.example.org, or *",
+  readHost,
+);
+
+export const addresses: ListSchema = list(
+  "a list of addresses, like 10.0.0.1:8401,seed.example.org:8401",
+  readAddress,
+);
+
+export const gossipKeys: ListSchema = list(
+  "a key of 16, 24 or 32 bytes in base64, or several",
+  readGossipKey,
+);
+
+function readGossipKey(given: string): string | undefined {
+  const key = Buffer.from(given, "base64");
+  return [16, 24, 32].includes(key.length) && key.toString("base64") === given ? given : undefined;
 }
 
 /** Converts a host to the form of the `Host` header: lower case, ASCII. */

@@ -1,0 +1,227 @@
+/** Checks of settings that are each valid, but contradict each other or have no effect. */
+import { resolve, sep } from "node:path";
+import * as limits from "../limits.ts";
+import { keyOf } from "./settings.ts";
+import type { AgentConfig, SettingName } from "./settings.ts";
+import { isLoopback, parseAddress } from "./values.ts";
+
+/** The first setting has no effect without the second one. */
+const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
+  ["serverTlsCertFile", "serverTlsKeyFile"],
+  ["serverTlsKeyFile", "serverTlsCertFile"],
+  ["serverTlsCaFile", "serverTlsCertFile"],
+  ["peerTlsCertFile", "peerTlsKeyFile"],
+  ["peerTlsKeyFile", "peerTlsCertFile"],
+  ["peerTlsCaFile", "peerTlsCertFile"],
+  ["peerTlsCertFile", "serverTlsCaFile"],
+  ["aclModelFile", "aclPolicyFile"],
+  ["archiveEndpoint", "archive"],
+  ["archiveRegion", "archive"],
+  ["archiveKmsKey", "archive"],
+];
+
+/** Yields a message for each conflict. */
+export function* conflictsOf(config: AgentConfig): Generator<string> {
+  const host = parseAddress(config.bindAddr)?.host ?? "";
+  const hasTls = config.serverTlsCertFile !== "";
+  if (!isLoopback(host) && !hasTls && !config.insecure) {
+    yield (
+      `--bind-addr ${config.bindAddr} is not a loopback address, and without TLS every client that ` +
+      "reaches it can read and write everything: set --server-tls-cert-file, bind to 127.0.0.1, or " +
+      "allow it with --insecure"
+    );
+  }
+  for (const [name, needed] of REQUIRED_WITH) {
+    if (config[name] === "" || config[needed] !== "") continue;
+    yield `--${keyOf(name)} is given without --${keyOf(needed)}: set both`;
+  }
+  // Without TLS, clients have no names, so the access list denies all their calls. It does not apply to other
+  // servers, which are identified by certificates only: any server could join and read all records. A server
+  // without others on loopback may start, because it rejects all clients and all other servers.
+  const isAlone = isLoopback(host) && config.startJoinAddrs.length === 0;
+  if (config.aclPolicyFile !== "" && !hasTls && !isAlone) {
+    yield (
+      `--acl-policy-file ${config.aclPolicyFile} is given without --server-tls-cert-file: an access ` +
+      "list identifies clients and other servers by their certificates. Set " +
+      "--server-tls-cert-file, --server-tls-key-file and --server-tls-ca-file, or remove " +
+      "--acl-policy-file"
+    );
+  }
+  if (config.kafkaUsersFile !== "" && config.kafkaPort === 0) {
+    yield "--kafka-users-file is given without --kafka-port: set both";
+  }
+  const totalBytesMin = limits.retentionTotalSegmentsMin * config.segmentBytes;
+  if (config.retentionTotalBytes > 0 && config.retentionTotalBytes < totalBytesMin) {
+    yield (
+      `--retention-total-bytes is ${config.retentionTotalBytes} bytes, less than ` +
+      `${limits.retentionTotalSegmentsMin} segments, and whole segments are deleted: set at least ` +
+      `${totalBytesMin} bytes, or lower --segment-bytes`
+    );
+  }
+  if (config.peerTlsShared && config.serverTlsCaFile === "") {
+    yield "--peer-tls-shared is given without --server-tls-ca-file: set both";
+  }
+  if (!isLoopback(host) && config.startJoinAddrs.length > 0 && config.gossipKey.length === 0) {
+    yield (
+      `--start-join-addrs with --bind-addr ${config.bindAddr}: gossip beyond loopback must be ` +
+      "encrypted: set PROGLOG_GOSSIP_KEY to the output of: head -c 32 /dev/urandom | base64"
+    );
+  }
+  if (config.bootstrap && config.bootstrapExpect > 0) {
+    yield (
+      "--bootstrap creates a cluster with this server alone, and --bootstrap-expect one together with " +
+      "others: set only one of them"
+    );
+  }
+  if (config.bootstrapExpect > 1 && config.startJoinAddrs.length === 0) {
+    yield (
+      `--bootstrap-expect ${config.bootstrapExpect} needs --start-join-addrs: without it, this ` +
+      "server cannot find the others"
+    );
+  }
+  yield* advertisedProblems(config);
+  yield* sharedWithGossip(config);
+  yield* autopilotProblems(config);
+  yield* archiveProblems(config);
+  for (const other of ["rpcPort", "httpPort", "externalPort"] as const) {
+    if (config.healthPort === 0 || config.healthPort === "auto") continue;
+    if (config.healthPort !== config[other]) continue;
+    yield (
+      `--health-port and --${keyOf(other)} are both ${config.healthPort}: health checks need a ` +
+      "port of their own, because they do not use TLS"
+    );
+  }
+  if (config.externalPort !== 0 && config.advertiseExternalAddr === "") {
+    yield (
+      "--external-port needs --advertise-external-addr: without it, clients outside the network get " +
+      "addresses that they cannot reach"
+    );
+  }
+  for (const other of ["rpcPort", "httpPort"] as const) {
+    if (config.externalPort === 0 || config.externalPort === "auto") continue;
+    if (config.externalPort !== config[other]) continue;
+    yield (
+      `--external-port and --${keyOf(other)} are both ${config.externalPort}: clients outside the ` +
+      "network are recognised by the port, so use another one"
+    );
+  }
+  if (config.httpPort !== 0 && config.httpPort === config.rpcPort) {
+    yield (
+      `--http-port and --rpc-port are both ${config.rpcPort}: the RPC port also serves HTTP, ` +
+      "so remove --http-port or use another port"
+    );
+  }
+}
+
+function* autopilotProblems(config: AgentConfig): Generator<string> {
+  const { autopilotRemoveAfter: afterMs, autopilotVotersMin, bootstrapExpect } = config;
+  if (afterMs === 0) return;
+  if (afterMs < limits.autopilotRemoveAfterMsMin) {
+    yield (
+      `--autopilot-remove-after ${afterMs}ms is too short, because it would remove servers that only ` +
+      `restart: set ${limits.autopilotRemoveAfterMsMin / 1_000}s or more`
+    );
+  }
+  const least = Math.max(bootstrapExpect, 1);
+  if (autopilotVotersMin < least) {
+    yield (
+      `--autopilot-voters-min ${autopilotVotersMin} is less than the number of voters that the ` +
+      `cluster begins with: set ${least} or more`
+    );
+  }
+}
+
+function* archiveProblems(config: AgentConfig): Generator<string> {
+  const { archive, archiveRestore, archiveCredentials, archiveEncryption, dataDir } = config;
+  if (archiveRestore && archive === "") {
+    yield "--archive-restore is given without --archive: set both";
+  }
+  // A new server of a cluster must get the log from the others. A take-over would end their archiving.
+  if (archiveRestore && hasOthers(config)) {
+    yield (
+      "--archive-restore is for a single server, but --start-join-addrs names others: remove one of " +
+      "them. To restore a cluster, use proglog restore --take-over"
+    );
+  }
+  if (archiveCredentials !== "env" && archive === "") {
+    yield "--archive-credentials is given without --archive: set both";
+  }
+  if (archiveEncryption !== "default" && archive === "") {
+    yield "--archive-encryption is given without --archive: set both";
+  }
+  if (archive === "" || archive.includes("://")) return;
+  if (archive === "-" || /\.tar$/i.test(archive)) {
+    yield `--archive ${archive} is a tar file, which cannot be continued: use s3://bucket/prefix or a directory`;
+  }
+  if (`${resolve(archive)}${sep}`.startsWith(`${resolve(dataDir)}${sep}`)) {
+    yield `--archive ${archive} is in the data directory, and would be lost with it: use another disk`;
+  }
+  if (
+    config.archiveEndpoint !== "" ||
+    config.archiveRegion !== "" ||
+    archiveCredentials !== "env" ||
+    archiveEncryption !== "default" ||
+    config.archiveKmsKey !== ""
+  ) {
+    yield (
+      `--archive ${archive} is a directory, but an endpoint, a region, credentials or encryption for S3 are set: ` +
+      "write s3://bucket/prefix, or remove them"
+    );
+  }
+}
+
+type Advertised = Extract<SettingName, `advertise${string}`>;
+
+const ADVERTISED: readonly Advertised[] = [
+  "advertiseRpcAddr",
+  "advertiseHttpAddr",
+  "advertiseGossipAddr",
+  "advertiseExternalAddr",
+  "advertiseKafkaAddr",
+];
+/** Other servers connect to these. Clients may all be on this machine, so their addresses may be loopback. */
+const FOR_SERVERS: readonly Advertised[] = ["advertiseRpcAddr", "advertiseGossipAddr"];
+
+/**
+ * Problems of the advertised addresses: no port, an unspecified address such as 0.0.0.0, a loopback address
+ * where other machines need this server, and the same address for gossip and another protocol.
+ */
+function* advertisedProblems(config: AgentConfig): Generator<string> {
+  const bound = parseAddress(config.bindAddr);
+  const isReachedByOthers = bound !== undefined && !isLoopback(bound.host) && hasOthers(config);
+  for (const name of ADVERTISED) {
+    const given = `--${keyOf(name)} ${config[name]}`;
+    const told = parseAddress(config[name]);
+    if (told === undefined) continue;
+    if (told.host === "0.0.0.0" || told.host === "::") {
+      yield `${given} is not an address to connect to: use the name or the address of this host`;
+    } else if (told.port === 0) {
+      yield `${given} has port 0, which nothing can connect to: use the real port`;
+    } else if (isReachedByOthers && FOR_SERVERS.includes(name) && isLoopback(told.host)) {
+      yield (
+        `${given} is a loopback address, but --bind-addr ${config.bindAddr} is not: other servers would ` +
+        "connect to their own machines"
+      );
+    }
+  }
+}
+
+/** Gossip cannot share a port with another protocol. */
+function* sharedWithGossip(config: AgentConfig): Generator<string> {
+  const { advertiseGossipAddr, bindAddr } = config;
+  const gossipAddr = advertiseGossipAddr || bindAddr;
+  const setting = advertiseGossipAddr === "" ? "--bind-addr" : "--advertise-gossip-addr";
+  // Port 0 stands for any free port, so it cannot be the same as another one.
+  if (parseAddress(gossipAddr)?.port === 0) return;
+  for (const name of ADVERTISED) {
+    if (name === "advertiseGossipAddr" || config[name] !== gossipAddr) continue;
+    yield (
+      `--${keyOf(name)} and ${setting} are both ${gossipAddr}: gossip needs a port of its own, so ` +
+      "use another one"
+    );
+  }
+}
+
+function hasOthers({ startJoinAddrs, bootstrapExpect }: AgentConfig): boolean {
+  return startJoinAddrs.length > 0 || bootstrapExpect > 1;
+}
