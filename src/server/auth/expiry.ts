@@ -1,5 +1,5 @@
 import { silentObserver, systemClock } from "#base";
-import type { Clock, Labels, Observer } from "#base";
+import type { Clock, Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import type { TlsMaterial, TlsRole } from "./tls.ts";
@@ -10,11 +10,6 @@ const METRIC = "tls_certificate_not_after_timestamp_seconds";
 export interface ExpiryOptions {
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
-}
-
-interface End {
-  readonly labels: Labels;
-  readonly endsAtMs: number;
 }
 
 /**
@@ -52,27 +47,20 @@ export class ExpiryWatch implements Disposable {
     for (const kind of ["certificate", "authority"]) {
       this.#observer.gauge(METRIC, undefined, { files: this.#name, kind });
     }
-    for (const end of this.#ends()) this.#report(end);
+    const { certificate, authorities } = this.#files.value;
+    this.#report("certificate", [certificate]);
+    if (authorities.length > 0) this.#report("authority", authorities);
     this.#cancel = this.#clock.after(DAY_MS, () => this.#check());
   }
 
-  #ends(): readonly End[] {
-    const { certificate, authorities } = this.#files.value;
-    const endOf = ({ validTo }: { readonly validTo: string }): number => Date.parse(validTo);
-    const labels = (kind: string): Labels => ({ files: this.#name, kind });
-    const own = { labels: labels("certificate"), endsAtMs: endOf(certificate) };
-    if (authorities.length === 0) return [own];
-    const endsAtMs = Math.min(...authorities.map(endOf));
-    return [own, { labels: labels("authority"), endsAtMs }];
-  }
-
-  #report({ labels, endsAtMs }: End): void {
-    this.#observer.gauge(METRIC, endsAtMs / 1_000, labels);
+  #report(kind: string, certificates: readonly { readonly validTo: string }[]): void {
+    const endsAtMs = Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
+    this.#observer.gauge(METRIC, endsAtMs / 1_000, { files: this.#name, kind });
     const leftMs = endsAtMs - this.#clock.now();
     if (leftMs >= limits.certificateEndsSoonMs) return;
     const level = leftMs < 0 ? "error" : "warn";
     this.#observer.log(level, `${this.#name}.ends-soon`, {
-      kind: labels["kind"],
+      kind,
       not_after: new Date(endsAtMs).toISOString(),
       days_left: Math.floor(leftMs / DAY_MS),
     });

@@ -93,9 +93,7 @@ export function readAuthorities(
   const certificates = readCertificates(source);
   const isUsable = (certificate: X509Certificate): boolean =>
     certificate.ca || (allowsSelfSigned && certificate.checkIssued(certificate));
-  const isEnough = allowsSelfSigned
-    ? certificates.some(isUsable)
-    : certificates.every((certificate) => isUsable(certificate));
+  const isEnough = allowsSelfSigned ? certificates.some(isUsable) : certificates.every(isUsable);
   if (isEnough) return certificates;
   const wrong = certificates.find((certificate) => !isUsable(certificate));
   const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);

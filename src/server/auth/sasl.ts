@@ -1,9 +1,9 @@
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
+import { reportLimit, Semaphore, silentObserver } from "#base";
 import type { Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
-import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
+import { keysOfSalted, readOpening, refused, ScramExchange, type ScramKeys } from "./scram.ts";
 import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
@@ -89,6 +89,13 @@ abstract class Login implements SaslExchange {
     );
   }
 
+  /** Looks up the claimed user. The stand-in is always computed, so that the time does not show which users exist. */
+  protected findKeys(mechanism: ScramMechanism): ScramKeys {
+    this.user = this.users.value.find(this.claimed);
+    const standIn = this.users.value.standIn(this.claimed, mechanism);
+    return this.user?.keys[mechanism] ?? standIn;
+  }
+
   /** Unknown users take the same steps as known ones until here. */
   protected accept(isRight: boolean, answer: string): SaslStep {
     if (this.user === undefined) throw refused(`there is no user ${shown(this.claimed)}`);
@@ -119,9 +126,7 @@ class ScramLogin extends Login {
     }
     const opening = readOpening(text);
     this.claimed = opening.user;
-    this.user = this.users.value.find(opening.user);
-    const standIn = this.users.value.standIn(opening.user, this.#mechanism);
-    const keys = this.user?.keys[this.#mechanism] ?? standIn;
+    const keys = this.findKeys(this.#mechanism);
     const nonce = randomBytes(NONCE_BYTES).toString("base64");
     this.#exchange = new ScramExchange(SCRAM_HASHES[this.#mechanism], keys, opening, nonce);
     return { answer: Buffer.from(this.#exchange.challenge) };
@@ -146,15 +151,9 @@ class PlainLogin extends Login {
     }
     this.claimed = name;
     if (identity !== "" && identity !== name) throw refused("a client cannot act as another user");
-    this.user = this.users.value.find(name);
-    const standIn = this.users.value.standIn(name, PLAIN_MECHANISM);
-    const keys = this.user?.keys[PLAIN_MECHANISM] ?? standIn;
+    const keys = this.findKeys(PLAIN_MECHANISM);
     const salted = await this.#inTurn(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);
     return this.accept(timingSafeEqual(storedKey, keys.storedKey), "");
   }
-}
-
-function refused(sentence: string): ProglogError {
-  return new ProglogError("UNAUTHENTICATED", sentence);
 }

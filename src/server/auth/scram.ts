@@ -105,6 +105,6 @@ function digest(hash: string, bytes: Uint8Array): Buffer {
   return createHash(hash).update(bytes).digest();
 }
 
-function refused(sentence: string): ProglogError {
+export function refused(sentence: string): ProglogError {
   return new ProglogError("UNAUTHENTICATED", sentence);
 }

@@ -1,6 +1,6 @@
 import { createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
-import { ProglogError } from "#base";
+import { invalid, misconfigured } from "#base";
 import { isClientName } from "./identity.ts";
 import * as limits from "./limits.ts";
 import { keysOfSalted } from "./scram.ts";
@@ -46,9 +46,7 @@ export function saltedPassword(
 
 /** The line of a user for the file. Throws `INVALID_ARGUMENT` for a name that no client can have. */
 export async function userLine(name: string, password: string): Promise<string> {
-  if (!isClientName(name)) {
-    throw new ProglogError("INVALID_ARGUMENT", `${shown(name)} ${NAME_RULE}`);
-  }
+  if (!isClientName(name)) throw invalid(`${shown(name)} ${NAME_RULE}`);
   const iterations = limits.scramIterations;
   const verifiers = MECHANISMS.map(async (mechanism) => {
     const salt = randomBytes(SALT_BYTES);
@@ -85,7 +83,7 @@ export class Users {
       if (line === "" || line.startsWith("#")) continue;
       // Messages must not quote the line: it has secret keys, or a password that was written by hand.
       const refuse = (why: string): never => {
-        throw new ProglogError("CONFIGURATION", `${file}: line ${index + 1} ${why}`);
+        throw misconfigured(`${file}: line ${index + 1} ${why}`);
       };
       const [name = "", ...verifiers] = line.split(",").map((field) => field.trim());
       const keys = verifiers.map(readVerifier);

@@ -33,8 +33,7 @@ export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly 
  * The places of the fields in which `*` is a name like any other. Casbin's functions, such as
  * `keyMatch`, would take it for every name.
  */
-export function nameFieldsOf({ casbin, request, fields, matcher }: PolicyModel): number[] {
-  const roles = [...(casbin.model.get("g")?.keys() ?? [])];
+export function nameFieldsOf({ roles, request, fields, matcher }: PolicyModel): number[] {
   const [subject, object] = request;
   const isName = (field: string): boolean => {
     const places = [subject, object].flatMap((part) => [

@@ -4,8 +4,11 @@ import { problemOfExpression } from "./expressions.ts";
 
 /** Casbin's effects, as it stores them: `p.eft` is `p_eft`. */
 const ALLOW_ONLY = "some(where (p_eft == allow))";
-const PRIORITY = "priority(p_eft) || deny";
 const SUBJECT_PRIORITY = "subjectPriority(p_eft) || deny";
+const ORDERS = new Map<string, PolicyModel["order"]>([
+  ["priority(p_eft) || deny", "priority"],
+  [SUBJECT_PRIORITY, "subject"],
+]);
 
 /** A Casbin model that can be evaluated with a subject, an object and an action. */
 export interface PolicyModel {
@@ -16,6 +19,8 @@ export interface PolicyModel {
   readonly fields: readonly string[];
   /** Without white space. */
   readonly matcher: string;
+  /** The names of the role definitions, such as `g`. */
+  readonly roles: readonly string[];
   /** What expressions can call: Casbin's functions and the role definitions. */
   readonly functions: ReadonlySet<string>;
   /** The effect ignores lines that deny, so that a line can only add permissions. */
@@ -72,14 +77,10 @@ export async function parseModel(text: string): Promise<PolicyModel> {
     request: [subject, object, action],
     fields: policy.tokens,
     matcher: matcher.value.replaceAll(/\s/g, ""),
+    roles: roles.map(([name]) => name),
     functions,
     isAllowOnly: effect.value === ALLOW_ONLY,
-    order:
-      effect.value === PRIORITY
-        ? "priority"
-        : effect.value === SUBJECT_PRIORITY
-          ? "subject"
-          : "none",
+    order: ORDERS.get(effect.value) ?? "none",
   };
 }
 

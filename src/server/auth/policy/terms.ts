@@ -5,7 +5,7 @@ export interface Term {
   /** 0: subject, 1: object, 2: action. */
   readonly part: number;
   readonly field: number;
-  /** `==`, `keyMatch`, or the name of a role definition. */
+  /** `==`, or the name of a function or a role definition. */
   readonly by: string;
 }
 
@@ -27,13 +27,8 @@ const LITERAL = /"[^"]*"|'[^']*'/g;
 export function alternativesOf(model: PolicyModel): Alternative[] | undefined {
   const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";
   if (UNSUPPORTED.test(matcher.replaceAll(LITERAL, "''"))) return undefined;
-  const alternatives: Alternative[] = [];
-  for (const side of split(matcher, "||")) {
-    const alternative = alternativeOf(side, model);
-    if (alternative === undefined) return undefined;
-    alternatives.push(alternative);
-  }
-  return alternatives;
+  const alternatives = split(matcher, "||").map((side) => alternativeOf(side, model));
+  return alternatives.every((each) => each !== undefined) ? alternatives : undefined;
 }
 
 /**
@@ -56,16 +51,16 @@ function alternativeOf(side: string, model: PolicyModel): Alternative | undefine
   }
   const terms = conditions
     .map((condition) => termOf(condition.replaceAll(/\s/g, ""), model))
-    .filter((term) => term !== undefined);
+    .filter((term) => term !== undefined)
+    .filter(({ by }) => by === "==" || by === "keyMatch" || model.roles.includes(by));
   return terms.length === 0 ? undefined : { terms };
 }
 
-function termOf(condition: string, { casbin, request, fields }: PolicyModel): Term | undefined {
+/** Reads `r_sub==p_sub` or `keyMatch(r_obj,p_obj)`. Undefined for a condition of any other form. */
+export function termOf(condition: string, { request, fields }: PolicyModel): Term | undefined {
   const [, left = "", right = ""] = /^(\w+)==(\w+)$/.exec(condition) ?? [];
   const [, by = "==", first = left, second = right] =
     /^(\w+)\((\w+),(\w+)(?:,\w+)?\)$/.exec(condition) ?? [];
-  const isKnown = by === "==" || by === "keyMatch" || casbin.model.get("g")?.has(by) === true;
-  if (!isKnown) return undefined;
   const isTurned = by === "==" && request.includes(second);
   const [part, field] = isTurned ? [second, first] : [first, second];
   const term = { part: request.indexOf(part), field: fields.indexOf(field), by };

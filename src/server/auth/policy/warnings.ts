@@ -6,7 +6,7 @@ import { shown } from "../untrusted-text.ts";
 import { ACTIONS } from "./fields.ts";
 import type { PolicyLine } from "./lines.ts";
 import type { PolicyModel } from "./model.ts";
-import { splitMatcher } from "./terms.ts";
+import { splitMatcher, type Term, termOf } from "./terms.ts";
 
 /** A line that no request can match, so that it allows and denies nothing. */
 export interface UnmatchedLine {
@@ -15,13 +15,7 @@ export interface UnmatchedLine {
   readonly reason: string;
 }
 
-/** A part of the request: 0 is the subject, 1 the object, 2 the action. */
-type Part = 0 | 1 | 2;
-
-/** A condition of the matcher that compares one part of the request with one field of a line. */
-interface Condition {
-  readonly part: Part;
-  readonly field: number;
+interface Condition extends Pick<Term, "part" | "field"> {
   /** Whether some request meets it with this value in the field. */
   readonly canHold: (value: string) => boolean;
 }
@@ -65,17 +59,14 @@ async function conditionsOf(
   const functions = FunctionMap.loadFunctionMap().getFunctions() as ReadonlyMap<string, Match>;
   const requested = [undefined, objects, ACTIONS] as const;
   const conditionOf = (text: string): Condition | undefined => {
-    const [, left = "", right = ""] = /^(\w+)==(\w+)$/.exec(text) ?? [];
-    const [, by = "==", first = left, second = right] =
-      /^(\w+)\((\w+),(\w+)(?:,\w+)?\)$/.exec(text) ?? [];
-    const isTurned = by === "==" && model.request.includes(second);
-    const part = model.request.indexOf(isTurned ? second : first) as Part | -1;
-    const field = model.fields.indexOf(isTurned ? first : second);
-    if (part === -1 || field === -1) return undefined;
-    const isRole = model.casbin.model.get("g")?.has(by) === true;
+    const term = termOf(text, model);
+    if (term === undefined) return undefined;
+    const { part, field, by } = term;
+    const isRole = model.roles.includes(by);
+    const assignments = isRole ? lines.filter(({ section }) => section === by) : [];
     const names = requested[part];
     if (names === undefined) {
-      const roles = isRole ? rolesOf(lines, by) : new Set<string>();
+      const roles = new Set(assignments.map(({ fields }) => fields[1]));
       const canHold = (value: string): boolean => roles.has(value) || isClientName(value);
       return by === "==" || isRole ? { part, field, canHold } : undefined;
     }
@@ -85,9 +76,9 @@ async function conditionsOf(
       return { part, field, canHold: (value) => isTopicName(value) || objects.includes(value) };
     }
     if (isRole) {
-      const topics = part === 1 ? topicsWithRole(lines, by) : [];
-      const reachable = reachableFrom(lines, by, [...names, ...topics]);
       const isTopic = (value: string): boolean => part === 1 && isTopicName(value);
+      const topics = assignments.map(({ fields }) => fields[0] ?? "").filter(isTopic);
+      const reachable = reachableFrom(assignments, [...names, ...topics]);
       return { part, field, canHold: (value) => isTopic(value) || reachable.has(value) };
     }
     const match = by === "==" ? equals : functions.get(by);
@@ -128,35 +119,19 @@ function remembering(test: (value: string) => boolean): (value: string) => boole
   };
 }
 
-function rolesOf(lines: readonly PolicyLine[], definition: string): Set<string> {
-  const assigned = lines.filter(({ section }) => section === definition);
-  return new Set(assigned.map(({ fields }) => fields[1] ?? ""));
-}
-
-function topicsWithRole(lines: readonly PolicyLine[], definition: string): string[] {
-  return lines
-    .filter(({ section }) => section === definition)
-    .map(({ fields }) => fields[0] ?? "")
-    .filter(isTopicName);
-}
-
 /** The names themselves, and all roles that they have directly or through others. */
-function reachableFrom(
-  lines: readonly PolicyLine[],
-  definition: string,
-  names: readonly string[],
-): Set<string> {
+function reachableFrom(assignments: readonly PolicyLine[], names: readonly string[]): Set<string> {
   const roles = new Map<string, string[]>();
-  for (const { section, fields } of lines) {
+  for (const { fields } of assignments) {
     const [name = "", role = ""] = fields;
-    if (section === definition) roles.set(name, [...(roles.get(name) ?? []), role]);
+    roles.set(name, [...(roles.get(name) ?? []), role]);
   }
   const found = new Set(names);
   for (const name of found) for (const role of roles.get(name) ?? []) found.add(role);
   return found;
 }
 
-function reasonOf(part: Part, value: string, objects: readonly string[]): string {
+function reasonOf(part: number, value: string, objects: readonly string[]): string {
   const [log = ""] = objects;
   const isStar = value === "*";
   if (part === 1) {
