@@ -1,30 +1,35 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { keyOf, loadConfig, SETTINGS } from "#server/agent";
-import type { AgentConfig, Setting } from "#server/agent";
+import type { AgentConfig, SettingName } from "#server/agent";
 import { OTHER_SETTINGS } from "./help.ts";
 import { notice } from "./output/notice.ts";
-import type { Context } from "./run.ts";
+import type { CommonOptions, Context } from "./run.ts";
+
+/** The options of `agent` and `dev`. Settings are among them by their names. */
+export interface ServerOptions extends CommonOptions, Partial<Record<SettingName, unknown>> {
+  readonly configFile?: string;
+}
+
+const NAMES = Object.keys(SETTINGS) as SettingName[];
 
 /**
- * Adds a flag for each setting in `SETTINGS`. The help shows the `usual` ones first. `defaults`: texts that replace
+ * Adds a flag for each setting in `SETTINGS`. The help shows the `usual` ones first. It shows `defaults` in place of
  * those of the table.
  */
 export function addAgentOptions(
   command: Command,
-  usual: readonly (keyof AgentConfig)[],
-  defaults: Readonly<Record<string, string>> = {},
+  usual: readonly SettingName[],
+  defaults: Partial<AgentConfig> = {},
 ): void {
   command.option(
     "--config-file <file>",
     "YAML or JSON file with settings, named like the flags without -- (default: PROGLOG_CONFIG_FILE)",
   );
-  for (const [name, setting] of Object.entries(SETTINGS) as [
-    keyof AgentConfig,
-    Setting<unknown>,
-  ][]) {
+  for (const name of NAMES) {
+    const setting = SETTINGS[name];
     const argument = setting.argument ?? "[true|false]";
-    const text = defaults[name] ?? setting.fallbackText ?? String(setting.fallback());
+    const text = String(defaults[name] ?? setting.fallbackText ?? setting.fallback());
     const option = new Option(
       `--${keyOf(name)} ${argument}`,
       `${setting.description} (default: ${text})`,
@@ -37,7 +42,7 @@ export function addAgentOptions(
 }
 
 export function isAgentFlag(flag: string): boolean {
-  return ["configFile", ...Object.keys(SETTINGS)].some((name) => flag === `--${keyOf(name)}`);
+  return ["configFile", ...NAMES].some((name) => flag === `--${keyOf(name)}`);
 }
 
 /** Placeholders of the flags that take lists. */
@@ -50,7 +55,7 @@ function joinLists(value: string, before: string | undefined): string {
 /** The settings from the flags, the variables and the file. Prints their warnings. */
 export async function configOf(
   { env, terminal, json }: Context,
-  options: { readonly configFile?: string } & Readonly<Record<string, unknown>>,
+  options: ServerOptions,
   defaults?: Partial<AgentConfig>,
 ): Promise<AgentConfig> {
   const warnings: string[] = [];
@@ -58,16 +63,10 @@ export async function configOf(
     defaults,
     configFile: options.configFile,
     env,
-    flags: settingFlags(options),
+    flags: Object.fromEntries(Object.entries(options).filter(([name]) => name in SETTINGS)),
     onWarning: (text) => warnings.push(text),
   });
   for (const text of warnings)
     notice({ terminal, json: json || config.logFormat === "json" }, text);
   return config;
-}
-
-/** The options that are settings of the agent, without those of the command line, such as `--json`. */
-function settingFlags(options: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  const names = new Set(Object.keys(SETTINGS));
-  return Object.fromEntries(Object.entries(options).filter(([name]) => names.has(name)));
 }

@@ -11,7 +11,7 @@ import {
   UINT32_MAX,
 } from "#base";
 import { connect } from "#clients/node";
-import type { Client, ClientTls, Position, Topic } from "#clients/node";
+import type { Client, ClientTls, ConnectOptions, Position, Topic } from "#clients/node";
 import { CONNECTION_OPTIONS } from "./help.ts";
 import * as limits from "./limits.ts";
 import { notice } from "./output/notice.ts";
@@ -19,8 +19,12 @@ import type { CommonOptions, Context } from "./run.ts";
 import { pathVariable, typedPath, variable } from "./user-input.ts";
 
 /** Options for the connection to a server, without its address. */
-export interface ConnectionOptions extends TlsOptions {
+export interface ConnectionOptions extends CommonOptions {
   readonly timeout: number;
+  readonly tlsCaFile?: string;
+  readonly tlsCertFile?: string;
+  readonly tlsKeyFile?: string;
+  readonly tlsServerName?: string;
 }
 
 /** Options of the commands that connect to one cluster. */
@@ -181,8 +185,16 @@ export function timeoutOption(): Option {
     });
 }
 
-export function connectTo(context: Context, address: string, options: ConnectionOptions): Client {
-  return connect(address, { timeoutMs: 1_000 * options.timeout, tls: tlsOf(context, options) });
+export function connectOptionsOf(context: Context, options: ConnectionOptions): ConnectOptions {
+  return { timeoutMs: 1_000 * options.timeout, tls: tlsOf(context, options) };
+}
+
+export function connectTo(
+  context: Context,
+  options: ClientOptions,
+  address: string = addressOf(context, options),
+): Client {
+  return connect(address, connectOptionsOf(context, options));
 }
 
 /**
@@ -191,19 +203,17 @@ export function connectTo(context: Context, address: string, options: Connection
  */
 export async function connectToFollow(
   context: Context,
-  address: string,
-  options: ConnectionOptions,
+  options: ClientOptions,
+  address: string = addressOf(context, options),
 ): Promise<Client> {
-  const timeoutMs = 1_000 * options.timeout;
-  const tls = tlsOf(context, options);
-  await using first = connect(address, { timeoutMs, tls });
+  await using first = connectTo(context, options, address);
   await first.offsets({ signal: context.signal });
   const retry = {
     attemptsMax: limits.followRetryAttemptsMax,
     delayMsMin: limits.retryDelayMsMin,
     delayMsMax: limits.retryDelayMsMax,
   };
-  return connect(address, { timeoutMs, retry, tls });
+  return connect(address, { ...connectOptionsOf(context, options), retry });
 }
 
 /** Parses a whole number of at least `least`, and at most `most`. */
@@ -232,14 +242,6 @@ export function position(text: string): Position {
   throw new InvalidArgumentError(`Give ${POSITIONS}.`);
 }
 
-/** Files for TLS: the authority of the servers, and the client's own certificate. */
-export interface TlsOptions extends CommonOptions {
-  readonly tlsCaFile?: string;
-  readonly tlsCertFile?: string;
-  readonly tlsKeyFile?: string;
-  readonly tlsServerName?: string;
-}
-
 const TLS_FLAGS: Readonly<Record<string, string>> = {
   "--tls-ca-file <file>":
     "authority that signs the servers, in PEM; enables TLS (default: PROGLOG_TLS_CA_FILE)",
@@ -256,9 +258,9 @@ export function addTlsOptions(command: Command): void {
 }
 
 /** The files from flags, else from variables such as `PROGLOG_TLS_CA_FILE`. Undefined: plaintext. */
-export function tlsOf({ env }: Context, options: TlsOptions): ClientTls | undefined {
+function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefined {
   const file = (value: string | undefined, flag: string): string | undefined => {
-    if (value !== undefined) return given(typedPath(value, `--${flag}`));
+    if (value !== undefined) return typedPath(value, `--${flag}`) || undefined;
     return pathVariable(env, `PROGLOG_${flag.replaceAll("-", "_").toUpperCase()}`);
   };
   const serverName = options.tlsServerName ?? variable(env, "PROGLOG_TLS_SERVER_NAME");
@@ -268,9 +270,5 @@ export function tlsOf({ env }: Context, options: TlsOptions): ClientTls | undefi
     keyFile: file(options.tlsKeyFile, "tls-key-file"),
   };
   if (Object.values(files).every((file) => file === undefined)) return undefined;
-  return { ...files, serverName: given(serverName) };
-}
-
-function given(text: string | undefined): string | undefined {
-  return text === "" ? undefined : text;
+  return { ...files, serverName: serverName || undefined };
 }

@@ -1,12 +1,11 @@
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "#clients/node";
-import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
+import { type ClientOptions, connectTo, type PartitionsChoice } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import { printerOf, type RecordFormat } from "./output/record-printer.ts";
 import type { Context } from "./run.ts";
 
-export interface GroupChoice extends ClientOptions {
-  readonly topic?: string | undefined;
+export interface GroupChoice extends ClientOptions, PartitionsChoice {
   readonly order?: ConsumerOrder;
   readonly from: Position;
   readonly follow?: boolean;
@@ -25,7 +24,7 @@ export async function consumeGroup(
   const { topic = DEFAULT_TOPIC, order, follow = false, limit = Infinity } = options;
   const print = printerOf(out, format, options.keySeparator, topic);
   context.endWithReader();
-  await using client = connectTo(context, addressOf(context, options), options);
+  await using client = connectTo(context, options);
   const log = client.topic(topic, { partition: ALL_PARTITIONS });
   let failure: ProglogError | undefined;
   const consumer = log.consumer(group, {

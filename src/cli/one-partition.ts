@@ -2,13 +2,7 @@
 import type { Command } from "commander";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { TopicPartition } from "#base";
-import {
-  addressOf,
-  connectTo,
-  partitionAlone,
-  partitionsOption,
-  topicOption,
-} from "./client-options.ts";
+import { connectTo, partitionAlone, partitionsOption, topicOption } from "./client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
@@ -58,7 +52,7 @@ async function lowestOffsets(
   topic: string,
 ): Promise<number[] | undefined> {
   const { signal } = context;
-  await using client = connectTo(context, addressOf(context, options), options);
+  await using client = connectTo(context, options);
   try {
     if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
     return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);

@@ -1,9 +1,9 @@
 /** The open transactions that `topic describe` and `group describe` show. */
 import { DEFAULT_TOPIC, printable, ProglogError } from "#base";
 import type { GroupDetails, ListedTransaction, TopicInfo } from "#base";
-import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
+import { type ClientOptions, connectTo } from "./client-options.ts";
 import * as limits from "./limits.ts";
-import { clientOf } from "./operator.ts";
+import type { OperatorContext } from "./operator.ts";
 import { duration } from "./output/group-text.ts";
 import { notice } from "./output/notice.ts";
 import { namesInWords } from "./output/words.ts";
@@ -20,16 +20,16 @@ export interface HeldTopic {
 
 /** Prints a description, with the open transactions if there are any. */
 export function printWithHeld(
-  { json, out }: Context,
+  { print }: Context,
   description: { readonly json: object; readonly text: string },
   held: readonly HeldTopic[],
 ): void {
-  if (!json) out.line([description.text, ...held.map(({ advice }) => advice)].join("\n\n"));
-  else out.json({ ...description.json, ...(held.length > 0 && { openTransactions: held }) });
+  const text = [description.text, ...held.map(({ advice }) => advice)].join("\n\n");
+  print({ ...description.json, ...(held.length > 0 && { openTransactions: held }) }, text);
 }
 
 export async function heldInTopic(
-  context: Context,
+  context: OperatorContext,
   options: ClientOptions,
   { name: topic, partitions: all }: TopicInfo,
   isRead: (partition: number) => boolean = () => true,
@@ -38,14 +38,13 @@ export async function heldInTopic(
     stable !== undefined && isRead(partition) ? [{ partition, stable }] : [],
   );
   if (partitions.length === 0) return [];
-  await using cluster = clientOf(context, options);
   // The server decides who may see transactional ids. Only the leader lists them, and a description
   // must also work without one.
   const signal = AbortSignal.any([
     context.signal,
     AbortSignal.timeout(limits.describeTransactionsTimeoutMs),
   ]);
-  const listed = await cluster
+  const listed = await context
     .ask("ListTransactions", { inTopic: topic, limit: 0 }, { signal })
     .catch(() => context.signal.throwIfAborted());
   const concerns = ({ partitions: shown, partitionCount }: ListedTransaction): boolean =>
@@ -57,7 +56,7 @@ export async function heldInTopic(
 }
 
 export async function heldInGroup(
-  context: Context,
+  context: OperatorContext,
   options: ClientOptions,
   { partitions }: GroupDetails,
 ): Promise<HeldTopic[]> {
@@ -68,7 +67,7 @@ export async function heldInGroup(
     suspects.set(topic, (suspects.get(topic) ?? new Set<number>()).add(partition));
   }
   if (suspects.size === 0) return [];
-  await using client = connectTo(context, addressOf(context, options), options);
+  await using client = connectTo(context, options);
   const held: HeldTopic[] = [];
   for (const [name, numbers] of suspects) {
     const topic = await client

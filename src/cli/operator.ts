@@ -5,48 +5,57 @@ import { keyOf, SETTINGS } from "#server/agent";
 import { isUnlimited, withNumericRetention, zeroKeepsAll } from "#base";
 import { ClusterClient } from "#clients/node";
 import type { TopicSettings } from "#clients/node";
-import { addClientOptions, addressOf, tlsOf } from "./client-options.ts";
-import type { ClientOptions, TopicChoice } from "./client-options.ts";
+import { addClientOptions, addressOf, connectOptionsOf } from "./client-options.ts";
+import type { ClientOptions } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
-import type { CommonOptions, Context, Run } from "./run.ts";
+import type { Context, Run } from "./run.ts";
 
-/** The options of all commands of operators; each command has some of them. */
-export interface OperatorOptions extends ClientOptions, CommonOptions, TopicChoice {
-  readonly to?: string;
-  readonly force?: boolean;
-  readonly compact?: boolean;
-  readonly partitions?: number;
+export interface RetentionOptions {
   readonly retention?: number;
   readonly retentionBytes?: number;
   readonly retentionMs?: number;
   readonly set?: TopicSettings;
 }
 
-/** Adds a command that contacts a server. `words` are its arguments. */
-export function addOperatorCommand(
-  { parent, run }: { readonly parent: Command; readonly run: Run },
-  usage: string,
-  description: string,
-  work: (context: Context, options: OperatorOptions, words: string[]) => Promise<void>,
-): Command {
-  const made = parent.command(usage).description(description);
-  addClientOptions(made);
-  return made.option("--json", "print one JSON object").action(async (...args: unknown[]) => {
-    const self = args.at(-1) as Command;
-    const options = self.opts<OperatorOptions>();
-    await run(options, (context) => work(context, readRetention(context, options), self.args));
-  });
+type Ask = ClusterClient["ask"];
+
+export interface OperatorContext extends Context {
+  /** Calls the cluster at `--address`, by default with the command's signal. */
+  readonly ask: Ask;
 }
 
-/** `log` is the topic that the requests are about; default: `default`. */
-export function clientOf(context: Context, options: ClientOptions, log?: string): ClusterClient {
-  const timeoutMs = 1_000 * options.timeout;
-  const tls = tlsOf(context, options);
-  return new ClusterClient(addressOf(context, options), { timeoutMs, tls, log });
+/** Adds a subcommand that contacts a server. `words` are its arguments. */
+export type AddCommand<Options> = (
+  usage: string,
+  description: string,
+  work: (context: OperatorContext, options: Options, ...words: string[]) => Promise<void>,
+) => Command;
+
+export function subcommandsOf<Options extends ClientOptions>(
+  parent: Command,
+  run: Run,
+): AddCommand<Options> {
+  return (usage, description, work) => {
+    const command = parent.command(usage).description(description);
+    addClientOptions(command);
+    return command.option("--json", "print one JSON object").action(() =>
+      run(command.opts(), async (context) => {
+        const options = readRetention(context, command.opts<Options & RetentionOptions>());
+        await using cluster = clientOf(context, options);
+        const ask = (...[name, request, call]: Parameters<Ask>): ReturnType<Ask> =>
+          cluster.ask(name, request, { signal: context.signal, ...call });
+        await work({ ...context, ask }, options, ...command.args);
+      }),
+    );
+  };
+}
+
+export function clientOf(context: Context, options: ClientOptions): ClusterClient {
+  return new ClusterClient(addressOf(context, options), connectOptionsOf(context, options));
 }
 
 /** Warns of each flag of retention that is 0, and returns the options with numbers for `unlimited`. */
-export function readRetention<Options extends OperatorOptions>(
+export function readRetention<Options extends RetentionOptions>(
   context: Context,
   options: Options,
 ): Options {

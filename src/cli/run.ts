@@ -18,6 +18,8 @@ export interface Context {
   readonly signal: AbortSignal;
   readonly json: boolean;
   readonly out: Output;
+  /** Prints the result of a command: the value with `--json`, else the lines. */
+  readonly print: (value: unknown, ...lines: readonly string[]) => void;
   readonly terminal: Terminal;
   /** For log lines. Messages for people go through `terminal`. */
   readonly stderr: Host["stderr"];
@@ -75,6 +77,8 @@ async function outcomeOf(
   const json = options.json ?? false;
   const terminal = new Terminal(host);
   const out = new Output(host.stdout, () => controller.abort(new ReaderGone()));
+  const print: Context["print"] = (value, ...lines) =>
+    json ? out.json(value) : out.line(lines.join("\n"));
   const report = (caught: unknown): number => printError(terminal, caught, json);
   const exit = (code: number): void => host.exit(code);
   const { env, pid, stderr, ownsProcess = false } = host;
@@ -84,7 +88,7 @@ async function outcomeOf(
   };
   const stdin = (): Readable => host.stdin;
   try {
-    const output = { out, terminal, stderr, report, exit, endWithReader };
+    const output = { out, print, terminal, stderr, report, exit, endWithReader };
     const context = { ...output, signal, json, env, pid, ownsProcess, stdin };
     const exitCode = await work(context);
     await out.flush();

@@ -1,18 +1,15 @@
 import * as path from "node:path";
-import { letHeapGrow, parseAddress, startAgent } from "#server/agent";
+import { parseAddress, startAgent } from "#server/agent";
 import type { Agent, AgentConfig, AgentOptions } from "#server/agent";
 import { formatAddress, unlessAborted, untilAborted } from "#base";
 import type { ProglogError } from "#base";
+import type { DevSecurity } from "./certificates/dev-security.ts";
 import type { Context } from "./run.ts";
-import { addressesOf, sayKafkaAddresses, sayVariables, suggest, untilSignal } from "./serve.ts";
-import type { ClientAccess } from "./serve.ts";
+import { addressesOf, sayKafkaAddresses, sayVariables, suggest } from "./serve.ts";
 import { version } from "./version.ts";
 
 /** Difference between the ports of one server and those of the next. */
 const PORT_STEP = 10;
-
-/** Settings for the server with this name only. */
-export type SettingsOf = (name: string) => Partial<AgentConfig>;
 
 /** Names of the servers; `at` begins at 0. */
 export function devName(at: number): string {
@@ -27,34 +24,31 @@ export async function serveCluster(
   context: Context,
   config: AgentConfig,
   count: number,
-  settingsOf: SettingsOf,
-  access?: ClientAccess,
+  access?: DevSecurity,
 ): Promise<void> {
+  const { signal, terminal } = context;
   const agents: Agent[] = [];
-  await untilSignal(context, async () => {
-    if (context.ownsProcess) letHeapGrow();
-    try {
-      for (let at = 0; at < count; at++) {
-        const settings = { ...oneOf(context, config, agents), ...settingsOf(devName(at)) };
-        agents.push(await startAgent(settings, optionsOf(context, config, devName(at))));
-      }
-      await untilVoters(agents, context.signal);
-      const [first] = agents;
-      if (access !== undefined && first !== undefined)
-        sayVariables(context.terminal, first, access);
-      announce(context, agents, config);
-      if (first !== undefined && !isJson(context, config))
-        suggest(context.terminal, first, config, access?.curl);
-      await untilAborted(context.signal);
-      if (!isJson(context, config))
-        context.terminal.say("shutting down: running calls are completed");
-    } finally {
-      await Promise.all(agents.map((agent) => agent.close()));
+  try {
+    for (let at = 0; at < count; at++) {
+      const settings = {
+        ...nextSettings(context, config, agents),
+        ...access?.peers.get(devName(at)),
+      };
+      agents.push(await startAgent(settings, optionsOf(context, config, devName(at))));
     }
-  });
+    await untilVoters(agents, signal);
+    const [first] = agents as [Agent];
+    if (access !== undefined) sayVariables(terminal, first, access);
+    announce(context, agents, config);
+    if (!isJson(context, config)) suggest(terminal, first, config, access?.curl);
+    await untilAborted(signal);
+    if (!isJson(context, config)) terminal.say("shutting down: running calls are completed");
+  } finally {
+    await Promise.all(agents.map((agent) => agent.close()));
+  }
 }
 
-function oneOf(
+function nextSettings(
   { json }: Context,
   config: AgentConfig,
   before: readonly Agent[],

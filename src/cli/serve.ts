@@ -1,31 +1,14 @@
 import { letHeapGrow, startAgent } from "#server/agent";
 import type { Agent, AgentConfig } from "#server/agent";
 import { ProglogError, untilAborted } from "#base";
+import type { DevSecurity } from "./certificates/dev-security.ts";
 import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
 import { version } from "./version.ts";
 
-/** How a client connects to a server that requires a certificate. */
-export interface ClientAccess {
-  /** Variables for the command line, as `NAME=value NAME=value`. */
-  readonly variables: string;
-  /** Options for curl. */
-  readonly curl: string;
-  /** What to import into a browser. */
-  readonly browser: string;
-}
-
-/** Runs a server until a signal asks to end, then completes running calls and closes everything. */
-export async function serve(
-  context: Context,
-  config: AgentConfig,
-  access?: ClientAccess,
-): Promise<void> {
-  await untilSignal(context, () => runServer(context, config, access));
-}
-
-/** Resolves also if a signal ends the work, even during the start of a server. */
+/** Runs `serve` or `serveCluster`. A signal that ends them is a success, even during the start of a server. */
 export async function untilSignal(context: Context, work: () => Promise<void>): Promise<void> {
+  if (context.ownsProcess) letHeapGrow();
   try {
     await work();
   } catch (error) {
@@ -34,13 +17,13 @@ export async function untilSignal(context: Context, work: () => Promise<void>): 
   }
 }
 
-async function runServer(
+/** Runs a server until a signal asks to end, then completes running calls and closes everything. */
+export async function serve(
   context: Context,
   config: AgentConfig,
-  access: ClientAccess | undefined,
+  access?: DevSecurity,
 ): Promise<void> {
   const { signal, json, terminal, exit, env } = context;
-  if (context.ownsProcess) letHeapGrow();
   // After a failed fsync nothing may be acknowledged or written, so the process ends without a shutdown.
   const onFailure = (error: ProglogError): void => exit(context.report(error));
   const settings: AgentConfig = json ? { ...config, logFormat: "json" } : config;
@@ -74,7 +57,7 @@ async function runServer(
 export function sayVariables(
   terminal: Terminal,
   { rpcAddress, consoleUrl }: Agent,
-  { variables, browser }: ClientAccess,
+  { variables, browser }: DevSecurity,
 ): void {
   terminal.say(`to connect as root: export PROGLOG_ADDRESS=${local(rpcAddress)} ${variables}`);
   if (consoleUrl !== undefined) terminal.say(`to be root in a browser: ${browser}`);

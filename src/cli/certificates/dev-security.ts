@@ -3,7 +3,6 @@ import { hostname } from "node:os";
 import * as path from "node:path";
 import type { AgentConfig } from "#server/agent";
 import { initAuthority, issueFromFiles, writeBrowserFile } from "./files.ts";
-import type { CertificateFiles } from "./files.ts";
 
 const HOSTS = ["localhost", "127.0.0.1", "::1"];
 /** Short, in case the files are forgotten, but longer than the 30 days before expiry in which servers warn. */
@@ -17,8 +16,8 @@ const POLICY = ["produce", "consume", "administer", "backup"]
 /** The settings for the files of `dev --secure`, and the options with which clients use them. */
 export interface DevSecurity {
   readonly settings: Partial<AgentConfig>;
-  /** Settings of the server with this name only: its certificate for other servers. */
-  readonly settingsOf: (name: string) => Partial<AgentConfig>;
+  /** By the name of a server: the settings for its certificate between servers. */
+  readonly peers: ReadonlyMap<string, Partial<AgentConfig>>;
   /** Variables that make the command line the client `root`. */
   readonly variables: string;
   /** Options that do the same for curl. */
@@ -45,10 +44,11 @@ export async function makeDevSecurity(
   const root = await issueFromFiles(folder, { kind: "client", name: "root", days: DAYS });
   await issueFromFiles(folder, { kind: "client", name: "nobody", days: DAYS });
   const { file, password } = await writeBrowserFile(folder, "root");
-  const peers = new Map<string, CertificateFiles>();
+  const peers = new Map<string, Partial<AgentConfig>>();
   for (const name of names) {
     const issued = { kind: "peer", name, days: DAYS, clusterName: DEV_CLUSTER_NAME } as const;
-    peers.set(name, await issueFromFiles(folder, issued));
+    const { cert, key } = await issueFromFiles(folder, issued);
+    peers.set(name, { clusterName: DEV_CLUSTER_NAME, peerTlsCertFile: cert, peerTlsKeyFile: key });
   }
   const aclPolicyFile = path.join(folder, "policy.csv");
   await writeFile(aclPolicyFile, POLICY);
@@ -59,14 +59,7 @@ export async function makeDevSecurity(
       serverTlsCaFile: ca.cert,
       aclPolicyFile,
     },
-    settingsOf: (name) => {
-      const files = peers.get(name);
-      return {
-        clusterName: DEV_CLUSTER_NAME,
-        peerTlsCertFile: files?.cert ?? "",
-        peerTlsKeyFile: files?.key ?? "",
-      };
-    },
+    peers,
     variables: [
       `PROGLOG_TLS_CA_FILE=${ca.cert}`,
       `PROGLOG_TLS_CERT_FILE=${root.cert}`,

@@ -58,10 +58,11 @@ export async function issueFromFiles(
     throw misconfigured(sentence);
   }
   const options = { ...given, name, hosts: hostsForCertificate(given.hosts ?? []) };
-  if (kind === "peer" && name === ANY_PEER) return issue(folder, ALL_PEERS, options);
-  const fileName = fileNameOf(name, kind);
+  const fileName = kind === "peer" && name === ANY_PEER ? ALL_PEERS : fileNameOf(name, kind);
   const certified = kind === "server" ? { ...options, name: name.toLowerCase() } : options;
-  return issue(folder, fileName, certified);
+  const advice = "create one with proglog certs init";
+  const { pem: authority } = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
+  return write(filesOf(folder, fileName), await issueCertificate({ ...certified, authority }));
 }
 
 /** A client's certificate and key as a browser imports them. */
@@ -114,16 +115,6 @@ function problemOfName(name: string, kind: IssueOptions["kind"]): string | undef
     return "the name of a peer must be a DNS label, like --node-name";
   }
   return undefined;
-}
-
-async function issue(
-  folder: string,
-  fileName: string,
-  options: Omit<IssueOptions, "authority">,
-): Promise<CertificateFiles> {
-  const advice = "create one with proglog certs init";
-  const { pem: authority } = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
-  return write(filesOf(folder, fileName), await issueCertificate({ ...options, authority }));
 }
 
 function filesOf(folder: string, name: string): CertificateFiles {

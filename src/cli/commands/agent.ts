@@ -1,11 +1,7 @@
 import type { Command } from "commander";
-import { addAgentOptions, configOf } from "../agent-options.ts";
-import type { CommonOptions, Run } from "../run.ts";
-import { serve } from "../serve.ts";
-
-interface AgentOptions extends CommonOptions {
-  readonly configFile?: string;
-}
+import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
+import type { Run } from "../run.ts";
+import { serve, untilSignal } from "../serve.ts";
 
 /** What a first cluster needs. */
 const USUAL_SETTINGS = [
@@ -37,7 +33,10 @@ export function define(command: Command, run: Run): void {
       "\nEach setting also has a variable: PROGLOG_DATA_DIR is the same as --data-dir. Flags override variables,\n" +
         "and variables override the file.",
     )
-    .action((options: AgentOptions & Readonly<Record<string, unknown>>) =>
-      run(options, async (context) => serve(context, await configOf(context, options))),
+    .action((options: ServerOptions) =>
+      run(options, async (context) => {
+        const config = await configOf(context, options);
+        await untilSignal(context, () => serve(context, config));
+      }),
     );
 }

@@ -142,7 +142,7 @@ async function takeOver(
   location: string,
   options: ArchiveOptions,
 ): Promise<void> {
-  const { signal, json, out } = context;
+  const { signal } = context;
   const dataDir = typedPath(options.dataDir ?? "", "--data-dir");
   const { clusterId, archivedIndex } = await withProgress(
     context,
@@ -150,12 +150,9 @@ async function takeOver(
     async () =>
       takeOverArchive({ store: await reachStore(context, location, options), dataDir, signal }),
   );
-  if (json) {
-    out.json({ location, clusterId, archivedIndex });
-    return;
-  }
-  out.line(
+  context.print(
+    { location, clusterId, archivedIndex },
     `the archive belongs to the cluster ${clusterId} now, and ends at index ${archivedIndex}`,
+    `start the server with --archive ${locationWords(location, options)}`,
   );
-  out.line(`start the server with --archive ${locationWords(location, options)}`);
 }

@@ -24,15 +24,13 @@ import {
 import type { StoreChoice } from "../archive/archive-work.ts";
 import { addClientOptions } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
-import { clientOf, readRetention, retentionOption } from "../operator.ts";
+import { clientOf, readRetention, retentionOption, type RetentionOptions } from "../operator.ts";
 import { notice } from "../output/notice.ts";
 import { jsonOf } from "../output/output.ts";
 import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 
-interface BackupOptions extends ClientOptions, StoreChoice {
-  readonly retention?: number;
-}
+type BackupOptions = ClientOptions & StoreChoice & RetentionOptions;
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);

@@ -53,13 +53,14 @@ async function bench(context: Context, options: BenchOptions): Promise<void> {
       `--size ${size} is too large: a record has at most ${limits.recordBytesMax} bytes`,
     );
   }
-  await using client = connectTo(context, address, options);
+  await using client = connectTo(context, options);
   const value = randomBytes(size);
   terminal.say(`appending ${records} records of ${size} bytes to the log at ${address}`);
   const load: Load = { client, value, records, signal, progress: terminal.progress() };
   const measurements = [await produceAll(load), await produceSingly(load), await consumeAll(load)];
-  if (json) for (const measurement of measurements) out.json(toJson(measurement, size));
-  else out.line(table([HEADINGS, ...measurements.map((each) => toRow(each, size))]));
+  const results = measurements.map((each) => figuresOf(each, size));
+  if (json) for (const figures of results) out.json(figures);
+  else out.line(table([HEADINGS, ...results.map(toRow)]));
 }
 
 interface Load {
@@ -131,16 +132,13 @@ function secondsSince(start: number): number {
 
 const HEADINGS = ["what", "records", "records/s", "MB/s", "p50 ms", "p99 ms"];
 
-function toRow(measurement: Measurement, size: number): string[] {
-  const { what, records, recordsPerSecond, megabytesPerSecond, p50Ms, p99Ms } = toJson(
-    measurement,
-    size,
-  );
+function toRow(figures: ReturnType<typeof figuresOf>): string[] {
+  const { what, records, recordsPerSecond, megabytesPerSecond, p50Ms, p99Ms } = figures;
   const numbers = [megabytesPerSecond, p50Ms, p99Ms].map((each) => each?.toFixed(2) ?? "");
   return [what, String(records), recordsPerSecond.toFixed(0), ...numbers];
 }
 
-function toJson({ what, records, seconds, latenciesMs }: Measurement, size: number) {
+function figuresOf({ what, records, seconds, latenciesMs }: Measurement, size: number) {
   return {
     what,
     records,

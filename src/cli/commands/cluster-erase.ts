@@ -4,23 +4,25 @@ import type { Command } from "commander";
 import { decodeBase64 } from "#protocols/api";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import { wholeNumber } from "../client-options.ts";
-import type { PartitionsChoice } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { addPartitionOptions, findPartition } from "../one-partition.ts";
-import { addOperatorCommand, clientOf } from "../operator.ts";
-import type { OperatorOptions } from "../operator.ts";
+import { subcommandsOf } from "../operator.ts";
+import type { OperatorContext } from "../operator.ts";
 import { counted, rangeInWords } from "../output/words.ts";
-import type { Context, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 
-type EraseOptions = Omit<OperatorOptions, "partition"> &
-  PartitionsChoice & { readonly key?: string; readonly keyBase64?: string };
+interface EraseOptions extends ClientOptions, PartitionsChoice {
+  readonly key?: string;
+  readonly keyBase64?: string;
+}
 
 export function defineErase(parent: Command, run: Run): void {
-  const command = addOperatorCommand(
-    { parent, run },
+  const add = subcommandsOf<EraseOptions>(parent, run);
+  const command = add(
     "erase",
     "erase the content of all records of a key, or of records by their offsets, on all servers",
-    (context, options: EraseOptions, words) => {
+    (context, options, ...words) => {
       const { key: text, keyBase64 } = options;
       const key = keyBase64 === undefined ? text : decodeBase64(keyBase64, "--key-base64");
       return key === undefined
@@ -61,23 +63,19 @@ function checkChoice(command: Command): void {
 }
 
 async function eraseRange(
-  context: Context,
+  context: OperatorContext,
   options: EraseOptions,
   [first = "", end]: readonly string[],
 ): Promise<void> {
   const from = Number(first);
   const to = end === undefined ? from + 1 : Number(end);
-  await using client = clientOf(context, options, options.topic);
   const { topic, partition } = await findPartition(context, options);
-  const { signal, out } = context;
-  const erased = await client.ask("EraseRecords", { from, to, partition }, { signal });
+  const erased = await context.ask("EraseRecords", { log: options.topic, from, to, partition });
   const { tombstones, mayRevive = false, incomplete = [] } = erased;
   for (const problem of incomplete) context.terminal.warn(problem);
-  if (context.json) {
-    out.json({ topic, partition, from, to, ...erased });
-    return;
-  }
-  out.line(`${topic}, partition ${partition}: the content of ${rangeInWords(from, to)} is erased`);
+  const line = `${topic}, partition ${partition}: the content of ${rangeInWords(from, to)} is erased`;
+  context.print({ topic, partition, from, to, ...erased }, line);
+  if (context.json) return;
   if (mayRevive)
     context.terminal.say(
       `a table of ${topic} now shows the former value of the key, if it has one: --key erases all of them`,
@@ -89,22 +87,19 @@ async function eraseRange(
 }
 
 async function eraseKey(
-  context: Context,
+  context: OperatorContext,
   options: EraseOptions,
   key: string | Uint8Array,
 ): Promise<void> {
   const { topic = DEFAULT_TOPIC } = options;
-  const { signal, out } = context;
-  await using client = clientOf(context, options, options.topic);
-  const erased = await client.ask("EraseKey", { key }, { signal });
+  const erased = await context.ask("EraseKey", { log: options.topic, key });
   const { records, deadLetters, removedRecords, incomplete } = erased;
   const removed =
     removedRecords === 0 ? "" : `, and ${removedRecords} that were deleted or compacted before`;
-  if (context.json) out.json({ topic, ...erased });
-  else
-    out.line(
-      `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
-    );
+  context.print(
+    { topic, ...erased },
+    `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
+  );
   // A forgotten flag must not look like a successful erasure.
   if (options.topic === undefined && records + deadLetters + removedRecords === 0)
     context.terminal.warn(`only the topic ${topic} was searched: name another one with --topic`);

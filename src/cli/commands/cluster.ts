@@ -1,22 +1,27 @@
 import type { Command } from "commander";
-import type { ClusterClient, ClusterMember, ClusterStatus } from "#clients/node";
+import type { ClusterMember, ClusterStatus } from "#clients/node";
 import { wholeNumber } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { counted, offsetsInWords, rangeInWords } from "../output/words.ts";
 import { defineErase } from "./cluster-erase.ts";
 import { recover } from "../offline/cluster-recover.ts";
 import type { RecoverOptions } from "../offline/cluster-recover.ts";
 import { addPartitionOptions, findPartition } from "../one-partition.ts";
 import {
-  addOperatorCommand,
-  clientOf,
   retentionBytesOption,
   retentionMsOption,
   retentionOption,
+  subcommandsOf,
 } from "../operator.ts";
-import type { OperatorOptions } from "../operator.ts";
+import type { RetentionOptions } from "../operator.ts";
 import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
+
+interface ClusterOptions extends ClientOptions, PartitionsChoice, RetentionOptions {
+  readonly to?: string;
+  readonly force?: boolean;
+}
 
 const HEADINGS = ["name", "replica id", "rpc address", "role", "leads", "index", "silent ms"];
 
@@ -27,31 +32,13 @@ export function define(command: Command, run: Run): void {
       "With an access list, these commands need the permission administer. For retention, delete-before and\n" +
       "erase, that for the topic is enough.",
   );
-  const addCommand = (
-    usage: string,
-    description: string,
-    work: (
-      context: Context,
-      client: ClusterClient,
-      options: OperatorOptions,
-      words: string[],
-    ) => Promise<void>,
-  ): Command =>
-    addOperatorCommand(
-      { parent: command, run },
-      usage,
-      description,
-      async (context, options, words) => {
-        await using client = clientOf(context, options, options.topic);
-        await work(context, client, options, words);
-      },
-    );
+  const addCommand = subcommandsOf<ClusterOptions>(command, run);
 
   addCommand(
     "status",
     "show the members, the leader, the size of all topics, and how far each server has replicated them",
-    async (context, client) => {
-      const status = await client.ask("GetStatus", {}, { signal: context.signal });
+    async (context) => {
+      const status = await context.ask("GetStatus", {});
       if (context.json) context.out.json(status);
       else showStatus(context, status);
     },
@@ -59,45 +46,33 @@ export function define(command: Command, run: Run): void {
   addCommand(
     "transfer-leader",
     "transfer the leadership to another voter",
-    async ({ out, json, signal }, client, { to = "" }) => {
-      const { leader } = await client.ask(
-        "TransferLeadership",
-        { to: to.toLowerCase() },
-        { signal },
-      );
-      if (json) out.json({ leader });
-      else out.line(`${leader} leads`);
+    async (context, { to = "" }) => {
+      const { leader } = await context.ask("TransferLeadership", { to: to.toLowerCase() });
+      context.print({ leader }, `${leader} leads`);
     },
   ).option("--to <name>", "name of the new leader (default: a voter that has caught up)");
   addCommand(
     "add <name>",
     "add a running server that gossip knows; it becomes a voter when it has caught up",
-    async ({ out, json, signal }, client, _options, [name = ""]) => {
-      const { member } = await client.ask("AddMember", { name: name.toLowerCase() }, { signal });
-      if (json) out.json(member);
-      else out.line(`${member.name} is now a ${member.role}`);
+    async (context, _options, name) => {
+      const { member } = await context.ask("AddMember", { name: name.toLowerCase() });
+      context.print(member, `${member.name} is now a ${member.role}`);
     },
   );
   addCommand(
     "remove <name>",
     "remove a server permanently; its process ends with exit code 77",
-    async ({ out, json, signal }, client, { force = false }, [name = ""]) => {
-      await client.ask("RemoveMember", { name: name.toLowerCase(), force }, { signal });
-      if (json) out.json({ removed: name });
-      else out.line(`${name} was removed`);
+    async (context, { force = false }, name) => {
+      await context.ask("RemoveMember", { name: name.toLowerCase(), force });
+      context.print({ removed: name }, `${name} was removed`);
     },
   ).option("--force", "remove it even if no majority of the remaining voters can be reached");
   addCommand(
     "set",
     "change the retention of the topic default on all servers",
-    async (
-      { out, json, signal },
-      client,
-      { retentionBytes, retention, retentionMs = retention },
-    ) => {
-      const kept = await client.ask("SetRetention", { retentionBytes, retentionMs }, { signal });
-      if (json) out.json(kept);
-      else out.line(retentionLine(kept));
+    async (context, { retentionBytes, retention, retentionMs = retention }) => {
+      const kept = await context.ask("SetRetention", { retentionBytes, retentionMs });
+      context.print(kept, retentionLine(kept));
     },
   )
     .addOption(
@@ -117,21 +92,19 @@ export function define(command: Command, run: Run): void {
   const deleteBefore = addCommand(
     "delete-before",
     "delete the records of one partition below an offset, on all servers",
-    async (context, client, options, [word = ""]) => {
+    async (context, options, word) => {
       const offset = Number(word);
       const { topic, partition, lowest: former } = await findPartition(context, options);
-      const { lowest } = await client.ask(
-        "DeleteBefore",
-        { offset, partition },
-        { signal: context.signal },
-      );
+      const { lowest } = await context.ask("DeleteBefore", {
+        log: options.topic,
+        offset,
+        partition,
+      });
       const from = former === undefined ? undefined : Math.min(former, offset);
-      if (context.json) {
-        context.out.json({ topic, partition, from, to: offset, lowest });
-        return;
-      }
       // Scripts read this line, so the details go to standard error.
-      context.out.line(`records below ${word} are deleted; the lowest offset is ${lowest}`);
+      const line = `records below ${word} are deleted; the lowest offset is ${lowest}`;
+      context.print({ topic, partition, from, to: offset, lowest }, line);
+      if (context.json) return;
       context.terminal.say(`${topic}, partition ${partition}: ${deletedInWords(from, offset)}`);
     },
   ).argument("<offset>", "first offset to keep", wholeNumber(0));

@@ -10,7 +10,6 @@ import {
 } from "#base";
 import type {
   Client,
-  ConsumerOrder,
   LogRecord,
   Position,
   RecordsOptions,
@@ -21,7 +20,6 @@ import type {
 } from "#clients/node";
 import {
   addClientOptions,
-  addressOf,
   addTopicArgument,
   asArgument,
   connectTo,
@@ -35,8 +33,7 @@ import {
   wholeNumber,
   withDefaultPartition,
 } from "../client-options.ts";
-import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
-import { consumeGroup } from "../consume-group.ts";
+import { consumeGroup, type GroupChoice } from "../consume-group.ts";
 import { startOfLast } from "../last-records.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
@@ -45,16 +42,11 @@ import type { RecordFormat } from "../output/record-printer.ts";
 import type { Context, Run } from "../run.ts";
 import { noticeOfPartitions } from "../topic-shape.ts";
 
-interface ConsumeOptions extends ClientOptions, PartitionsChoice {
+interface ConsumeOptions extends GroupChoice {
   readonly group?: string;
-  readonly order?: ConsumerOrder;
-  readonly from: Position;
   readonly last?: number;
-  readonly follow?: boolean;
   readonly stale?: boolean;
-  readonly limit?: number;
   readonly format?: RecordFormat;
-  readonly keySeparator?: string;
   readonly search?: string;
   readonly ignoreCase?: boolean;
   readonly in?: readonly SearchField[];
@@ -196,12 +188,11 @@ async function consume(
   };
   const isWhole = partition === ALL_PARTITIONS;
   const print = printerOf(out, format, options.keySeparator, isWhole ? topic : undefined);
-  const address = addressOf(context, options);
   if (follow) context.endWithReader();
   try {
     await using client = follow
-      ? await connectToFollow(context, address, options)
-      : connectTo(context, address, options);
+      ? await connectToFollow(context, options)
+      : connectTo(context, options);
     try {
       const source = isWhole
         ? await wholeTopic(client, topic, options, reading)

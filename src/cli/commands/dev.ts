@@ -4,19 +4,24 @@ import { tmpdir } from "node:os";
 import * as path from "node:path";
 import type { Command } from "commander";
 import { misconfigured } from "#base";
-import { addAgentOptions, configOf } from "../agent-options.ts";
+import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
-import type { CommonOptions, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
-import { serve } from "../serve.ts";
+import { serve, untilSignal } from "../serve.ts";
 
-interface DevOptions extends CommonOptions {
-  readonly configFile?: string;
+interface DevOptions extends ServerOptions {
   readonly replicas: string;
   readonly secure?: boolean;
 }
 
-const HTTP_PORT = 8080;
+const DEFAULTS = {
+  httpPort: 8080,
+  console: true,
+  kafkaPort: "if-free",
+  kafkaCreateTopics: true,
+  kafkaGroupDelay: 0,
+} as const;
 /** All servers share one process, and more of them show nothing new. */
 const REPLICAS_MAX = 9;
 
@@ -32,16 +37,12 @@ export function define(command: Command, run: Run): void {
       "create certificates and an access list, with one client that has all permissions (root) and one that has none",
     );
   addAgentOptions(command, ["dataDir", "rpcPort", "httpPort", "kafkaPort", "logLevel"], {
-    httpPort: String(HTTP_PORT),
-    console: "true",
-    kafkaPort: "if-free",
-    kafkaCreateTopics: "true",
-    kafkaGroupDelay: "0",
+    ...DEFAULTS,
     dataDir: "a temporary directory, deleted at the end",
   });
   command
     .option("--json", "print messages and log events as JSON lines")
-    .action((options: DevOptions & Readonly<Record<string, unknown>>) =>
+    .action((options: DevOptions) =>
       run(options, async (context) => {
         const count = countOf(options.replicas);
         const throwAway = path.join(tmpdir(), `proglog-dev-${randomBytes(6).toString("hex")}`);
@@ -54,11 +55,7 @@ export function define(command: Command, run: Run): void {
             : undefined;
         const config = await configOf(context, options, {
           dataDir: throwAway,
-          httpPort: HTTP_PORT,
-          console: true,
-          kafkaPort: "if-free",
-          kafkaCreateTopics: true,
-          kafkaGroupDelay: 0,
+          ...DEFAULTS,
           ...security?.settings,
         });
         const isThrownAway = config.dataDir === throwAway;
@@ -67,11 +64,11 @@ export function define(command: Command, run: Run): void {
             `the data in ${throwAway} is deleted at the end; to keep it, set --data-dir`,
           );
         try {
-          if (count === 1) await serve(context, config, security);
-          else {
-            const settingsOf = security?.settingsOf ?? (() => ({}));
-            await serveCluster(context, config, count, settingsOf, security);
-          }
+          await untilSignal(context, () =>
+            count === 1
+              ? serve(context, config, security)
+              : serveCluster(context, config, count, security),
+          );
         } finally {
           if (isThrownAway) await rm(throwAway, { recursive: true, force: true });
           await rm(`${throwAway}-certs`, { recursive: true, force: true });

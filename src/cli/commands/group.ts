@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { CONSUMER_ORDERS } from "#protocols/api";
 import { ALL_PARTITIONS, printable, ProglogError, UINT32_MAX } from "#base";
 import type { ConsumerOrder } from "#base";
-import type { ClusterClient, GroupSummary, Position } from "#clients/node";
+import type { GroupSummary, Position } from "#clients/node";
 import {
   partitionsOption,
   position,
@@ -11,15 +11,15 @@ import {
   topicOption,
   wholeNumber,
 } from "../client-options.ts";
-import type { PartitionsChoice } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { heldInGroup, printWithHeld } from "../open-transactions.ts";
-import { addOperatorCommand, clientOf } from "../operator.ts";
-import type { OperatorOptions } from "../operator.ts";
+import { subcommandsOf } from "../operator.ts";
+import type { OperatorContext } from "../operator.ts";
 import { groupText, NONE, shown } from "../output/group-text.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import { counted, namesInWords } from "../output/words.ts";
-import type { Context, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 
 const GROUP_HEADINGS = [
   "group",
@@ -35,13 +35,12 @@ const GROUP_HEADINGS = [
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
 const ONLY_TOPIC = "topic of the group (default: its only one)";
 
-type GroupOptions = Omit<OperatorOptions, "to" | keyof PartitionsChoice> &
-  PartitionsChoice & {
-    readonly to?: Position;
-    readonly order?: ConsumerOrder;
-    readonly offset?: number;
-    readonly redriven?: boolean;
-  };
+interface GroupOptions extends ClientOptions, PartitionsChoice {
+  readonly to?: Position;
+  readonly order?: ConsumerOrder;
+  readonly offset?: number;
+  readonly redriven?: boolean;
+}
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -50,46 +49,28 @@ export function define(command: Command, run: Run): void {
       "With an access list, these commands need the permission consume for each topic of the group, or\n" +
       "administer for default. For list and describe, monitor is enough.",
   );
-  const add = (
-    usage: string,
-    description: string,
-    work: (
-      context: Context,
-      cluster: ClusterClient,
-      options: GroupOptions,
-      name: string,
-    ) => Promise<void>,
-  ): Command =>
-    addOperatorCommand(
-      { parent: command, run },
-      usage,
-      description,
-      async (context, options, [name = ""]) => {
-        await using cluster = clientOf(context, options);
-        await work(context, cluster, options as GroupOptions, name);
-      },
-    );
+  const addCommand = subcommandsOf<GroupOptions>(command, run);
+  const addNamed: typeof addCommand = (...definition) =>
+    addCommand(...definition).argument("<group>", "name of the group");
 
-  add("list", "list the groups of consumers and of Kafka clients, with their lag", list).argument(
-    "[prefix]",
-    "only groups whose names begin with this",
-  );
-  add(
+  addCommand(
+    "list",
+    "list the groups of consumers and of Kafka clients, with their lag",
+    list,
+  ).argument("[prefix]", "only groups whose names begin with this");
+  addNamed(
     "describe",
     "show the members, offsets, stuck keys and dead letters of a group",
-    async (context, cluster, options, group) => {
-      const details = await cluster.ask("DescribeGroup", { group }, { signal: context.signal });
+    async (context, options, group) => {
+      const details = await context.ask("DescribeGroup", { group });
       const held = await heldInGroup(context, options, details);
       printWithHeld(context, { json: details, text: groupText(details, options.address) }, held);
     },
-  )
-    .argument("<group>", "name of the group")
-    .addHelpText(
-      "after",
-      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record waits for another attempt.\nWith the order partition, a whole partition counts as one key.",
-    );
-  add("reset", "change the committed offsets or the order of a group without members", reset)
-    .argument("<group>", "name of the group")
+  ).addHelpText(
+    "after",
+    "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record waits for another attempt.\nWith the order partition, a whole partition counts as one key.",
+  );
+  addNamed("reset", "change the committed offsets or the order of a group without members", reset)
     .addOption(
       topicOption("topic whose offsets are changed (default for consumers: their only one)"),
     )
@@ -111,24 +92,24 @@ export function define(command: Command, run: Run): void {
       "after",
       "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time means the timestamp of the records, as for Kafka's clients.\nWith --order alone, each partition continues at its lowest unfinished offset.",
     );
-  add("delete", "delete a group without members, with its committed offsets", deleteGroup)
-    .argument("<group>", "name of the group")
-    .addOption(
-      topicOption("delete only the offsets of this topic, to which no member may subscribe"),
-    );
-  add("redrive", "let a group of consumers handle its dead letters again", redrive)
-    .argument("<group>", "name of the group")
+  addNamed(
+    "delete",
+    "delete a group without members, with its committed offsets",
+    deleteGroup,
+  ).addOption(
+    topicOption("delete only the offsets of this topic, to which no member may subscribe"),
+  );
+  addNamed("redrive", "let a group of consumers handle its dead letters again", redrive)
     .addOption(topicOption(ONLY_TOPIC))
     .addHelpText(
       "after",
       "\nThe workers can keep running. They get each dead letter after the newer records of its key.",
     );
-  add(
+  addNamed(
     "skip",
     "make the first record of a stuck key a dead letter now, so that later ones continue",
     skip,
   )
-    .argument("<group>", "name of the group")
     .addOption(topicOption(ONLY_TOPIC))
     .option(
       "-p, --partition <number>",
@@ -144,7 +125,7 @@ export function define(command: Command, run: Run): void {
 }
 
 /** Repeats a reset as long as its search by time is unfinished and gets further. */
-async function whileSearching<T>({ terminal }: Context, ask: () => Promise<T>): Promise<T> {
+async function whileSearching<T>({ terminal }: OperatorContext, ask: () => Promise<T>): Promise<T> {
   for (let last: string | undefined; ;) {
     try {
       return await ask();
@@ -158,57 +139,44 @@ async function whileSearching<T>({ terminal }: Context, ask: () => Promise<T>): 
 }
 
 async function reset(
-  context: Context,
-  cluster: ClusterClient,
+  context: OperatorContext,
   options: GroupOptions,
   group: string,
 ): Promise<void> {
-  const { signal, json, out } = context;
   const { to, order } = options;
   const request = { group, topic: options.topic, partition: numberOf(options), to, order };
-  const answer = await whileSearching(context, () =>
-    cluster.ask("ResetGroup", request, { signal }),
-  );
+  const answer = await whileSearching(context, () => context.ask("ResetGroup", request));
   const { partitions } = answer;
   const topic = options.topic ?? answer.topic;
-  if (json) {
-    out.json({ group, topic, partitions, order });
-    return;
-  }
   const rows = partitions.map(({ partition, oldOffset, newOffset }) => [
     ...[topic, String(partition), shown(oldOffset), String(newOffset)],
   ]);
-  out.line(table([RESET_HEADINGS, ...rows]));
-  if (order !== undefined) out.line(`\nthe order is now ${order}`);
+  const newOrder = order === undefined ? "" : `\n\nthe order is now ${order}`;
+  context.print({ group, topic, partitions, order }, table([RESET_HEADINGS, ...rows]) + newOrder);
 }
 
 async function redrive(
-  { signal, json, out }: Context,
-  cluster: ClusterClient,
+  context: OperatorContext,
   options: GroupOptions,
   group: string,
 ): Promise<void> {
   const request = { group, topic: options.topic };
-  const { topic, records } = await cluster.ask("RedriveGroup", request, { signal });
-  if (json) out.json({ group, topic, records });
-  else if (records === 0) out.line(`${printable(group)} has no dead letters of ${topic}`);
-  else
-    out.line(
-      `${printable(group)} will handle ${counted(records, "dead letter")} of ${topic} again`,
-    );
+  const { topic, records } = await context.ask("RedriveGroup", request);
+  const outcome =
+    records === 0
+      ? `has no dead letters of ${topic}`
+      : `will handle ${counted(records, "dead letter")} of ${topic} again`;
+  context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
 }
 
-async function skip(
-  { signal, json, out }: Context,
-  cluster: ClusterClient,
-  options: GroupOptions,
-  group: string,
-): Promise<void> {
+async function skip(context: OperatorContext, options: GroupOptions, group: string): Promise<void> {
   const { topic, offset = 0, redriven } = options;
   const request = { group, topic, partition: numberOf(options), offset, redriven };
-  const { deadTopic } = await cluster.ask("SkipRecord", request, { signal });
-  if (json) out.json({ group, offset, deadTopic });
-  else out.line(`the record at offset ${offset} is now a dead letter in ${deadTopic}`);
+  const { deadTopic } = await context.ask("SkipRecord", request);
+  context.print(
+    { group, offset, deadTopic },
+    `the record at offset ${offset} is now a dead letter in ${deadTopic}`,
+  );
 }
 
 function numberOf({ partition }: GroupOptions): number | undefined {
@@ -216,16 +184,16 @@ function numberOf({ partition }: GroupOptions): number | undefined {
 }
 
 async function deleteGroup(
-  { signal, json, out, terminal }: Context,
-  cluster: ClusterClient,
+  context: OperatorContext,
   { topic }: GroupOptions,
   group: string,
 ): Promise<void> {
+  const { json, out, terminal } = context;
   // The deletion reports the error, if it has one too.
-  const before = await cluster.ask("DescribeGroup", { group }, { signal }).catch(() => undefined);
-  if (topic === undefined) await cluster.ask("DeleteGroup", { group }, { signal });
+  const before = await context.ask("DescribeGroup", { group }).catch(() => undefined);
+  if (topic === undefined) await context.ask("DeleteGroup", { group });
   // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.
-  else await cluster.ask("ResetGroup", { group, topic, to: "none" }, { signal });
+  else await context.ask("ResetGroup", { group, topic, to: "none" });
   const offsets = before?.partitions
     .filter((each) => each.committed !== null && (topic ?? each.topic) === each.topic)
     .map(({ topic: name, partition, committed }) => ({ topic: name, partition, committed }));
@@ -248,38 +216,22 @@ async function deleteGroup(
 }
 
 /** Prints one JSON object for each group, or a table. */
-async function list(
-  context: Context,
-  cluster: ClusterClient,
-  _options: GroupOptions,
-  prefix: string,
-): Promise<void> {
+async function list(context: OperatorContext, _options: GroupOptions, prefix = ""): Promise<void> {
   const { json, out } = context;
   const rows = [GROUP_HEADINGS];
-  for await (const group of groupsOf(context, cluster, prefix)) {
-    if (json) out.json(group);
-    else rows.push(rowOf(group));
+  for (let after: string | undefined; ;) {
+    const page = await context.ask("ListGroups", { prefix, after, limit: 0 });
+    if (page.problem !== undefined && after === undefined) {
+      notice(context, `only the groups of Kafka's clients are listed: ${page.problem}`);
+    }
+    if (json) for (const group of page.groups) out.json(group);
+    else rows.push(...page.groups.map(rowOf));
+    if (!page.more) break;
+    after = page.groups.at(-1)?.name;
   }
   if (json) return;
   const condition = prefix === "" ? "" : ` that begin with ${printable(prefix)}`;
   out.line(rows.length === 1 ? `there are no consumer groups${condition}` : table(rows));
-}
-
-async function* groupsOf(
-  context: Context,
-  cluster: ClusterClient,
-  prefix: string,
-): AsyncGenerator<GroupSummary> {
-  const { signal } = context;
-  for (let after: string | undefined; ;) {
-    const page = await cluster.ask("ListGroups", { prefix, after, limit: 0 }, { signal });
-    if (page.problem !== undefined && after === undefined) {
-      notice(context, `only the groups of Kafka's clients are listed: ${page.problem}`);
-    }
-    yield* page.groups;
-    if (!page.more) return;
-    after = page.groups.at(-1)?.name;
-  }
 }
 
 function rowOf(group: GroupSummary): string[] {

@@ -21,8 +21,7 @@ export function define(command: Command, run: Run): void {
     .action((name: string, options: CommonOptions) =>
       run(options, async (context) => {
         const line = await userLine(name, await readPassword(context));
-        if (context.json) context.out.json({ name, line });
-        else context.out.line(line);
+        context.print({ name, line }, line);
       }),
     );
 }

@@ -28,8 +28,8 @@ export function define(command: Command, run: Run): void {
     .action((options: MembersOptions) =>
       run(options, async (context) => {
         await using client = await connectTo(context, options);
-        const members = await client.members();
-        if (context.json) for (const member of members) context.out.json(fieldsOf(member));
+        const members = (await client.members()).map(fieldsOf);
+        if (context.json) for (const member of members) context.out.json(member);
         else context.out.line(table([HEADINGS, ...members.map(row)]));
       }),
     );
@@ -89,17 +89,12 @@ async function connectTo({ env }: Context, options: MembersOptions): Promise<Ipc
   }
 }
 
-function addressOf({ host, port }: IpcMember): string {
-  return formatAddress(host, port);
+/** A member as `--json` prints it. */
+function fieldsOf({ name, host, port, status, tags }: IpcMember) {
+  return { name, address: formatAddress(host, port), status, tags };
 }
 
-function row(member: IpcMember): string[] {
-  const tags = Object.entries(member.tags).map(([name, value]) => `${name}=${value}`);
-  return [member.name, addressOf(member), member.status, tags.sort().join(",") || "-"];
-}
-
-/** `out.json` changes names in camel case. Tags of proglog have none, so they keep their names. */
-function fieldsOf(member: IpcMember): Readonly<Record<string, unknown>> {
-  const { name, status, tags } = member;
-  return { name, address: addressOf(member), status, tags };
+function row({ name, address, status, tags }: ReturnType<typeof fieldsOf>): string[] {
+  const pairs = Object.entries(tags).map(([key, value]) => `${key}=${value}`);
+  return [name, address, status, pairs.sort().join(",") || "-"];
 }

@@ -76,8 +76,8 @@ export function define(command: Command, run: Run): void {
 
 async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   const { topic = DEFAULT_TOPIC, partition } = options;
-  await using original = await connectToFollow(context, options.from, options);
-  await using mirrored = await connectToFollow(context, options.to, options);
+  await using original = await connectToFollow(context, options, options.from);
+  await using mirrored = await connectToFollow(context, options, options.to);
   const clusters = { original, mirrored };
   if (options.topic === undefined) {
     await noticeOfOtherTopics(context, original, "run one mirror for each topic");

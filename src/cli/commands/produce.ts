@@ -57,17 +57,13 @@ export function define(command: Command, run: Run): void {
         "partition of the topic, from 0; all: the key chooses it, as in Kafka's Java client (default: PROGLOG_PARTITION, else 0)",
       ),
     )
-    .option(
-      "--value <text>",
-      "value of a record; can be repeated",
-      gather<string>((text) => text),
-    )
+    .option("--value <text>", "value of a record; can be repeated", collect)
     .addOption(
       new Option(
         "--delete <key>",
         "append a tombstone: this key without a value, which deletes it; can be repeated",
       )
-        .argParser(gather<string>((text) => text))
+        .argParser(collect)
         .conflicts(["value", "key", "keySeparator"]),
     )
     .option("--create", "create the topic if it does not exist, with one partition")
@@ -76,7 +72,7 @@ export function define(command: Command, run: Run): void {
     .option(
       "-H, --header <name=value>",
       "header of all records that have no header of this name; can be repeated",
-      gather(header),
+      header,
     )
     .addOption(
       formatOption(
@@ -99,14 +95,14 @@ export function define(command: Command, run: Run): void {
     });
 }
 
-function gather<T>(read: (text: string) => T): (text: string, before?: readonly T[]) => T[] {
-  return (text, before = []) => [...before, read(text)];
+function collect(text: string, before: readonly string[] = []): string[] {
+  return [...before, text];
 }
 
-function header(text: string): RecordHeader {
+function header(text: string, before: readonly RecordHeader[] = []): RecordHeader[] {
   const at = text.indexOf("=");
   if (at < 1) throw new InvalidArgumentError("Give a header as name=value.");
-  return { key: text.slice(0, at), value: Buffer.from(text.slice(at + 1)) };
+  return [...before, { key: text.slice(0, at), value: Buffer.from(text.slice(at + 1)) }];
 }
 
 async function produce(context: Context, options: ProduceOptions): Promise<void> {
@@ -114,7 +110,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   const signal = AbortSignal.any([context.signal, failed.signal]);
   const acks = new Acks(context, () => failed.abort());
   const address = addressOf(context, options);
-  await using client = connectTo(context, address, options);
+  await using client = connectTo(context, options);
   const { topic, partition, create, compression } = options;
   if (options.delete !== undefined && topic !== undefined && partition === undefined) {
     await requireOnePartition(client, topic, signal);

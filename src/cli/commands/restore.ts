@@ -97,7 +97,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
       takeOver,
       allowLostErasures: options.allowLostErasures,
       signal,
-      observer: terminal.observer("warn", json),
+      observer: terminal.observer(json),
       onStart: ({ totalBytes, neededBytes, freeBytes, reserveBytes }) => {
         const [total, needed] = [sizeInWords(totalBytes), sizeInWords(neededBytes)];
         if (!json)

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { ServerListing } from "#clients/node";
-import { addClientOptions, addressOf, connectTo } from "../client-options.ts";
+import { addClientOptions, connectTo } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import { table } from "../output/table.ts";
 import type { Run } from "../run.ts";
@@ -11,11 +11,9 @@ export function define(command: Command, run: Run): void {
   addClientOptions(command);
   command.option("--json", "print one JSON object").action((options: ClientOptions) =>
     run(options, async (context) => {
-      const { out, json, signal } = context;
-      await using client = connectTo(context, addressOf(context, options), options);
-      const listings = await client.servers({ signal });
-      if (json) out.json(listings);
-      else out.line(table([HEADINGS, ...listings.servers.map(row)]));
+      await using client = connectTo(context, options);
+      const listings = await client.servers({ signal: context.signal });
+      context.print(listings, table([HEADINGS, ...listings.servers.map(row)]));
     }),
   );
 }

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import type { Command } from "commander";
 import { pause, ProglogError } from "#base";
 import type { Client, ServerListing } from "#clients/node";
-import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
+import { addClientOptions, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { table } from "../output/table.ts";
@@ -14,10 +14,7 @@ interface SmokeOptions extends ClientOptions {
 }
 
 /** The result for one server. */
-interface Found {
-  readonly server: ServerListing;
-  readonly seconds: number;
-}
+type Found = ServerListing & { readonly records: number; readonly seconds: number };
 
 const HEADINGS = ["id", "rpc address", "leads", "records read back", "seconds"];
 
@@ -38,13 +35,11 @@ export function define(command: Command, run: Run): void {
 
 async function smoke(context: Context, options: SmokeOptions): Promise<void> {
   const { out, json, signal } = context;
-  await using client = connectTo(context, addressOf(context, options), options);
+  await using client = connectTo(context, options);
   const servers = await untilComplete(client, options, signal);
-  const values = Array.from({ length: options.records }, (_, at) =>
-    Buffer.from(`smoke ${randomUUID()} ${at}`),
-  );
   const written = new Map<number, Buffer>();
-  for (const value of values) {
+  for (let at = 0; at < options.records; at++) {
+    const value = Buffer.from(`smoke ${randomUUID()} ${at}`);
     const { offset } = await client.produce({ value }, { signal });
     written.set(offset, value);
   }
@@ -52,11 +47,11 @@ async function smoke(context: Context, options: SmokeOptions): Promise<void> {
   for (const server of servers) {
     const started = performance.now();
     await readBack(context, options, server, written);
-    found.push({ server, seconds: (performance.now() - started) / 1_000 });
+    const seconds = (performance.now() - started) / 1_000;
+    found.push({ ...server, records: written.size, seconds });
   }
-  const records = written.size;
-  if (json) for (const each of found) out.json({ ...each.server, records, seconds: each.seconds });
-  else out.line(table([HEADINGS, ...found.map((each) => row(each, records))]));
+  if (json) for (const each of found) out.json(each);
+  else out.line(table([HEADINGS, ...found.map(row)]));
 }
 
 /** Waits up to `--timeout` until the cluster is complete, because a new one needs a moment. */
@@ -99,7 +94,7 @@ async function readBack(
   written: ReadonlyMap<number, Buffer>,
 ): Promise<void> {
   const { signal } = context;
-  await using client = connectTo(context, `dns:${rpcAddress}`, options);
+  await using client = connectTo(context, options, `dns:${rpcAddress}`);
   for (const [offset, sent] of written) {
     const { value } = await client.read(offset, { minOffset: offset, signal });
     if (sent.equals(value ?? Buffer.alloc(0))) continue;
@@ -110,7 +105,6 @@ async function readBack(
   }
 }
 
-function row({ server, seconds }: Found, records: number): string[] {
-  const { id, rpcAddress, isLeader } = server;
+function row({ id, rpcAddress, isLeader, records, seconds }: Found): string[] {
   return [id, rpcAddress, isLeader ? "yes" : "no", String(records), seconds.toFixed(2)];
 }

@@ -14,21 +14,23 @@ import {
   UINT32_MAX,
 } from "#base";
 import type { TopicSettings } from "#clients/node";
-import { addressOf, connectTo, topicName, wholeNumber } from "../client-options.ts";
+import { connectTo, topicName, wholeNumber } from "../client-options.ts";
+import type { ClientOptions } from "../client-options.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
-import {
-  addOperatorCommand,
-  clientOf,
-  retentionBytesOption,
-  retentionOption,
-} from "../operator.ts";
-import type { OperatorOptions } from "../operator.ts";
+import { retentionBytesOption, retentionOption, subcommandsOf } from "../operator.ts";
+import type { OperatorContext, RetentionOptions } from "../operator.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import { described, recordsOf, rowOf, TOPIC_HEADINGS } from "../output/topic-text.ts";
 import { counted } from "../output/words.ts";
-import type { Context, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 import { currentTopic, findTopic } from "../topic-shape.ts";
+
+interface TopicOptions extends ClientOptions, RetentionOptions {
+  readonly partitions?: number;
+  readonly compact?: boolean;
+  readonly force?: boolean;
+}
 
 const NOTHING_TO_SET =
   "there is nothing to change: give --partitions, --retention, --retention-bytes, --compact or --set";
@@ -38,35 +40,19 @@ export function define(command: Command, run: Run): void {
     "after",
     "\nWith an access list, create, set, truncate and delete need the permission administer, for the topic or for default.",
   );
-  const add = (
-    usage: string,
-    description: string,
-    work: (context: Context, options: OperatorOptions, name: string) => Promise<void>,
-  ): Command =>
-    addOperatorCommand(
-      { parent: command, run },
-      usage,
-      description,
-      (context, options, [name = ""]) => work(context, options, name),
-    );
+  const addCommand = subcommandsOf<TopicOptions>(command, run);
+  const addNamed: typeof addCommand = (...definition) =>
+    addCommand(...definition).argument("<name>", "name of the topic", topicName);
 
-  const create = add("create", "create a topic", async (context, options, name) => {
-    await using cluster = clientOf(context, options);
+  const create = addNamed("create", "create a topic", async (context, options, name) => {
     const { partitions = DEFAULT_PARTITIONS } = options;
-    const { signal, json, out } = context;
-    await cluster.ask(
-      "CreateTopic",
-      { name, partitions, settings: settingsOf(options, {}) },
-      { signal },
-    );
+    await context.ask("CreateTopic", { name, partitions, settings: settingsOf(options, {}) });
     for (const text of topicSettingNotices(options.set ?? {})) notice(context, text);
-    if (json) out.json({ created: name });
-    else out.line(`${name} was created`);
+    context.print({ created: name }, `${name} was created`);
   });
-  create.argument("<name>", "name of the topic", topicName);
   addSettings(create, `number of partitions (default: ${DEFAULT_PARTITIONS})`);
 
-  const set = add(
+  const set = addNamed(
     "set",
     "change the settings of a topic, or give it more partitions",
     async (context, options, name) => {
@@ -75,60 +61,49 @@ export function define(command: Command, run: Run): void {
       if (partitions === 0 && Object.keys(settings).length === 0) {
         throw invalid(NOTHING_TO_SET);
       }
-      await using cluster = clientOf(context, options);
-      const { signal, json, out } = context;
-      await cluster.ask("SetTopic", { name, partitions, settings }, { signal });
+      await context.ask("SetTopic", { name, partitions, settings });
       for (const text of topicSettingNotices(settings)) notice(context, text);
-      if (json) out.json({ changed: name });
-      else out.line(`${name} was changed`);
+      context.print({ changed: name }, `${name} was changed`);
     },
   );
-  set.argument("<name>", "name of the topic", topicName);
   addSettings(set, "new number of partitions; it cannot decrease");
 
-  add(
+  addNamed(
     "truncate",
     "delete all records of a topic, and keep the topic",
-    async (context, options, name) => {
-      await using cluster = clientOf(context, options);
-      const { signal, json, out } = context;
-      const { partitions } = await cluster.ask("TruncateTopic", { name }, { signal });
-      if (json) out.json({ topic: name, partitions });
-      else
-        out.line(
-          `all records of ${name} were deleted, in ${counted(partitions.length, "partition")}`,
-        );
+    async (context, _options, name) => {
+      const { partitions } = await context.ask("TruncateTopic", { name });
+      context.print(
+        { topic: name, partitions },
+        `all records of ${name} were deleted, in ${counted(partitions.length, "partition")}`,
+      );
     },
-  ).argument("<name>", "name of the topic", topicName);
+  );
 
-  add("delete", "delete a topic with all its records", async (context, options, name) => {
-    await using cluster = clientOf(context, options);
-    await using client = connectTo(context, addressOf(context, options), options);
-    const { signal, json, out, terminal } = context;
+  addNamed("delete", "delete a topic with all its records", async (context, options, name) => {
+    await using client = connectTo(context, options);
+    const { signal, json, terminal } = context;
     // The deletion reports the error, if it has one too. Its permission does not include the description.
     const topic = await findTopic(client, name, signal).catch(() => undefined);
     if (isInternalName(name, { named: () => topic }) && options.force !== true) {
       const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
       throw invalid(message);
     }
-    await cluster.ask("DeleteTopic", { name }, { signal });
+    await context.ask("DeleteTopic", { name });
     const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
-    if (json) out.json({ deleted: name, ...had });
-    else out.line(`${name} was deleted`);
+    context.print({ deleted: name, ...had }, `${name} was deleted`);
     if (json || had === undefined) return;
     terminal.say(
       `it had ${counted(had.records, "record")} in ${counted(had.partitions, "partition")}`,
     );
-  })
-    .argument("<name>", "name of the topic", topicName)
-    .option("--force", "also if it has the state of consumer groups");
+  }).option("--force", "also if it has the state of consumer groups");
 
-  add(
+  addNamed(
     "describe",
     "show the settings and the partitions of a topic",
     async (context, options, name) => {
       const { signal } = context;
-      await using client = connectTo(context, addressOf(context, options), options);
+      await using client = connectTo(context, options);
       if (name === DEFAULT_TOPIC) {
         const message =
           "default has one partition: proglog cluster status shows its offsets and its retention";
@@ -138,11 +113,11 @@ export function define(command: Command, run: Run): void {
       const held = await heldInTopic(context, options, topic);
       printWithHeld(context, { json: topic, text: described(topic) }, held);
     },
-  ).argument("<name>", "name of the topic", topicName);
+  );
 
-  add("list", "list the topics, except default", async (context, options, prefix) => {
+  addCommand("list", "list the topics, except default", async (context, options, prefix = "") => {
     const { signal, json, out } = context;
-    await using client = connectTo(context, addressOf(context, options), options);
+    await using client = connectTo(context, options);
     const rows = [TOPIC_HEADINGS];
     let disabledCount = 0;
     for await (const topic of client.topics({ prefix, signal })) {
@@ -197,16 +172,16 @@ function pair(text: string, before: TopicSettings = {}): TopicSettings {
 
 /** Only `--compact` depends on them. Reading them needs another permission than changing them. */
 async function presentSettings(
-  context: Context,
-  options: OperatorOptions,
+  context: OperatorContext,
+  options: TopicOptions,
   name: string,
 ): Promise<TopicSettings> {
   if (options.compact !== true || name === DEFAULT_TOPIC) return {};
-  await using client = connectTo(context, addressOf(context, options), options);
+  await using client = connectTo(context, options);
   return (await currentTopic(client, name, context.signal)).settings;
 }
 
-function settingsOf(options: OperatorOptions, present: TopicSettings): TopicSettings {
+function settingsOf(options: TopicOptions, present: TopicSettings): TopicSettings {
   const given = givenSettings(options);
   if (options.compact !== true) return given;
   const policy = given["cleanup.policy"];
@@ -223,7 +198,7 @@ function settingsOf(options: OperatorOptions, present: TopicSettings): TopicSett
   return { "cleanup.policy": deletes ? "compact,delete" : "compact", ...enabled, ...given };
 }
 
-function givenSettings({ retention, retentionBytes, set }: OperatorOptions): TopicSettings {
+function givenSettings({ retention, retentionBytes, set }: TopicOptions): TopicSettings {
   return {
     ...(retention !== undefined && { "retention.ms": limitOf(retention) }),
     ...(retentionBytes !== undefined && { "retention.bytes": limitOf(retentionBytes) }),

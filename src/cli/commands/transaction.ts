@@ -2,20 +2,21 @@ import type { Command } from "commander";
 import { printable, ProglogError } from "#base";
 import type { ListedTransaction } from "#base";
 import { topicOption, wholeNumber } from "../client-options.ts";
-import { addOperatorCommand, clientOf } from "../operator.ts";
-import type { OperatorOptions } from "../operator.ts";
+import type { ClientOptions, TopicChoice } from "../client-options.ts";
+import { subcommandsOf } from "../operator.ts";
+import type { OperatorContext } from "../operator.ts";
 import { duration, NONE } from "../output/group-text.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
-import type { Context, Run } from "../run.ts";
+import type { Run } from "../run.ts";
 
 const HEADINGS = ["transactional id", "age", "timeout", "owner", "first index", "readers stop at"];
 /** In a row of the table. */
 const PARTITIONS_SHOWN = 3;
 
-type TransactionOptions = OperatorOptions & {
+interface TransactionOptions extends ClientOptions, TopicChoice {
   readonly firstIndex?: number;
-};
+}
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -23,11 +24,11 @@ export function define(command: Command, run: Run): void {
     "\nReaders of a partition stop at the first record of an open transaction, until that ends.\n" +
       "With an access list, list needs the permission monitor, and abort needs administer for default.",
   );
-  const place = { parent: command, run };
-  addOperatorCommand(place, "list", "list the open transactions, the oldest first", list).addOption(
+  const add = subcommandsOf<TransactionOptions>(command, run);
+  add("list", "list the open transactions, the oldest first", list).addOption(
     topicOption("only transactions with records in this topic"),
   );
-  addOperatorCommand(place, "abort", "abort an open transaction, and fence its producer", abort)
+  add("abort", "abort an open transaction, and fence its producer", abort)
     .argument("<id>", "transactional id")
     .option(
       "--first-index <index>",
@@ -37,11 +38,10 @@ export function define(command: Command, run: Run): void {
 }
 
 /** Prints one JSON object for each transaction, or a table. */
-async function list(context: Context, options: TransactionOptions): Promise<void> {
-  const { signal, json, out } = context;
-  await using cluster = clientOf(context, options);
+async function list(context: OperatorContext, options: TransactionOptions): Promise<void> {
+  const { json, out } = context;
   const request = { inTopic: options.topic ?? "", limit: 0 };
-  const { transactions, total } = await cluster.ask("ListTransactions", request, { signal });
+  const { transactions, total } = await context.ask("ListTransactions", request);
   const where = options.topic === undefined ? "" : ` with records in ${printable(options.topic)}`;
   if (json) for (const transaction of transactions) out.json(transaction);
   else if (total === 0) out.line(`there are no open transactions${where}`);
@@ -64,21 +64,16 @@ function rowOf(transaction: ListedTransaction): string[] {
 }
 
 async function abort(
-  context: Context,
-  options: TransactionOptions,
-  [transactionalId = ""]: readonly string[],
+  context: OperatorContext,
+  { firstIndex }: TransactionOptions,
+  transactionalId: string,
 ): Promise<void> {
-  const { signal, json, out } = context;
-  await using cluster = clientOf(context, options);
-  const { firstIndex } = options;
-  const request = { transactionalId, firstIndex };
-  const { aborted } = await cluster.ask("AbortTransaction", request, { signal });
+  const { aborted } = await context.ask("AbortTransaction", { transactionalId, firstIndex });
   const name = printable(transactionalId);
   if (!aborted) {
     const which = firstIndex === undefined ? "" : ` with the first index ${firstIndex}`;
     const text = `${name} has no open transaction${which}: proglog transaction list shows the open ones`;
     throw new ProglogError("INVALID_ARGUMENT", text);
   }
-  if (json) out.json({ aborted: transactionalId });
-  else out.line(`the transaction of ${name} was aborted`);
+  context.print({ aborted: transactionalId }, `the transaction of ${name} was aborted`);
 }

@@ -18,7 +18,7 @@ const WARNING = [
 
 /** `proglog cluster recover`, for a data directory that no server has open. */
 export async function recover(
-  { out, json, terminal }: Context,
+  { print, json, terminal }: Context,
   directory: string,
   { yes = false }: RecoverOptions,
 ): Promise<void> {
@@ -30,20 +30,18 @@ export async function recover(
   if (!yes) {
     throw misconfigured("nothing was changed: to confirm, give --yes");
   }
-  const observer = terminal.observer("warn", json);
+  const observer = terminal.observer(json);
   const recovered = await recoverDataLog(directory, observer).catch((error: unknown) => {
     throw explained(directory, error);
   });
-  if (json) {
-    out.json(recovered);
-    return;
-  }
   const { name, before, lowest, next, damagedRecords, clusterId } = recovered;
   const others = before.filter((each) => each !== name);
-  out.line(`${name} is the only voter now; removed: ${others.join(", ") || "none"}`);
-  const kept = offsetsInWords(lowest, next);
-  out.line(`${kept}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`);
-  out.line(`the id of the new cluster is ${clusterId}`);
+  print(
+    recovered,
+    `${name} is the only voter now; removed: ${others.join(", ") || "none"}`,
+    `${offsetsInWords(lowest, next)}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`,
+    `the id of the new cluster is ${clusterId}`,
+  );
 }
 
 function isDirectory(path: string): boolean {

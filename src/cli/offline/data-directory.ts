@@ -26,7 +26,7 @@ export function openOffline(
     scrubBytesPerSecond: 0,
   };
   const readOnly = how === "read";
-  const observer = terminal.observer("warn", json);
+  const observer = terminal.observer(json);
   return openDataLog(settings, { mustExist: readOnly, readOnly, offline: true, observer });
 }
 

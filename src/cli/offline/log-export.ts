@@ -54,7 +54,7 @@ async function openSource(
   if (format === "batches") {
     throw misconfigured("--format batches needs a data directory");
   }
-  return new ClusterSource(context, connectTo(context, address, options));
+  return new ClusterSource(context, connectTo(context, options));
 }
 
 /** Undefined if the export is of one partition; then this says what it leaves out. */

@@ -44,7 +44,7 @@ export async function importLog(
   const items =
     options.format === "json" ? jsonItems(context, chunks, name, isTopic) : batchItems(chunks);
   if (address !== undefined) {
-    await using client = connectTo(context, address, options);
+    await using client = connectTo(context, options);
     const sink = new ClusterSink(client, 1_000 * options.timeout, context.signal);
     await sendAll(context, items, sink, options);
   } else if (dataDir !== undefined) {

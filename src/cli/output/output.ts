@@ -1,4 +1,4 @@
-import { printableLines, ProglogError } from "#base";
+import { Deferred, printableLines, ProglogError } from "#base";
 import type { Host } from "../host.ts";
 
 /** Small writes are collected up to this size, for at most one turn of the event loop. */
@@ -20,7 +20,7 @@ export class Output {
   #partsBytes = 0;
   #scheduled: NodeJS.Immediate | undefined;
   #unwritten = 0;
-  #drained: (() => void)[] = [];
+  #drained: Deferred<void> | undefined;
   #closed = false;
   #failure: ProglogError | undefined;
 
@@ -72,7 +72,7 @@ export class Output {
   async flush(): Promise<void> {
     this.#send();
     if (this.#unwritten === 0 || this.#closed) return;
-    await new Promise<void>((resolve) => this.#drained.push(resolve));
+    await (this.#drained ??= new Deferred()).promise;
   }
 
   #add(part: Buffer): void {
@@ -108,9 +108,8 @@ export class Output {
   }
 
   #wakeAll(): void {
-    const waiting = this.#drained;
-    this.#drained = [];
-    for (const wake of waiting) wake();
+    this.#drained?.resolve();
+    this.#drained = undefined;
   }
 }
 

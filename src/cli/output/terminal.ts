@@ -1,10 +1,8 @@
 import { styleText } from "node:util";
 import { printable } from "#base";
-import type { LogLevel, Observer } from "#base";
+import type { Observer } from "#base";
 import type { Host } from "../host.ts";
 import { sizeInWords } from "./words.ts";
-
-const LEVELS: readonly LogLevel[] = ["debug", "info", "warn", "error"];
 
 /**
  * Standard error: text for people, or JSON lines for programs. All messages of commands are written here, with
@@ -59,12 +57,11 @@ export class Terminal {
     return (this.#progress = new Progress(this.#stderr));
   }
 
-  /** Prints log events of at least the level `least`. */
-  observer(least: LogLevel, json: boolean): Observer {
-    const rank = LEVELS.indexOf(least);
+  /** Prints log events of the levels `warn` and `error`. */
+  observer(json: boolean): Observer {
     return {
       log: (level, event, fields = {}) => {
-        if (LEVELS.indexOf(level) < rank) return;
+        if (level === "debug" || level === "info") return;
         if (json) {
           this.json({ level, time: Date.now(), event, ...fields });
           return;
