@@ -5,7 +5,7 @@ import { labelsBy } from "../observer.ts";
 import type { Fields, Observer } from "../observer.ts";
 
 const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
-const REPAIR = "Repair the handlers that fail: proglog group list shows their waiting keys.";
+const REPAIR = "Repair the handlers that fail: proglog group list shows their stuck keys.";
 
 /** The values of the label `limit`, and what an operator can do. `docs/reference/metrics.md` describes them. */
 const REMEDIES = {

@@ -181,7 +181,7 @@ export class ConsumerSource implements GroupSource {
     const where = lane === undefined ? "none" : "several";
     throw unsuitable(
       key.group,
-      `has a lane at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
+      `has a stuck key at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
     );
   }
 
