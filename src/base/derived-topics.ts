@@ -24,6 +24,8 @@ const CREATED = `${DERIVED_NOTE}created`;
 const OWNER = `${DERIVED_NOTE}owner`;
 /** The numbers of an `Expiry`, with commas. */
 const EXPIRY = `${DERIVED_NOTE}expiry`;
+/** The numbers of a `PlannedExpiry`, with a comma. */
+const PLANNED = `${DERIVED_NOTE}planned`;
 /** Shown and never stored: the time from which the `retention.ms` of an `Expiry` counts. */
 const RETENTION_START = `${DERIVED_NOTE}retention.start`;
 
@@ -180,6 +182,30 @@ export function expiryOf(settings: TopicSettings): Expiry | undefined {
   if (!(EXPIRY in settings) || !mayExpire(settings)) return undefined;
   const [atMs = NaN, keptMs = NaN, term = NaN] = settings[EXPIRY].split(",").map(Number);
   return { atMs, keptMs, term };
+}
+
+/**
+ * The expiry that begins when the copies end. It is stored in advance, because the source may be deleted
+ * by then, or the leader may fail before it has stored the `Expiry`.
+ */
+export interface PlannedExpiry {
+  readonly sourceId: number;
+  readonly keptMs: number;
+}
+
+export function plannedExpiryOf(settings: TopicSettings): PlannedExpiry | undefined {
+  if (!(PLANNED in settings)) return undefined;
+  const [sourceId = NaN, keptMs = NaN] = settings[PLANNED].split(",").map(Number);
+  return { sourceId, keptMs };
+}
+
+/** The changes that store or remove the plan; undefined if none is needed. */
+export function withPlannedExpiry(
+  settings: TopicSettings,
+  plan: PlannedExpiry | undefined,
+): TopicSettings | undefined {
+  const note = plan === undefined ? "" : `${plan.sourceId},${plan.keptMs}`;
+  return note === (settings[PLANNED] ?? "") ? undefined : { [PLANNED]: note };
 }
 
 /** What clients see of an expiry, beside the stored settings. */

@@ -12,6 +12,7 @@ import type { RecordInput, TopicSettings } from "#base";
 import { Dispatcher } from "#groups/consumers/core";
 import { isEmptied } from "#storage/log";
 import { DeadTopics } from "./dead-topics.ts";
+import { notLeader } from "./leadership.ts";
 import type { Dependencies } from "./options.ts";
 import { bytes, DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
@@ -216,4 +217,51 @@ test("a topic without its group takes the group's place in the share of its owne
     await rig.deleteTopic(DEAD_TOPIC);
     deadTopics.sweep();
     create("other");
+  }));
+
+test("the letters of a group that ends with its source get the last retention of that", async () => {
+  for (const isReplaced of [false, true]) {
+    await withRig(async (rig) => {
+      const stored = () => rig.topics.named(DEAD_TOPIC)?.settings;
+      await set(rig, "orders", { "retention.ms": String(20 * DAY_MS) });
+      await rejectOne(rig);
+      if (isReplaced) {
+        const before = stored();
+        await set(rig, "orders", { "retention.ms": String(30 * DAY_MS) });
+        await rig.until(() => stored() !== before, 100);
+        rig.consumers.close();
+      }
+      await rig.deleteTopic("orders");
+      if (isReplaced) {
+        await rig.createTopic("orders");
+        await rig.failOver();
+      }
+      await rig.until(() => expiryIn(rig) !== undefined, 100);
+      assert.equal(expiryIn(rig)?.keptMs, (isReplaced ? 30 : 20) * DAY_MS);
+    });
+  }
+});
+
+test("the next leader starts the expiry if the leader fails after the deletion of the group", () =>
+  withRig(async (rig) => {
+    await set(rig, "orders", { "retention.ms": String(DAY_MS) });
+    await rejectOne(rig);
+    await rig.failOver({ changeTopic: () => Promise.reject(notLeader()) });
+    await set(rig, "orders", { "retention.ms": String(30 * DAY_MS) });
+    await assert.rejects(deleteGroup(rig), /was deleted, but/);
+    await rig.failOver();
+    await rig.until(() => expiryIn(rig) !== undefined);
+    assert.equal(expiryIn(rig)?.keptMs, 30 * DAY_MS);
+  }));
+
+test("letters stay if their source had no retention when the group ended", () =>
+  withRig(async (rig) => {
+    await set(rig, "orders", { "retention.ms": String(DAY_MS) });
+    await rejectOne(rig);
+    await set(rig, "orders", { "retention.ms": "-1" });
+    await deleteGroup(rig);
+    await set(rig, "orders", { "retention.ms": String(DAY_MS) });
+    const changes: unknown[] = [];
+    await rig.failOver({ changeTopic: (change) => Promise.resolve(void changes.push(change)) });
+    assert.deepEqual([changes, expiryIn(rig)], [[], undefined]);
   }));

@@ -8,6 +8,7 @@ import {
   mayExpire,
   notesOfCreation,
   ownerOfDerived,
+  plannedExpiryOf,
   ProglogError,
   relationOf,
   retentionOf,
@@ -15,8 +16,9 @@ import {
   settingsOfExpiry,
   sourcesOf,
   withoutExpiry,
+  withPlannedExpiry,
 } from "#base";
-import type { TopicSettings, TopicState } from "#base";
+import type { PlannedExpiry, TopicSettings, TopicState } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import { isLetterOf } from "./dead-letter.ts";
@@ -101,7 +103,10 @@ export class DeadTopics {
       const topicId = this.#topicOf(group)?.id;
       const relation = topicId === undefined ? "derived" : "shared";
       const settings = settingsForCopies(relation, group.topic, topics);
-      const notes = notesOfCreation(group.owner, clock.now());
+      const notes = {
+        ...notesOfCreation(group.owner, clock.now()),
+        ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
+      };
       await changeTopic(
         topicId === undefined
           ? { kind: "create", name, settings: { ...settings, ...notes }, creator: group.owner }
@@ -117,31 +122,18 @@ export class DeadTopics {
   }
 
   /** How long the topic is kept after the deletion of the group; undefined if that changes nothing. */
-  keptMsOf(group: Named): number | undefined {
-    const { topics } = this.#deps;
-    if (!mayExpire(this.#topicOf(group)?.settings ?? {})) return undefined;
-    const isDefault = group.topic === DEFAULT_TOPIC;
-    const { retentionMs, retentionBytes } = isDefault
-      ? topics.retention
-      : retentionOf(topics.named(group.topic)?.settings ?? {});
-    const unlimited = isDefault ? 0 : -1;
-    if (retentionMs === unlimited && retentionBytes === unlimited) return undefined;
-    return Math.max(retentionMs, limits.deadTopicKeptMsMin);
+  keptMsOf(group: Group): number | undefined {
+    const settings = this.#topicOf(group)?.settings ?? {};
+    return mayExpire(settings) ? this.#planFor(group.topicId, settings)?.keptMs : undefined;
   }
 
-  /** After the deletion of the group is committed. If the group returns meanwhile, `sweep` undoes this. */
-  async leave(group: Named): Promise<void> {
+  /**
+   * Starts the expiry after the deletion of the group. `sweep` does so if this fails or is not called, and
+   * undoes it if the group returns.
+   */
+  async leave(group: Group): Promise<void> {
     const topic = this.#topicOf(group);
-    const keptMs = this.keptMsOf(group);
-    if (topic === undefined || keptMs === undefined) return;
-    const { topics, changeTopic, clock } = this.#deps;
-    const { name, id } = topic;
-    const { term } = topics.servers();
-    await this.#set(topic, settingsOfExpiry({ atMs: Math.floor(clock.now()), keptMs, term }));
-    // Retention deletes only topics that had records.
-    if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
-      await changeTopic({ kind: "delete", name, ifEmptyId: id });
-    }
+    if (topic !== undefined) await this.#startExpiry(topic, group.topicId);
   }
 
   /** Runs the creation of a group, which takes the place of its topic in the share. */
@@ -160,27 +152,75 @@ export class DeadTopics {
     for (const { group } of this.#created.values()) this.follow(group);
   }
 
-  /** Counts a topic without its group as a group, and keeps the letters of a group that exists. */
+  /** Counts a topic without its group as a group, and lets only such a topic expire. */
   follow(group: Named): void {
     const name = deadTopicOf(group);
     const created = this.#created.get(name);
     if (created === undefined) return;
     const topic = this.#topicOf(group);
     const owner = topic && ownerOfDerived(topic.settings);
-    const isUsed = this.#core.get(group.name, group.topic) !== undefined;
-    this.#count(created, isUsed ? undefined : owner);
+    const user = this.#core.get(group.name, group.topic);
+    this.#count(created, user === undefined ? owner : undefined);
     if (topic === undefined || owner === undefined) {
       this.#created.delete(name);
       return;
     }
     if (created.isChanging) return;
-    const changes = isUsed ? withoutExpiry(topic.settings) : this.#confirmedExpiry(topic);
-    if (changes === undefined) return;
+    const change = user === undefined ? this.#expire(topic) : this.#keep(topic, user);
+    if (change === undefined) return;
     created.isChanging = true;
     // After a failure, the next sweep tries again.
-    void this.#set(topic, changes)
-      .catch(failureOf)
-      .then(() => (created.isChanging = false));
+    void change.catch(failureOf).then(() => (created.isChanging = false));
+  }
+
+  #keep(topic: TopicState, { topicId }: Group): Promise<void> | undefined {
+    const { settings } = topic;
+    const plan = withPlannedExpiry(settings, this.#planFor(topicId, settings));
+    const ended = withoutExpiry(settings);
+    return (plan ?? ended) && this.#set(topic, { ...plan, ...ended });
+  }
+
+  #expire(topic: TopicState): Promise<void> | undefined {
+    const plan = plannedExpiryOf(topic.settings);
+    if (plan !== undefined) return this.#startExpiry(topic, plan.sourceId);
+    const changes = this.#confirmedExpiry(topic);
+    return changes && this.#set(topic, changes);
+  }
+
+  /** By the retention of the source. After its deletion, the plan in `stored` remains. */
+  #planFor(sourceId: number, stored: TopicSettings): PlannedExpiry | undefined {
+    const { topics } = this.#deps;
+    const source = topics.withId(sourceId);
+    if (source === undefined) return plannedExpiryOf(stored);
+    const isDefault = source.name === DEFAULT_TOPIC;
+    const { retentionMs, retentionBytes } = isDefault
+      ? topics.retention
+      : retentionOf(source.settings);
+    const unlimited = isDefault ? 0 : -1;
+    if (retentionMs === unlimited && retentionBytes === unlimited) return undefined;
+    return { sourceId, keptMs: Math.max(retentionMs, limits.deadTopicKeptMsMin) };
+  }
+
+  async #startExpiry(topic: TopicState, sourceId: number): Promise<void> {
+    const { topics, changeTopic, clock } = this.#deps;
+    const { name, id, settings } = topic;
+    const keptMs = this.#planFor(sourceId, settings)?.keptMs;
+    const withoutPlan = withPlannedExpiry(settings, undefined);
+    try {
+      if (keptMs === undefined || !mayExpire(settings)) {
+        if (withoutPlan !== undefined) await this.#set(topic, withoutPlan);
+        return;
+      }
+      const expiry = { atMs: Math.floor(clock.now()), keptMs, term: topics.servers().term };
+      await this.#set(topic, { ...settingsOfExpiry(expiry), ...withoutPlan });
+      // Retention deletes only topics that had records.
+      if (topics.partition({ topic: name, partition: 0 })?.highWatermark === 0) {
+        await changeTopic({ kind: "delete", name, ifEmptyId: id });
+      }
+    } catch (caught) {
+      // `leave` and `follow` can both get here, and the first one deletes an empty topic.
+      if (failureOf(caught).code !== "UNKNOWN_LOG") throw caught;
+    }
   }
 
   /** Lets this leader carry out the expiry of an earlier one. Only when it is due, so that elections cost no entries. */
