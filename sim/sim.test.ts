@@ -1,36 +1,10 @@
-/**
- * The simulator on the unchanged code: no rule may be violated, and a seed always gives the same
- * run.
- */
-import assert from "node:assert/strict";
-import { describe, test } from "node:test";
-import { run, SUBJECTS, type RunResult } from "./run.ts";
-import { assertStorms, MINUTES } from "./storm-seeds.ts";
-
-/** A few seeds that run all of the code; `storms.deep.test.ts` runs more. */
-const SEEDS = {
-  core: 3,
-  replica: 2,
-  cluster: 6,
-  groups: 3,
-  consumers: 3,
-  archive: 2,
-  transactions: 2,
-  compaction: 2,
-} as const;
+/** One short run of each subject. `sim.slow.test.ts` and `storms.deep.test.ts` run more seeds. */
+import { test } from "node:test";
+import { run, SUBJECTS } from "./run.ts";
+import { assertClean, MINUTES } from "./storm-seeds.ts";
 
 for (const subject of SUBJECTS) {
-  describe(`the simulator, ${subject}`, () => {
-    const seeds = SEEDS[subject];
-    test(`${seeds} seeds run without a violation`, () => assertStorms(subject, seeds));
-
-    // Two runs of one seed, which differ only in how often the event loop runs.
-    test("a seed always gives the same run, and different seeds give different runs", async () => {
-      const of = (seed: number, isStrict: boolean): Promise<RunResult> =>
-        run({ seed, subject, replicas: 5, minutes: MINUTES[subject], isStrict });
-      const [first, again, other] = [await of(9, true), await of(9, false), await of(8, false)];
-      assert.deepEqual(first, again);
-      assert.notEqual(first.transcript, other.transcript);
-    });
+  test(`the simulator, ${subject}: a seed runs without a violation`, async () => {
+    assertClean(await run({ seed: 1, subject, replicas: 3, minutes: MINUTES[subject] }));
   });
 }

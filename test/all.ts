@@ -2,7 +2,7 @@
  * Runs the tests: `npm test`; `npm run test:deep` for slow ones, such as the planted bugs; and `npm
  * run test:system` for those that need a real machine.
  *
- *     npm test -- src/storage/log test/kafka      only files whose path contains one of these
+ *     npm test -- src/storage/log test/kafka      only files whose path contains one of these, `*.slow.test.ts` too
  *     npm test -- --name "torn tail"      only tests whose name matches this regular expression
  *     npm test -- --list                  lists the files without running them
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end
@@ -28,9 +28,9 @@ import { emptyTally, type Tally, type TallyLine } from "./runner/tally.ts";
 import { MISSING } from "./support/require.ts";
 
 interface Tier {
-  readonly suffix: string;
-  /** The suffix of another tier, whose files also end with this tier's suffix. */
-  readonly except?: string;
+  readonly files: RegExp;
+  /** Those of them that run only if a part of their path is given. */
+  readonly onlyIfNamed?: RegExp;
   readonly workers: number;
   readonly filesPerProcess: number;
   /** The slowest files, which start first so that they do not delay the end. */
@@ -40,21 +40,19 @@ interface Tier {
   readonly needsBuild: boolean;
 }
 
-const DEEP = ".deep.test.ts";
-
 const TIERS: Readonly<Record<string, Tier>> = {
   unit: {
-    suffix: ".test.ts",
-    except: DEEP,
+    files: /(?<!\.deep)\.test\.ts$/,
+    onlyIfNamed: /\.slow\./,
     // One more than there are processors, because many tests wait.
     workers: availableParallelism() + 1,
     filesPerProcess: Infinity,
-    first: ["sim/sim", "test/cluster/", "test/access/", "test/replica/"],
+    first: ["sim/sim", "/kafkajs.", "test/cluster/", "test/access/", "test/replica/"],
     silentMsMax: 300_000,
     needsBuild: false,
   },
   deep: {
-    suffix: DEEP,
+    files: /\.(slow|deep)\.test\.ts$/,
     workers: availableParallelism() + 1,
     filesPerProcess: Infinity,
     first: ["sim/bugs/", "test/log/", "/readme.", "test/package/package", "sim/storms"],
@@ -63,7 +61,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
   },
   // Each test has its own ports, folders, networks and file systems.
   system: {
-    suffix: ".system.ts",
+    files: /\.system\.ts$/,
     workers: availableParallelism() + 1,
     filesPerProcess: 1,
     first: [
@@ -99,7 +97,7 @@ const SLOWEST_FILES = 10;
 
 function findFiles(
   root: string,
-  { suffix, except, first }: Tier,
+  { files, onlyIfNamed, first }: Tier,
   selectors: readonly string[],
 ): string[] {
   const rank = (name: string): number => {
@@ -112,8 +110,8 @@ function findFiles(
         join(folder, name),
       ),
     )
-    .filter((name) => name.endsWith(suffix) && !name.includes("node_modules"))
-    .filter((name) => except === undefined || !name.endsWith(except))
+    .filter((name) => files.test(name) && !name.includes("node_modules"))
+    .filter((name) => selectors.length > 0 || onlyIfNamed?.test(name) !== true)
     .filter((name) => selectors.length === 0 || selectors.some((part) => name.includes(part)))
     .sort((a, b) => rank(a) - rank(b) || byDepth(a, b));
 }
@@ -255,7 +253,7 @@ async function main(): Promise<number> {
   const { tier, selectors, list, namePattern, workers, silentMsMax, root } = given;
   const { debugTelemetry, isVerbose } = given;
   const files = findFiles(root, tier, selectors);
-  if (files.length === 0) refuse(`no test file (*${tier.suffix}) matches ${selectors.join(" ")}`);
+  if (files.length === 0) refuse(`no test file of this tier matches ${selectors.join(" ")}`);
   if (list) {
     process.stdout.write(`${files.join("\n")}\n`);
     return 0;

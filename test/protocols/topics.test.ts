@@ -46,7 +46,7 @@ describe("topics", () => {
         settings: { "retention.ms": "9999999" },
       }),
     );
-    const orders = client.topic("orders");
+    const orders = client.topic("orders", { partition: 0 });
     await client.produce({ value: "in default" });
     assert.equal((await orders.produce({ key: "o-17", value: '{"id":17}' })).offset, 0);
     assert.equal((await orders.produce({ value: "second" }, { expectedOffset: 1 })).offset, 1);

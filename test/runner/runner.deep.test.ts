@@ -149,6 +149,18 @@ describe("a test with a missing requirement", () => {
 });
 
 describe("options of the test runner", () => {
+  test("a slow file runs in the deep tier, or if its path is named", (t) => {
+    const [deep, slow, quick] = ["src/a.deep.test.ts", "src/a.slow.test.ts", "src/a.test.ts"];
+    const files = { [deep]: PASSES, [slow]: PASSES, [quick]: PASSES };
+    const list = (...args: string[]) =>
+      runAll(t, files, ["--list", ...args])
+        .out.trim()
+        .split("\n");
+    assert.deepEqual(list(), [quick]);
+    assert.deepEqual(list("src/a"), [slow, quick]);
+    assert.deepEqual(list("--tier", "deep"), [deep, slow]);
+  });
+
   test("runs the tests of the current folder, and all tests in other places", (t) => {
     const folder = mkdtempSync(join(tmpdir(), "proglog-caller-"));
     t.after(() => rmSync(folder, { recursive: true, force: true }));

@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 
 import {
   type Agent,
@@ -12,6 +11,7 @@ import {
   startAgent,
 } from "../../src/server/agent/index.ts";
 import { PROMPT_GOSSIP } from "./gossip-profile.ts";
+import { until } from "./until.ts";
 
 /** The settings of each server by its position, from 0. */
 export type SettingsFor = (at: number) => Partial<AgentConfig>;
@@ -24,8 +24,6 @@ export interface ClusterOptions {
   readonly optionsFor?: (at: number) => AgentOptions;
 }
 
-/** The interval for checking conditions that have no event. */
-const LOOK_MS = 5;
 /** A long election timeout, because a busy machine must not cause elections. */
 export const PATIENT = { electionTimeoutTicks: 60 } as const;
 
@@ -144,18 +142,4 @@ export async function startCluster(
   return cluster;
 }
 
-/** Resolves when the condition is true. Rejects with `words` after the time limit. */
-export async function until(
-  isSo: () => boolean | Promise<boolean>,
-  otherwise: string | (() => string),
-  ms = 60_000,
-): Promise<void> {
-  const end = performance.now() + ms;
-  while (!(await isSo())) {
-    if (performance.now() > end) {
-      const words = typeof otherwise === "string" ? otherwise : otherwise();
-      throw new Error(`${words}, after ${ms} ms`);
-    }
-    await pause(LOOK_MS);
-  }
-}
+export { until };

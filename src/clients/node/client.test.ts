@@ -11,6 +11,7 @@ import { type ErrorCode, ProglogError, type RecordInput } from "#base";
 import { type Client, connect, type ConnectOptions, type RecordsOptions } from "./index.ts";
 import * as limits from "./limits.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
+import { untilTurn } from "../../../test/support/until.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 const bytes = (text: string): Buffer => Buffer.from(text);
@@ -32,10 +33,6 @@ function refused(code: ErrorCode, retryable?: boolean): (error: unknown) => bool
     if (retryable !== undefined) assert.equal(error.retryable, retryable);
     return true;
   };
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }
 
 test("a produced record is read with all its fields", () =>
@@ -292,7 +289,7 @@ test("any number of calls share a signal, and no listener remains", () =>
     };
     const calls = Array.from({ length: 20 }, () => client.produce({ value: null }, { signal }));
     // The signal also ends a call between two attempts.
-    await until(() => most.push(listeners()) > 0 && refusals <= 0);
+    await untilTurn(() => most.push(listeners()) > 0 && refusals <= 0);
     await Promise.all(calls);
     assert.equal(Math.max(...most), 1, "Node warns of more than ten listeners");
     assert.equal(listeners(), 0);
@@ -305,7 +302,7 @@ test("at most a thousand appends run at once, and reads do not wait for them", (
     const held = Promise.allSettled(
       Array.from({ length: 1_010 }, () => client.produce({ value: null })),
     );
-    await until(() => server.calls.get("Produce") === 1_000);
+    await untilTurn(() => server.calls.get("Produce") === 1_000);
     assert.equal((await client.read(0)).offset, 0);
     await client.close();
     const errors = (await held).map((one) => (one as PromiseRejectedResult).reason as ProglogError);
@@ -352,9 +349,9 @@ test("closing a client leaves no open connection", async () => {
   await assert.rejects(client.read(0), refused("CLOSED", false));
   await assert.rejects(client.records().next(), refused("CLOSED"));
   await client.close();
-  await until(() => server.open === 0);
+  await untilTurn(() => server.open === 0);
   server.kill();
-  await until(() => sockets() <= before);
+  await untilTurn(() => sockets() <= before);
 });
 
 test("the example in the documentation of client/index.ts runs", () =>

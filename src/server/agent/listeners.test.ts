@@ -6,7 +6,7 @@ import { connect as dial } from "node:net";
 import { hostname } from "node:os";
 import { describe, test } from "node:test";
 import { Client as GrpcClient, credentials } from "@grpc/grpc-js";
-import { check, checks } from "../../../test/support/health-checks.ts";
+import { check, checks } from "./testing/health-checks.ts";
 import { readUntil } from "../../../test/support/http-call.ts";
 import {
   callHeaders,

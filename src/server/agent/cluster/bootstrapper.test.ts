@@ -5,6 +5,7 @@ import type { ConfigurationMember, Random } from "#base";
 import type { Proposal } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import { Bootstrapper } from "./bootstrapper.ts";
+import { untilTurn } from "../../../../test/support/until.ts";
 
 type Handler = Parameters<PeerCalls["handle"]>[1];
 
@@ -150,13 +151,6 @@ function see(machines: readonly Machine[], views: Readonly<Record<string, string
   }
 }
 
-async function until(isSo: () => boolean): Promise<void> {
-  for (let turns = 0; !isSo(); turns++) {
-    assert.ok(turns < 100_000, "the cluster is not created");
-    await turn();
-  }
-}
-
 const clusterIds = (machines: readonly Machine[]): Set<string> =>
   new Set(machines.map(({ clusterId }) => clusterId).filter((id) => id !== ""));
 
@@ -166,7 +160,7 @@ describe("servers with the same --bootstrap-expect", () => {
     see(machines, { a: "abcd", b: "abcd", c: "abcd", d: "abcd" });
     const world = { random: seededRandom(1), expect: 3, lossIn: 0, killIn: 0 };
     await Promise.all(machines.map((machine) => start(machine, machines, world)));
-    await until(() => machines.slice(0, 3).every(({ clusterId }) => clusterId !== ""));
+    await untilTurn(() => machines.slice(0, 3).every(({ clusterId }) => clusterId !== ""));
     assert.equal(clusterIds(machines).size, 1);
     assert.deepEqual(machines[0]?.members, ["a", "b", "c"]);
     assert.equal(machines[3]?.clusterId, "");
@@ -185,7 +179,7 @@ describe("servers with the same --bootstrap-expect", () => {
       return ask(payload, caller);
     });
     await start(a, machines, world);
-    await until(() => a.clusterId !== "");
+    await untilTurn(() => a.clusterId !== "");
     for (let turns = 0; turns < 300; turns++) await turn();
     assert.equal(a.file, undefined);
     assert.equal(b.file, undefined);
@@ -206,7 +200,7 @@ describe("servers with the same --bootstrap-expect", () => {
       await start(a, machines, world);
       // It receives the decision before it asks.
       a.handlers.delete("bootstrapOutcome");
-      await until(() => a.clusterId !== "" && b.failures.length > 0);
+      await untilTurn(() => a.clusterId !== "" && b.failures.length > 0);
       assert.deepEqual(b.failures, ["STORAGE_FAILED"]);
       assert.equal(b.clusterId, "");
       await Promise.all(machines.map(stop));
@@ -228,9 +222,9 @@ describe("servers with the same --bootstrap-expect", () => {
       return grants(payload, caller);
     });
     await start(a, machines, world);
-    await until(() => b.clusterId !== "");
+    await untilTurn(() => b.clusterId !== "");
     await stop(a);
-    await until(() => c.clusterId !== "");
+    await untilTurn(() => c.clusterId !== "");
     assert.equal(clusterIds(machines).size, 1);
     await Promise.all(machines.map(stop));
   });
@@ -254,9 +248,9 @@ describe("servers with the same --bootstrap-expect", () => {
       return answer;
     });
     await start(a, machines, world);
-    await until(() => stateAfter !== undefined);
+    await untilTurn(() => stateAfter !== undefined);
     assert.match(stateAfter ?? "", /"kind":"granted"/);
-    await until(() => machines.every(({ clusterId }) => clusterId !== ""));
+    await untilTurn(() => machines.every(({ clusterId }) => clusterId !== ""));
     assert.equal(clusterIds(machines).size, 1);
     await Promise.all(machines.map(stop));
   });
@@ -306,7 +300,7 @@ describe("servers with the same --bootstrap-expect", () => {
     see(machines, { a: "b" });
     const world = { random: seededRandom(1), expect: 2, lossIn: 0, killIn: 0 };
     await Promise.all(machines.map((machine) => start(machine, machines, world)));
-    await until(() => machines.every(({ clusterId }) => clusterId !== ""));
+    await untilTurn(() => machines.every(({ clusterId }) => clusterId !== ""));
     const { file } = machines[1] ?? assert.fail("it is there");
     await Promise.all(machines.map(stop));
     const next = new Machine("b", 7);
@@ -326,13 +320,13 @@ describe("servers with the same --bootstrap-expect", () => {
       const world = { random, expect: 3, lossIn: 8, killIn: 12 };
       await Promise.all(machines.map((machine) => start(machine, machines, world)));
       // After the first cluster exists, continue as long again, in which a second one could appear.
-      await until(() => clusterIds(machines).size > 0);
+      await untilTurn(() => clusterIds(machines).size > 0);
       for (let turns = 0; turns < 300; turns++) await turn();
       assert.equal(clusterIds(machines).size, 1);
       const [made] = machines.filter(({ members }) => members.length > 0);
       const named = machines.filter(({ member }) => made?.members.includes(member.name));
       // Each server that agreed learns the outcome in the end.
-      await until(() => named.every(({ clusterId }) => clusterId !== ""));
+      await untilTurn(() => named.every(({ clusterId }) => clusterId !== ""));
       assert.equal(clusterIds(machines).size, 1);
       await Promise.all(machines.map(stop));
     });

@@ -448,7 +448,7 @@ test("each method, route and request has a row", () => {
     "DescribeTransactions",
     "ListTransactions",
   ];
-  // These are about no topic but `default`, or no group: see matrix.test.ts and groups.test.ts.
+  // These are about no topic but `default`, or no group: see matrix.slow.test.ts and groups.slow.test.ts.
   assert.deepEqual(
     served.filter((name) => !tried.has(name)),
     ["GET /", "POST /", "kafka/FindCoordinator", ...ofTransactions.map((name) => `kafka/${name}`)],

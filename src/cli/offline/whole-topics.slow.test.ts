@@ -18,6 +18,8 @@ const TOPIC_LINE = `{"export":"topic","name":"orders","partitions":4,"settings":
 
 /** Partitions 1 and 3 of `orders` are empty. */
 async function makeLog(t: TestContext): Promise<string> {
+  // `x.teamName` has no effect, which causes a warning.
+  t.mock.method(process, "emitWarning", () => undefined);
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, { freeBytesMin: 0 });
   await log.createTopic("orders", { partitions: 4, settings: SETTINGS });

@@ -237,14 +237,14 @@ async function openWithOrders(): Promise<{ disk: FaultDisk; log: EmbeddedLog }> 
   const disk = new FaultDisk({ random: seededRandom(5) });
   const log = await openLog("/data", { disk, freeBytesMin: 0, segmentBytesMax: 64_000 });
   await log.createTopic("orders", { partitions: 2 });
-  await log.topic("orders").append([{ value: "first" }]);
+  await log.topic("orders", { partition: 0 }).append([{ value: "first" }]);
   return { disk, log };
 }
 
 test("the topics stay complete if the disk is too full for the new segment of an erasure", async (t) => {
   const opened = await openWithOrders();
   await using log = opened.log;
-  await log.topic("orders").erase(0);
+  await log.topic("orders", { partition: 0 }).erase(0);
   const restore = t.mock.method(log.engine.topics, "restore");
   const fault = opened.disk.inject(
     { kind: "write", path: ".side.tmp", always: true },
@@ -257,7 +257,9 @@ test("the topics stay complete if the disk is too full for the new segment of an
   fault.remove();
   await log.reclaim();
   assert.equal(log.engine.segmentCount, 2);
-  assert.deepEqual(await log.topic("orders").append([{ value: "next" }]), { baseOffset: 1 });
+  assert.deepEqual(await log.topic("orders", { partition: 0 }).append([{ value: "next" }]), {
+    baseOffset: 1,
+  });
 });
 
 test("just after a full disk, an embedded log refuses appends for that reason and deletes topics", async (t) => {

@@ -24,6 +24,7 @@ import { FakeCluster } from "../testing/fake-cluster.ts";
 import type { FakeLogServer } from "../testing/fake-log-server.ts";
 import { SERVERS_INTERVAL_OPTION } from "./balancer.ts";
 import { CONNECT_TIMEOUT_OPTION } from "./server-connection.ts";
+import { until } from "../../../../test/support/until.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 20 };
 const EMPTY = Buffer.alloc(0);
@@ -69,10 +70,6 @@ class PlainChannel implements Disposable {
   [Symbol.dispose](): void {
     this.grpc.close();
   }
-}
-
-async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
 function add(...servers: readonly FakeLogServer[]): void {

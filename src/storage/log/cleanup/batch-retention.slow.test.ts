@@ -77,6 +77,7 @@ test("records of more than a year ago go with the next record that expires", asy
 });
 
 test("an empty cleanup.policy stays if the settings are written back", async (t) => {
+  t.mock.method(process, "emitWarning", () => undefined);
   const { log } = await quietLog(t);
   await log.createTopic("kept", { settings: { "cleanup.policy": " ", "retention.ms": "1" } });
   const { settings } = log.engine.topics.named("kept") ?? assert.fail();

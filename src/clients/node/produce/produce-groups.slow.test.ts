@@ -11,6 +11,7 @@ import { decodeBatch, ProglogError, silentObserver } from "#base";
 import type { CallObserver } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
 import * as limits from "../limits.ts";
+import { untilTurn } from "../../../../test/support/until.ts";
 
 const RETRY = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 
@@ -38,10 +39,6 @@ async function start(
 
 const several = (client: Client, count: number): Promise<{ offset: number }>[] =>
   Array.from({ length: count }, (_, at) => client.produce({ value: `${at}` }));
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setImmediate(resolve));
-}
 
 describe("calls of produce that are made together", () => {
   test("share a stream and a batch; a single call is unary", async () => {
@@ -101,7 +98,7 @@ describe("calls of produce that are made together", () => {
     let proposed = 0;
     log.onPropose = () => void (proposed += 1);
     const outcomes = Promise.allSettled(several(started.client, 5));
-    await until(() => proposed === 5);
+    await untilTurn(() => proposed === 5);
     for (const socket of started.server.sockets) socket.destroy();
     for (const outcome of await outcomes) {
       assert.ok(outcome.status === "rejected" && outcome.reason instanceof ProglogError);
@@ -151,7 +148,7 @@ describe("calls of produce that are made together", () => {
     log.onPropose = undefined;
     let isAnswered = false;
     const answered = Promise.all([...first, patient]).finally(() => (isAnswered = true));
-    await until(() => {
+    await untilTurn(() => {
       log.commit();
       return isAnswered;
     });
