@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import type { Agent } from "../../src/server/agent/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import type { TestCluster } from "../support/cluster.ts";
-import { checks } from "../support/health-checks.ts";
+import { checks } from "../../src/server/agent/testing/health-checks.ts";
 
 const [OFF, ON] = ["NOT_SERVING", "SERVING"];
 const READY = { startup: ON, readiness: ON, liveness: ON, "": ON };
