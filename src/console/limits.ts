@@ -42,6 +42,8 @@ export const behindEntriesMax = 10_000;
 export const tailPollMs = 1_000;
 export const liveRows = 150;
 export const recordRowsMax = 1_000;
+/** A download is assembled in the memory of the page. */
+export const downloadBytesMax: number = 128 * 1024 * 1024;
 /** The newer records above the one to which a person has jumped. */
 export const contextRows = 3;
 /** The part of a record that a row loads, that it shows, and that it shows before a match. */

@@ -7,9 +7,16 @@ import { startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
-import { limits } from "../../src/base/index.ts";
+import {
+  GROUP_SORTS,
+  type GroupSort,
+  limits,
+  TOPIC_SORTS,
+  type TopicSort,
+} from "../../src/base/index.ts";
 import { connect } from "../../src/clients/browser/index.ts";
-import type { PageOptions } from "../../src/clients/browser/index.ts";
+import type { PageOptions, SortedPageOptions } from "../../src/clients/browser/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { topicReadersListedMax } from "../../src/groups/admin/limits.ts";
 import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
 
@@ -191,8 +198,52 @@ test("a client sees its own permissions, topics and groups, also at a follower",
     );
     return topics.map(({ name }) => name).join();
   };
+  for (const search of ["topics/totals?sort=size", "groups?sort=lag"]) {
+    const { text } = await alice.http(`GET /v1/${search}`);
+    assert.match(text, /"matches":1\b/);
+    assert.doesNotMatch(text, /salaries|default|both/);
+  }
   assert.equal(await names(alice), "news");
   assert.equal(await names(root), "default,news,salaries");
   for (const file of policyFiles) writeFileSync(file, `${POLICY}p, alice, salaries, consume\n`);
   await until(async () => (await names(alice)) === "news,salaries", "the list has not changed");
+});
+
+test("topics and groups are found by any part of the name, and sorted across pages", async () => {
+  await using server = await startTestServer();
+  using kafka = await KafkaClient.open(server.kafka);
+  for (const [name, count] of Object.entries({ "a-EU": 1, "b-us": 3, "c-eu": 2, "eu.e": 2 })) {
+    await server.client().createTopic(name);
+    for (let at = 0; at < count; at++) await server.client().topic(name).produce({ value: "x" });
+    await commit(kafka, name, { [name]: 0 });
+  }
+  for (const log of [connect(server.httpUrl), server.client()]) {
+    const topics = async (options: SortedPageOptions<TopicSort>): Promise<string> => {
+      const page = await log.topicPage({ ...options, limit: 1 });
+      const last = page.topics[0] ?? assert.fail();
+      const next = { after: last.name, afterValue: TOPIC_SORTS[options.sort ?? "name"](last) };
+      return `${last.name} ${page.more ? await topics({ ...options, ...next }) : page.matches}`;
+    };
+    const groups = async (options: SortedPageOptions<GroupSort>): Promise<string> => {
+      const page = await log.groupPage({ ...options, limit: 1 });
+      const last = page.groups[0] ?? assert.fail();
+      const next = { after: last.name, afterValue: GROUP_SORTS[options.sort ?? "name"](last) };
+      return `${last.name} ${page.more ? await groups({ ...options, ...next }) : page.matches}`;
+    };
+    for (const list of [topics, groups]) {
+      assert.equal(await list({ contains: "Eu" }), "a-EU c-eu eu.e 3");
+      assert.equal(await list({ contains: "-", descending: true }), "c-eu b-us a-EU 3");
+      assert.equal(await list({ contains: "eu", prefix: "c" }), "c-eu 1");
+    }
+    assert.equal(await topics({ contains: "fault" }), "default 1");
+    assert.equal(await topics({ contains: "-", sort: "records" }), "a-EU c-eu b-us 3");
+    assert.equal(await groups({ sort: "lag", descending: true }), "b-us c-eu eu.e a-EU 4");
+  }
+});
+
+test("a search that an earlier release has ignored is an error", async () => {
+  const fetch = () => Promise.resolve(Response.json({ groups: [], more: false }));
+  const log = connect("http://127.0.0.1", { fetch });
+  await log.groupPage({ contains: "", sort: "name" });
+  await assert.rejects(log.groupPage({ sort: "lag" }), /upgrade all servers first/);
 });

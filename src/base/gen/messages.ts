@@ -6,7 +6,11 @@ export type MemberRole = "voter" | "learner";
 
 export type ArchiveState = "standby" | "archiving" | "retrying" | "stopped";
 
+export type TopicSort = "name" | "partitions" | "records" | "size";
+
 export type CompactionState = "enabled" | "disabled";
+
+export type GroupSort = "name" | "members" | "lag" | "stuck" | "dead";
 
 /** The clients that use the name of a group. */
 export type GroupKind = "kafka" | "consumer";
@@ -219,6 +223,13 @@ export interface GetTopicTotalsRequest {
   readonly after?: string | undefined;
   /** 0: as many as the server allows. */
   readonly limit?: number | undefined;
+  /** Only topics whose names contain this, in upper or lower case. */
+  readonly contains?: string | undefined;
+  /** What all topics are sorted by. Default: the name, which also orders equal numbers. */
+  readonly sort?: TopicSort | undefined;
+  readonly descending?: boolean | undefined;
+  /** With `after` and a `sort` by a number: that number in the last row of the previous page. */
+  readonly afterValue?: number | undefined;
 }
 
 /** A topic with the sums over its partitions. */
@@ -244,6 +255,8 @@ export interface TopicTotalsPage {
   readonly topics: readonly TopicTotals[];
   /** There are more topics after the last one. */
   readonly more: boolean;
+  /** The topics on all pages. Present if the server has applied `contains`, `sort` or `descending`. */
+  readonly matches?: number;
 }
 
 export interface CreateTopicRequest {
@@ -351,6 +364,13 @@ export interface ListGroupsRequest {
   readonly after?: string | undefined;
   /** 0: as many as the server allows. */
   readonly limit?: number | undefined;
+  /** Only groups whose names contain this, in upper or lower case. */
+  readonly contains?: string | undefined;
+  /** What all groups are sorted by. Default: the name, which also orders equal numbers. */
+  readonly sort?: GroupSort | undefined;
+  readonly descending?: boolean | undefined;
+  /** With `after` and a `sort` by a number: that number in the last row of the previous page. */
+  readonly afterValue?: number | undefined;
 }
 
 /** For consumers, the numbers are sums over the topics of the name, and the members are the workers. */
@@ -377,6 +397,8 @@ export interface GroupPage {
   readonly more: boolean;
   /** Why the list lacks the groups of consumers: their state is damaged. Absent if it has them. */
   readonly problem?: string;
+  /** The groups on all pages. Present if the server has applied `contains`, `sort` or `descending`. */
+  readonly matches?: number;
 }
 
 export interface ListReadersRequest {

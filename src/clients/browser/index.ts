@@ -81,6 +81,7 @@ export type {
   GroupTopicOptions,
   ListOptions as GroupsOptions,
   PageOptions,
+  SortedPageOptions,
   PermissionsOptions,
   Position,
   ResetGroupOptions,

@@ -96,6 +96,7 @@ export type {
   ListOptions as GroupsOptions,
   ListOptions as TopicsOptions,
   PageOptions,
+  SortedPageOptions,
   PermissionsOptions,
   Position,
   ResetGroupOptions,

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { printable } from "#base";
+import { printable, GROUP_SORTS } from "#base";
 import type { GroupSummary } from "#clients/browser";
 import {
   Badge,
@@ -31,6 +31,7 @@ function trouble(count: number, tone: Tone): VNode {
 const COLUMNS: readonly Column<GroupSummary>[] = [
   {
     title: "Group",
+    sort: "name",
     cell: ({ name }) => <Printable class="name" href={groupHref(name)} text={name} />,
   },
   { ...KIND_COLUMN, hiddenOn: "tablet" },
@@ -40,16 +41,18 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     hiddenOn: "phone",
     cell: ({ state }) => <GroupState state={state} />,
   },
-  countColumn("Members", (row) => row.members, { width: "xs", hiddenOn: "phone" }),
-  countColumn("Lag", (row) => row.lagRecords, { width: "s" }),
+  countColumn("Members", (row) => row.members, { sort: "members", width: "xs", hiddenOn: "phone" }),
+  countColumn("Lag", (row) => row.lagRecords, { sort: "lag", width: "s" }),
   {
     title: "Stuck keys",
+    sort: "stuck",
     width: "s",
     isNumber: true,
     cell: ({ waitingLanes }) => trouble(waitingLanes, "warning"),
   },
   {
     title: "Dead letters",
+    sort: "dead",
     width: "s",
     isNumber: true,
     hiddenOn: "phone",
@@ -58,31 +61,34 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
 ];
 
 export function GroupsPage(): VNode {
-  const { page, key, setPrefix, previous, next } = usePaging();
+  const { page, key, filter, setFilter, sorting, previous, next } = usePaging(GROUP_SORTS);
   const polled = usePoll(key, (signal) => log.groupPage({ ...page, signal }));
   const data = useLatest(polled.data);
   const groups = data?.groups;
+  const last = groups?.at(-1);
   return (
     <>
       <PageHeader title="Groups" />
       <div class="toolbar">
-        <SearchBox
-          label="Filter by the start of the name"
-          value={page.prefix}
-          onChange={setPrefix}
-        />
+        <SearchBox label="Filter by any part of the name" value={filter} onChange={setFilter} />
       </div>
       <Problem error={polled.error} />
       {(data !== undefined || polled.error === undefined) && (
         <div class="card">
           <OnlyKafka problem={data?.problem} />
           {groups?.length !== 0 ? (
-            <Table label="Groups" columns={COLUMNS} rows={groups} keyOf={({ name }) => name} />
-          ) : page.prefix !== "" ? (
+            <Table
+              label="Groups"
+              columns={COLUMNS}
+              rows={groups}
+              sorting={sorting}
+              keyOf={({ name }) => name}
+            />
+          ) : filter !== "" ? (
             <Empty
               icon="search"
               title="No groups"
-              text={`No name begins with “${printable(page.prefix)}”.`}
+              text={`No name contains “${printable(filter)}”.`}
             />
           ) : (
             <Empty
@@ -94,11 +100,9 @@ export function GroupsPage(): VNode {
             </Empty>
           )}
           {(previous !== undefined || data?.more) && (
-            <Pager
-              onPrevious={previous}
-              onNext={data?.more ? () => next(groups?.at(-1)?.name ?? "") : undefined}
-            >
+            <Pager onPrevious={previous} onNext={data?.more && last ? () => next(last) : undefined}>
               {plural(groups?.length ?? 0, "group")} on this page
+              {data?.matches !== undefined && `, of ${formatCount(data.matches)}`}
             </Pager>
           )}
         </div>

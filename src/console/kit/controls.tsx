@@ -1,6 +1,7 @@
 /** Buttons and the fields of forms. */
 import type { ComponentChildren, InputHTMLAttributes, VNode } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { ProglogError } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { Icon, type IconName } from "./icon.tsx";
 import { toast } from "./toast.tsx";
@@ -66,7 +67,14 @@ export function CopyButton({
     return () => clearTimeout(timer);
   }, [isCopied]);
   const onClick = (): void => {
-    copy(typeof text === "string" ? text : text()).then(
+    let made: string;
+    try {
+      made = typeof text === "string" ? text : text();
+    } catch (caught) {
+      toast(`Nothing was copied: ${ProglogError.from(caught).message}.`, "error");
+      return;
+    }
+    copy(made).then(
       () => setCopied(true),
       () => toast("The browser does not allow copying. Select the text instead.", "error"),
     );

@@ -1,8 +1,10 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import * as limits from "../limits.ts";
+import type { Sorting } from "../state/router.ts";
 import { Button, classes } from "./controls.tsx";
 import { formatBytes, formatCount } from "./format.ts";
+import { Icon } from "./icon.tsx";
 import { Skeleton } from "./surfaces.tsx";
 
 export interface Column<Row> {
@@ -13,9 +15,11 @@ export interface Column<Row> {
   readonly isNumber?: boolean;
   /** The column is left out on a screen of this kind, and on smaller ones. */
   readonly hiddenOn?: "phone" | "tablet";
+  /** The order that a click on the title chooses. */
+  readonly sort?: string;
 }
 
-type Layout = Pick<Column<never>, "width" | "hiddenOn">;
+type Layout = Pick<Column<never>, "width" | "hiddenOn" | "sort">;
 
 /** A column of whole numbers. Null stands for a number that does not exist. */
 export function countColumn<Row>(
@@ -45,12 +49,14 @@ export interface TableProps<Row> {
   readonly rows: readonly Row[] | undefined;
   /** Rows with a link need it, so that the focus stays with its row. Default: the position. */
   readonly keyOf?: (row: Row) => string | number;
+  /** The order that the rows have. */
+  readonly sorting?: Sorting;
 }
 
 const LOADING_ROWS = [0, 1, 2];
 
 /** A table that shows many rows page by page. */
-export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): VNode {
+export function Table<Row>({ label, columns, rows, keyOf, sorting }: TableProps<Row>): VNode {
   const { shown, pager } = usePages(rows ?? [], limits.pageRows);
   const styles = columns.map(({ width, isNumber, hiddenOn }) =>
     classes(width && `width-${width}`, isNumber && "number", hiddenOn && `not-on-${hiddenOn}`),
@@ -67,10 +73,8 @@ export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): VN
       <table class="table" aria-label={label} aria-busy={rows === undefined}>
         <thead>
           <tr>
-            {columns.map(({ title }, at) => (
-              <th scope="col" class={styles[at]}>
-                {title}
-              </th>
+            {columns.map((column, at) => (
+              <Heading {...column} class={styles[at]} sorting={sorting} />
             ))}
           </tr>
         </thead>
@@ -82,6 +86,31 @@ export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): VN
       </table>
       {pager}
     </>
+  );
+}
+
+interface HeadingProps extends Pick<Column<never>, "title" | "sort"> {
+  readonly class: string | undefined;
+  readonly sorting: Sorting | undefined;
+}
+
+function Heading({ title, sort, sorting, class: style }: HeadingProps): VNode {
+  if (sort === undefined || sorting === undefined) {
+    return (
+      <th scope="col" class={style}>
+        {title}
+      </th>
+    );
+  }
+  const direction = sorting.descending ? "descending" : "ascending";
+  const order = sort === sorting.sort ? direction : undefined;
+  return (
+    <th scope="col" class={style} aria-sort={order}>
+      <button type="button" class="sort" onClick={() => sorting.sortBy(sort)}>
+        {title}
+        <Icon name={order ?? "unsorted"} />
+      </button>
+    </th>
   );
 }
 

@@ -44,6 +44,25 @@ export function hexOf(bytes: Uint8Array): string {
   return LENIENT.decode(codes.subarray(0, -1));
 }
 
+/** The inverse of `hexOf`; undefined for any other text. White space is ignored. */
+export function bytesOfHex(text: string): Uint8Array | undefined {
+  const digits = text.replace(/\s/g, "");
+  if (digits.length % 2 !== 0 || /[^\da-f]/i.test(digits)) return undefined;
+  return new Uint8Array(digits.length / 2).map((_, at) =>
+    parseInt(digits.slice(2 * at, 2 * at + 2), 16),
+  );
+}
+
+/** A key as Kafka's IntegerSerializer and LongSerializer write it: signed and big-endian. */
+export function integerOf(
+  bytes: Uint8Array | null,
+): { readonly type: string; readonly digits: string } | undefined {
+  if (bytes?.length !== 4 && bytes?.length !== 8) return undefined;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  const value = bytes.length === 4 ? view.getInt32(0) : view.getBigInt64(0);
+  return { type: `int${8 * bytes.length}`, digits: String(value) };
+}
+
 /** The first matches in the text of a field. */
 export function matchesIn(text: string, filter: Filter | undefined, field: SearchField): Range[] {
   if (filter?.fields.includes(field) !== true) return [];

@@ -2,6 +2,8 @@ import { printableField } from "#base";
 import type { HttpRecord } from "#clients/browser";
 import { exactText } from "./content.ts";
 
+export type Content = Pick<HttpRecord, "key" | "value" | "headers">;
+
 const BASE64_CHUNK_BYTES = 8_192;
 
 /**
@@ -10,16 +12,10 @@ const BASE64_CHUNK_BYTES = 8_192;
  * interpret are escapes of JSON.
  */
 export function curlOf(
-  { key, value, headers }: Pick<HttpRecord, "key" | "value" | "headers">,
+  record: Content,
   { origin, topic, partition }: { origin: string; topic: string; partition: number | "all" },
 ): string {
-  const body = JSON.stringify({
-    ...(key === null ? {} : fieldOf("key", key)),
-    ...fieldOf("value", value),
-    ...(headers.length === 0
-      ? {}
-      : { headers: headers.map((each) => ({ key: each.key, ...fieldOf("value", each.value) })) }),
-  });
+  const body = JSON.stringify(jsonOf(record));
   const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`);
   return `${start} --data-binary @- <<'JSON'\n${printableField(body)}\nJSON\n`;
 }
@@ -32,6 +28,17 @@ export function curlPost(url: string): string {
     ...(url.startsWith("https:") ? tls : []),
     "-H 'content-type: application/json'",
   ].join(" \\\n  ");
+}
+
+/** The fields that the HTTP API and `proglog log import` read. */
+export function jsonOf({ key, value, headers }: Content): object {
+  return {
+    ...(key === null ? {} : fieldOf("key", key)),
+    ...fieldOf("value", value),
+    ...(headers.length === 0
+      ? {}
+      : { headers: headers.map((each) => ({ key: each.key, ...fieldOf("value", each.value) })) }),
+  };
 }
 
 function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {

@@ -15,7 +15,8 @@ import {
   VERBATIM,
 } from "../kit/index.ts";
 import { log } from "../state/server.ts";
-import { curlOf } from "./curl.ts";
+import { type Content, curlOf } from "./curl.ts";
+import { bytesOf, type Draft, draftOf, type Original } from "./draft.ts";
 import { rootOf } from "./json.ts";
 import { showView, type View } from "./view.ts";
 
@@ -129,28 +130,45 @@ export function JumpDialog({ topic, view, onClose }: DialogProps): VNode {
   );
 }
 
-interface TypedHeader {
+interface TypedHeader extends Draft {
   readonly id: number;
   readonly key: string;
-  readonly value: string;
 }
 
-export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
-  const [partition, setPartition] = useState(view.partition);
-  const [key, setKey] = useState("");
-  const [value, setValue] = useState("");
-  const [kind, setKind] = useState<"value" | "tombstone">("value");
-  const isTombstone = kind === "tombstone" && key !== "";
-  const [headers, setHeaders] = useState<readonly TypedHeader[]>([]);
-  const recordOf = (): Parameters<typeof curlOf>[0] => {
-    const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
-    return {
-      key: key === "" ? null : bytes(key),
-      value: isTombstone ? null : bytes(value),
-      headers: headers
-        .filter((each) => each.key + each.value !== "")
-        .map((each) => ({ key: each.key, value: bytes(each.value) })),
-    };
+const BLANK: Content = { key: null, value: new Uint8Array(), headers: [] };
+
+/** With `original`, the form begins as a copy of that record. */
+export function AppendDialog(
+  props: DialogProps & { readonly original?: Original | undefined },
+): VNode {
+  const { topic, view, original, onClose } = props;
+  const start = original ?? BLANK;
+  const [key, setKey] = useState(() => draftOf(start.key, "input"));
+  const [firstKey] = useState(key.text);
+  const [chosen, choose] = useState(original ? undefined : { partition: view.partition });
+  // A copy stays with the other records of its key, whichever partitioner has placed them.
+  const { partition } = chosen ?? {
+    partition: key.text === firstKey ? original?.partition : undefined,
+  };
+  const [value, setValue] = useState(() => draftOf(start.value ?? BLANK.value, "textarea"));
+  const [kind, setKind] = useState<"value" | "tombstone">(
+    start.value === null ? "tombstone" : "value",
+  );
+  const hasKinds = start.value === null || (topic.compaction !== undefined && key.text !== null);
+  const isTombstone = hasKinds && kind === "tombstone";
+  const [headers, setHeaders] = useState<readonly TypedHeader[]>(() =>
+    start.headers.map((each, id) => ({ id, key: each.key, ...draftOf(each.value, "input") })),
+  );
+  const recordOf = (): Content => ({
+    key: bytesOf(key, "the key"),
+    value: isTombstone ? null : bytesOf(value, "the value"),
+    headers: headers
+      .filter((each) => each.id < start.headers.length || each.key !== "" || each.text !== "")
+      .map((each) => ({ key: each.key, value: bytesOf(each, `the header ${each.key}`) })),
+  });
+  const addHeader = (): void => {
+    const id = Math.max(start.headers.length, (headers.at(-1)?.id ?? 0) + 1);
+    setHeaders([...headers, { id, key: "", text: "", isHex: false }]);
   };
   const append = async (signal: AbortSignal): Promise<void> => {
     const place =
@@ -171,7 +189,7 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
   const headerInput = (
     header: TypedHeader,
     at: number,
-    part: "key" | "value",
+    part: "key" | "text",
     title: string,
   ): VNode => (
     <input
@@ -179,7 +197,7 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
       class="mono"
       aria-label={`${title} of header ${at + 1}`}
       placeholder={title}
-      value={header[part]}
+      value={header[part] ?? ""}
       onInput={(event) =>
         setHeaders(headers.with(at, { ...header, [part]: event.currentTarget.value }))
       }
@@ -193,15 +211,21 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
       onClose={onClose}
     >
       <div class="field-pair">
-        <TextField label="Key" class="mono" placeholder="None" value={key} onChange={setKey} />
+        <TextField
+          label={key.isHex ? "Key in hex" : "Key"}
+          class="mono"
+          placeholder={key.text === null ? "None" : "Empty"}
+          value={key.text ?? ""}
+          onChange={(text) => setKey({ ...key, text: text || null })}
+        />
         <PartitionField
           topic={topic}
           none="Chosen by the key"
           value={partition}
-          onChange={setPartition}
+          onChange={(each) => choose({ partition: each })}
         />
       </div>
-      {topic.compaction !== undefined && key !== "" && (
+      {hasKinds && (
         <Segmented
           label="Kind of record"
           options={{ value: "Set the key", tombstone: "Delete the key" }}
@@ -209,7 +233,10 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
           onChange={setKind}
         />
       )}
-      <Field label="Value" hint={isTombstone ? "A tombstone has no value." : jsonHintOf(value)}>
+      <Field
+        label={value.isHex ? "Value in hex" : "Value"}
+        hint={isTombstone ? "A tombstone has no value." : hintOf(value)}
+      >
         {(control) => (
           <textarea
             {...control}
@@ -217,15 +244,18 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
             class="mono"
             rows={7}
             disabled={isTombstone}
-            value={isTombstone ? "" : value}
-            onInput={(event) => setValue(event.currentTarget.value)}
+            value={isTombstone ? "" : (value.text ?? "")}
+            onInput={(event) => setValue({ ...value, text: event.currentTarget.value })}
           />
         )}
       </Field>
       {headers.map((header, at) => (
         <div class="header-inputs" key={header.id}>
           {headerInput(header, at, "key", "Name")}
-          {headerInput(header, at, "value", "Value")}
+          <span class="row">
+            {header.isHex && <span class="record-tag">hex</span>}
+            {headerInput(header, at, "text", "Value")}
+          </span>
           <Button
             kind="quiet"
             icon="close"
@@ -235,13 +265,7 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
         </div>
       ))}
       <div class="toolbar">
-        <Button
-          small
-          icon="plus"
-          onClick={() =>
-            setHeaders([...headers, { id: (headers.at(-1)?.id ?? 0) + 1, key: "", value: "" }])
-          }
-        >
+        <Button small icon="plus" onClick={addHeader}>
           Add header
         </Button>
         <span class="spacer" />
@@ -253,7 +277,9 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
   );
 }
 
-function jsonHintOf(value: string): string {
+function hintOf({ text, isHex }: Draft): string {
+  if (isHex) return "Two digits for each byte. A text field would change these bytes.";
+  const value = text ?? "";
   if (!/^\s*[{[]/.test(value)) return "Text or JSON. It is stored as you type it.";
   return rootOf(value)
     ? "This is valid JSON."

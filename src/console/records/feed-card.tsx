@@ -21,15 +21,16 @@ import { usePoll } from "../state/poll.ts";
 import { isReachable, log } from "../state/server.ts";
 import { useStore } from "../state/store.ts";
 import type { Filter } from "./content.ts";
+import { DownloadButton } from "./download.tsx";
 import { Feed, type FeedState, type Gap, idOf, type Item } from "./feed.ts";
+import type { Appendable } from "./record-details.tsx";
 import { ColumnTitles, RecordRow } from "./record-list.tsx";
 import type { View } from "./view.ts";
 
-interface FeedCardProps {
+interface FeedCardProps extends Appendable {
   readonly topic: TopicInfo;
   /** It never changes: another view gets another card. */
   readonly view: View;
-  readonly mayProduce: boolean;
   /** Replaces the card by one with the newest records. */
   readonly onNewest: () => void;
 }
@@ -48,7 +49,7 @@ function open(
   return { feed, filter: text === "" ? undefined : filter };
 }
 
-export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): VNode {
+export function FeedCard({ topic, view, onAppendAgain, onNewest }: FeedCardProps): VNode {
   const [{ feed, filter }] = useState(() => open(topic.name, view));
   const [state, setState] = useState(feed.state);
   const { items, head, loading } = state;
@@ -89,6 +90,7 @@ export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): 
           key={id}
           record={item.record}
           filter={filter}
+          onAppendAgain={onAppendAgain}
           isOpen={opened.includes(id)}
           onToggle={() => toggle(id)}
         />
@@ -137,7 +139,7 @@ export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): 
           onNewest={onNewest}
         />
         {count === 0 && isComplete ? (
-          <Nothing topic={topic} view={view} mayProduce={mayProduce} />
+          <Nothing topic={topic} view={view} mayProduce={onAppendAgain !== undefined} />
         ) : (
           <>
             <ColumnTitles />
@@ -179,7 +181,7 @@ function modeOf(
   return now.isLive ? "Live" : "Paused";
 }
 
-interface StatusBarProps extends Omit<FeedCardProps, "mayProduce"> {
+interface StatusBarProps extends Omit<FeedCardProps, "onAppendAgain"> {
   readonly feed: Feed;
   readonly state: FeedState;
   readonly count: number;
@@ -232,6 +234,7 @@ function StatusBar(props: StatusBarProps): VNode {
       </span>
       <p class="muted">{notes.join(" · ") || "Newest first"}</p>
       {isSearching && <progress aria-label="Records searched" max={total || 1} value={searched} />}
+      {count > 0 && <DownloadButton topic={topic.name} items={items} />}
       {isSearching || head !== undefined || (view.anchor === undefined && isLive) ? (
         // One button for all three, so that it keeps the focus.
         <Button
@@ -284,7 +287,11 @@ function GapRow(props: {
   );
 }
 
-function Nothing({ topic, view, mayProduce }: Omit<FeedCardProps, "onNewest">): VNode {
+function Nothing({
+  topic,
+  view,
+  mayProduce,
+}: Pick<FeedCardProps, "topic" | "view"> & { readonly mayProduce: boolean }): VNode {
   if (view.text !== "") {
     const where = view.field === undefined ? "key, value or header" : view.field.replace(/s$/, "");
     return (

@@ -7,6 +7,7 @@ import { Button, SearchBox } from "../kit/index.ts";
 import { useRoute } from "../state/router.ts";
 import type { TopicPermissions } from "../state/session.ts";
 import { AppendDialog, JumpDialog, PartitionSelect } from "./dialogs.tsx";
+import type { Original } from "./draft.ts";
 import { FeedCard } from "./feed-card.tsx";
 import { hrefOfView, showView, type View, viewOf } from "./view.ts";
 
@@ -18,7 +19,7 @@ export interface RecordsProps {
 
 export function Records({ topic, may }: RecordsProps): VNode {
   const view = viewOf(useRoute().query);
-  const [dialog, open] = useState<"jump" | "append">();
+  const [dialog, open] = useState<"jump" | "append" | Original>();
   const close = (): void => open(undefined);
   const refine = (changes: Partial<View>): void =>
     showView(topic.name, { ...view, ...changes }, true);
@@ -85,10 +86,13 @@ export function Records({ topic, may }: RecordsProps): VNode {
         onNewest={showNewest}
         topic={topic}
         view={view}
-        mayProduce={may.produce}
+        onAppendAgain={may.produce ? open : undefined}
       />
       {dialog === "jump" && <JumpDialog topic={topic} view={view} onClose={close} />}
       {dialog === "append" && <AppendDialog topic={topic} view={view} onClose={close} />}
+      {typeof dialog === "object" && (
+        <AppendDialog topic={topic} view={view} original={dialog} onClose={close} />
+      )}
     </>
   );
 }

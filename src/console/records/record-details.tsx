@@ -4,6 +4,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { ProglogError } from "#clients/browser";
 import type { FoundRecord, HttpRecord, SearchField } from "#clients/browser";
 import {
+  Button,
   CopyButton,
   Fact,
   formatBytes,
@@ -17,14 +18,20 @@ import {
 import * as limits from "../limits.ts";
 import { topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { decode, type Filter, hexOf, matchesIn } from "./content.ts";
+import { decode, type Filter, hexOf, integerOf, matchesIn } from "./content.ts";
 import { curlOf } from "./curl.ts";
+import type { Original } from "./draft.ts";
 import { rootOf } from "./json.ts";
 import { JsonTree } from "./json-tree.tsx";
 import { HexDump, LongText, usePart } from "./text.tsx";
 
 interface Filtered {
   readonly filter: Filter | undefined;
+}
+
+export interface Appendable {
+  /** Undefined if the client may not append. */
+  readonly onAppendAgain?: ((record: Original) => void) | undefined;
 }
 
 /** The list has only the beginning of a large record. Undefined while the rest is loaded. */
@@ -46,10 +53,12 @@ function useWhole(record: FoundRecord): HttpRecord | ProglogError | undefined {
 export function RecordDetails({
   record,
   filter,
-}: Filtered & { readonly record: FoundRecord }): VNode {
+  onAppendAgain,
+}: Filtered & Appendable & { readonly record: FoundRecord }): VNode {
   const { topic, partition, offset, timestampMs, isErased } = record;
   const loaded = useWhole(record);
   const whole = loaded instanceof ProglogError || isErased ? undefined : loaded;
+  const integer = whole && integerOf(whole.key);
   const link = location.origin + topicHref(topic, { partition, offset });
   return (
     <div class="record-details">
@@ -83,6 +92,11 @@ export function RecordDetails({
               <Bytes bytes={whole.key} filter={filter} field="key" />
             </Fact>
           )}
+          {integer && (
+            <Fact name={`As ${integer.type}`}>
+              <span class="mono">{integer.digits}</span>
+            </Fact>
+          )}
         </dl>
         {whole && whole.headers.length > 0 && <Headers headers={whole.headers} filter={filter} />}
         <div class="toolbar">
@@ -98,8 +112,13 @@ export function RecordDetails({
               Copy as curl
             </CopyButton>
           )}
+          {whole && onAppendAgain && (
+            <Button small icon="redo" onClick={() => onAppendAgain({ ...whole, partition })}>
+              Append again
+            </Button>
+          )}
         </div>
-        {whole && <p class="hint">The command appends this record again.</p>}
+        {whole && <p class="hint">The curl command appends this record again.</p>}
       </div>
     </div>
   );

@@ -5,9 +5,9 @@ import { printable } from "#base";
 import type { FoundRecord, SearchField } from "#clients/browser";
 import { Badge, formatBytes, formatClock, formatCount, formatTime, Icon } from "../kit/index.ts";
 import * as limits from "../limits.ts";
-import { decode, type Filter, hexOf, matchesIn } from "./content.ts";
+import { decode, type Filter, hexOf, integerOf, matchesIn } from "./content.ts";
 import { tokensOf } from "./json.ts";
-import { millisecondsOf, RecordDetails } from "./record-details.tsx";
+import { type Appendable, millisecondsOf, RecordDetails } from "./record-details.tsx";
 import { markedPart } from "./text.tsx";
 
 /** Each row names its parts for screen readers, so these titles are hidden from them. */
@@ -25,19 +25,25 @@ export function ColumnTitles(): VNode {
   );
 }
 
-export interface RecordRowProps {
+export interface RecordRowProps extends Appendable {
   readonly record: FoundRecord;
   readonly filter?: Filter | undefined;
   readonly isOpen: boolean;
   readonly onToggle: () => void;
 }
 
-export function RecordRow({ record, filter, isOpen, onToggle }: RecordRowProps): VNode {
+export function RecordRow({
+  record,
+  filter,
+  isOpen,
+  onToggle,
+  onAppendAgain,
+}: RecordRowProps): VNode {
   // The same nodes are not rendered again, which matters for a list that changes every second.
   const cells = useMemo(() => <Cells record={record} filter={filter} />, [record, filter]);
   const details = useMemo(
-    () => <RecordDetails record={record} filter={filter} />,
-    [record, filter],
+    () => <RecordDetails record={record} filter={filter} onAppendAgain={onAppendAgain} />,
+    [record, filter, onAppendAgain],
   );
   return (
     <li class={isOpen ? "record open" : "record"}>
@@ -125,7 +131,9 @@ function previewOf(
   const [mark] = of.marks;
   if (isBinary && mark === undefined) {
     const hex = hexOf(bytes.subarray(0, limits.rowChars / 3));
-    return { parts: [<span class="record-tag">hex</span>, hex], hasMatch: false };
+    const integer = field === "key" ? integerOf(bytes) : undefined;
+    const { type, digits } = integer ?? { type: "hex", digits: hex };
+    return { parts: [<span class="record-tag">{type}</span>, digits], hasMatch: false };
   }
   const lead = field === "value" ? limits.rowLeadChars : limits.rowLeadChars / 3;
   const start = mark !== undefined && mark[0] > 1.5 * lead ? mark[0] - lead : 0;

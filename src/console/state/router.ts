@@ -1,5 +1,6 @@
 /** The address of the page. Names of topics and groups are in the query, because they can have any text. */
 import { useRef } from "preact/hooks";
+import type { SortedPageOptions } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { Store, useStore } from "./store.ts";
 
@@ -61,36 +62,65 @@ addEventListener("click", (event) => {
   navigate(href, { replace: link.href === location.href });
 });
 
-export interface Paging {
-  /** The options of the request, and a key for its poll. */
-  readonly page: { readonly prefix: string; readonly after: string; readonly limit: number };
-  readonly key: string;
-  readonly setPrefix: (prefix: string) => void;
-  /** Undefined on the first page. */
-  readonly previous: (() => void) | undefined;
-  readonly next: (lastName: string) => void;
+export interface Sorting {
+  readonly sort: string;
+  readonly descending: boolean;
+  /** The same order again reverses it. */
+  readonly sortBy: (sort: string) => void;
 }
 
-/** The filter and the page of a list that the server sorts by name. Both are in the address. */
-export function usePaging(): Paging {
+export interface Paging<Sort extends string, Row> {
+  /** The options of the request, and a key for its poll. */
+  readonly page: SortedPageOptions<Sort>;
+  readonly key: string;
+  readonly filter: string;
+  readonly setFilter: (filter: string) => void;
+  readonly sorting: Sorting;
+  /** Undefined on the first page. */
+  readonly previous: (() => void) | undefined;
+  readonly next: (last: Row & { readonly name: string }) => void;
+}
+
+/** The filter, the order and the page of a list that the server sorts. All are in the address. */
+export function usePaging<Sort extends string, Row>(
+  sorts: Readonly<Record<Sort, (row: Row) => number>>,
+): Paging<Sort, Row> {
   const { path, query } = useRoute();
-  const [prefix, after] = [query.get("prefix") ?? "", query.get("after") ?? ""];
+  // Links of release 0.3 have `prefix`.
+  const filter = query.get("filter") ?? query.get("prefix") ?? "";
+  const asked = query.get("sort") ?? "";
+  const sort = (Object.hasOwn(sorts, asked) ? asked : "name") as Sort;
+  const descending = query.get("order") === "descending";
+  const after = query.get("after") ?? undefined;
+  const afterValue = Number(query.get("value")) || undefined;
+  const page = { contains: filter, sort, descending, after, afterValue, limit: limits.pageRows };
+  const hrefWith = (changes: Query): string =>
+    hrefOf(path, { filter, sort: asked, order: descending ? "descending" : "", ...changes });
+  const here = hrefWith({ after, value: afterValue });
   // The server can only go forward. From a page that was opened by its address, "previous" is the first.
   const earlier = useRef(new Map<string, string>()).current;
-  const open = (name: string | undefined): void => {
-    navigate(hrefOf(path, { prefix, after: name }));
+  const open = (href: string): void => {
+    navigate(href);
     scrollTo(0, 0);
   };
+  const sortBy = (wanted: string): void => {
+    // Numbers begin with the largest.
+    const descends = wanted === sort ? !descending : wanted !== "name";
+    navigate(hrefWith({ sort: wanted, order: descends ? "descending" : "" }), { replace: true });
+  };
   return {
-    page: { prefix, after, limit: limits.pageRows },
-    key: JSON.stringify([prefix, after]),
-    setPrefix: (typed) => navigate(hrefOf(path, { prefix: typed }), { replace: true }),
-    previous: after === "" ? undefined : () => open(earlier.get(after)),
-    next: (lastName) => {
+    page,
+    key: here,
+    filter,
+    setFilter: (typed) => navigate(hrefWith({ filter: typed }), { replace: true }),
+    sorting: { sort, descending, sortBy },
+    previous: after === undefined ? undefined : () => open(earlier.get(here) ?? hrefWith({})),
+    next: (last) => {
+      const href = hrefWith({ after: last.name, value: sorts[sort](last) || undefined });
       // After a double click, the list still shows the page before.
-      if (lastName === after) return;
-      earlier.set(lastName, after);
-      open(lastName);
+      if (href === here) return;
+      earlier.set(href, here);
+      open(href);
     },
   };
 }

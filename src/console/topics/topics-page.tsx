@@ -1,7 +1,7 @@
 import "./topics.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_TOPIC, printable } from "#base";
+import { DEFAULT_TOPIC, printable, TOPIC_SORTS } from "#base";
 import type { TopicReaders } from "#clients/browser";
 import {
   Badge,
@@ -36,6 +36,7 @@ import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./to
 const COLUMNS: readonly Column<RatedTopic>[] = [
   {
     title: "Topic",
+    sort: "name",
     cell: ({ name, isInternal, compaction }) => (
       <span class="row">
         <Printable
@@ -48,14 +49,19 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
       </span>
     ),
   },
-  countColumn("Partitions", (row) => row.partitions, { width: "xs", hiddenOn: "tablet" }),
+  countColumn("Partitions", (row) => row.partitions, {
+    sort: "partitions",
+    width: "xs",
+    hiddenOn: "tablet",
+  }),
   {
     title: "Records",
+    sort: "records",
     width: "s",
     isNumber: true,
     cell: ({ records }) => (records < 1e8 ? formatCount(records) : formatShort(records)),
   },
-  sizeColumn("Size", (row) => row.sizeBytes, { width: "xs", hiddenOn: "phone" }),
+  sizeColumn("Size", (row) => row.sizeBytes, { sort: "size", width: "xs", hiddenOn: "phone" }),
   {
     title: "Rate",
     width: "xs",
@@ -80,7 +86,7 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
 
 export function TopicsPage(): VNode {
   const { permissions, monitored } = useSession();
-  const { page, key, setPrefix, previous, next } = usePaging();
+  const { page, key, filter, setFilter, sorting, previous, next } = usePaging(TOPIC_SORTS);
   const [isCreating, setCreating] = useState(false);
   const polled = usePoll<RatedPage>(key, (signal, before) =>
     loadTotals({ ...page, signal }, before),
@@ -100,9 +106,13 @@ export function TopicsPage(): VNode {
       cell: ({ name }) => <Readers topic={name} polled={readers} />,
     },
   ];
-  const rows = data?.topics.toSorted((a, b) => Number(a.isInternal) - Number(b.isInternal));
+  const last = data?.topics.at(-1);
+  const rows =
+    sorting.sort !== "name"
+      ? data?.topics
+      : data?.topics.toSorted((a, b) => Number(a.isInternal) - Number(b.isInternal));
   const mayCreate = permissions.data?.createTopics === true;
-  const isWhole = page.prefix === "" && previous === undefined && polled.data?.more === false;
+  const isWhole = filter === "" && previous === undefined && polled.data?.more === false;
   const isUnused =
     isWhole &&
     rows?.every((each) => each.isInternal || (each.name === DEFAULT_TOPIC && each.records === 0));
@@ -120,11 +130,7 @@ export function TopicsPage(): VNode {
         )}
       </PageHeader>
       <div class="toolbar">
-        <SearchBox
-          label="Filter by the start of the name"
-          value={page.prefix}
-          onChange={setPrefix}
-        />
+        <SearchBox label="Filter by any part of the name" value={filter} onChange={setFilter} />
       </div>
       <Problem error={polled.error ?? permissions.error} />
       {(data !== undefined || polled.error === undefined) && (
@@ -134,20 +140,24 @@ export function TopicsPage(): VNode {
               icon="search"
               title="No topics"
               text={
-                page.prefix === ""
+                filter === ""
                   ? "There is none that you may use."
-                  : `No name begins with “${printable(page.prefix)}”.`
+                  : `No name contains “${printable(filter)}”.`
               }
             />
           ) : (
-            <Table label="Topics" columns={columns} rows={rows} keyOf={({ name }) => name} />
+            <Table
+              label="Topics"
+              columns={columns}
+              rows={rows}
+              sorting={sorting}
+              keyOf={({ name }) => name}
+            />
           )}
           {(previous !== undefined || data?.more) && (
-            <Pager
-              onPrevious={previous}
-              onNext={data?.more ? () => next(names.at(-1) ?? "") : undefined}
-            >
+            <Pager onPrevious={previous} onNext={data?.more && last ? () => next(last) : undefined}>
               {plural(names.length, "topic")} on this page
+              {data?.matches !== undefined && `, of ${formatCount(data.matches)}`}
             </Pager>
           )}
         </div>

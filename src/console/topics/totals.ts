@@ -1,6 +1,6 @@
 /** The totals of topics, with their rates. */
-import { retentionOf } from "#base";
-import type { PageOptions, TopicInfo, TopicTotals } from "#clients/browser";
+import { retentionOf, type TopicSort } from "#base";
+import type { SortedPageOptions, TopicInfo, TopicTotals, TopicTotalsPage } from "#clients/browser";
 import { formatBytes, formatPeriod } from "../kit/index.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";
@@ -10,25 +10,24 @@ export interface RatedTopic extends TopicTotals {
   readonly recordsPerSecond: number | null;
 }
 
-export interface RatedPage {
+export interface RatedPage extends TopicTotalsPage {
   readonly topics: readonly RatedTopic[];
-  readonly more: boolean;
   /** By id, because a topic that is created again counts from 0. */
   readonly samples: readonly Sample<ReadonlyMap<string, number>>[];
 }
 
 export async function loadTotals(
-  options: PageOptions,
+  options: SortedPageOptions<TopicSort>,
   before: RatedPage | undefined,
 ): Promise<RatedPage> {
-  const { topics, more } = await log.topicPage(options);
+  const { topics, ...rest } = await log.topicPage(options);
   const value = new Map(topics.map(({ id, appendedRecords }) => [id, appendedRecords]));
   const samples = withSample(before?.samples ?? [], { atMs: performance.now(), value });
   const rated = topics.map((topic) => ({
     ...topic,
     recordsPerSecond: rateOf(samples, (totals) => totals.get(topic.id)),
   }));
-  return { topics: rated, more, samples };
+  return { ...rest, topics: rated, samples };
 }
 
 /** `7 d`, `7 d, 1 GiB`; undefined if all records are kept. */

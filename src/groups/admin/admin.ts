@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { GROUP_SORTS, isListSearch, PageSelector } from "#base";
 import type { GroupSummary, ProglogError } from "#base";
-import { byText } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService } from "#groups/kafka/driver";
 import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server/service";
@@ -12,7 +12,6 @@ import { KafkaSource } from "./kafka-source.ts";
 import * as limits from "./limits.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { listReaders } from "./readers.ts";
-import { Firsts } from "./top-n.ts";
 
 export interface GroupAdminOptions {
   readonly topics: Topics;
@@ -23,6 +22,15 @@ export interface GroupAdminOptions {
 
 /** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
 const SEARCH_TIME_SHARE = 0.8;
+
+/** A candidate for a page of the list. */
+interface Listed {
+  readonly name: string;
+  readonly source: GroupSource;
+  readonly value: number;
+  /** The figures by which it was sorted. The answer has the same, because the next page begins after them. */
+  readonly summary: GroupSummary | undefined;
+}
 
 /** The groups of both kinds, for one command. */
 interface Sources {
@@ -46,40 +54,42 @@ export class GroupAdmin {
     this.#options = options;
   }
 
-  list(
-    { prefix = "", after, limit }: Asked<"list">,
-    access?: CallAccess,
-  ): Promise<Answered<"list">> {
+  list(query: Asked<"list">, access?: CallAccess): Promise<Answered<"list">> {
+    const { sort = "name", limit } = query;
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
       // One more shows whether there are more.
-      const first = new Firsts<{ name: string; source: GroupSource }>(count + 1, (a, b) =>
-        byText(a.name, b.name),
-      );
+      const page = new PageSelector<Listed>(query, count + 1);
       let seen = 0;
       for (const source of all) {
         for (const name of source.names) {
           if (++seen % limits.groupElementsPerTurn === 0) await nextTurn();
-          const isWanted = (after === undefined || name > after) && name.startsWith(prefix);
-          if (isWanted && source.isListed(name)) first.add({ name, source });
+          if (!page.accepts(name) || !source.isListed(name)) continue;
+          const summary = sort === "name" ? undefined : await source.summary(name);
+          page.add({ name, source, summary, value: summary ? GROUP_SORTS[sort](summary) : 0 });
         }
       }
-      const found = first.take();
+      const found = page.take();
       const groups: GroupSummary[] = [];
       let bytes = 0;
       let taken = 0;
-      for (const { name, source } of found) {
+      for (const { name, source, summary: sorted } of found) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
         if (groups.length === count || (bytes > limits.groupAnswerBytesMax && groups.length > 0))
           break;
         taken += 1;
-        const summary = await source.summary(name);
+        const summary = sorted ?? (await source.summary(name));
         if (summary !== undefined) groups.push(summary);
       }
       // If groups were deleted meanwhile, there may be more behind the last one that was found.
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
-      return { groups, more, ...(damage && { problem: damage.message }) };
+      return {
+        groups,
+        more,
+        ...(isListSearch(query) && { matches: page.matches }),
+        ...(damage && { problem: damage.message }),
+      };
     });
   }
 

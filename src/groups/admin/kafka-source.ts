@@ -1,3 +1,4 @@
+import { Firsts } from "#base";
 import type { GroupMember, GroupPartition, GroupSummary, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
@@ -10,7 +11,6 @@ import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
-import { Firsts } from "./top-n.ts";
 
 /** The generation of clients that are no members. */
 const NO_GENERATION = -1;

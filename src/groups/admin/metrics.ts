@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { textPrefix } from "#base";
+import { Firsts, textPrefix } from "#base";
 import type { Labels, Observer } from "#base";
 import { byText } from "#groups/kafka/core";
 import type { GroupTable } from "#groups/kafka/core";
@@ -7,7 +7,6 @@ import type { ConsumerControl, ConsumerSummary, ConsumerTable, Topics } from "#s
 import * as limits from "./limits.ts";
 import { ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
-import { Firsts } from "./top-n.ts";
 
 export interface GroupMetricsOptions {
   readonly topics: Topics;

@@ -1,11 +1,11 @@
 /** The groups that read some topics. The work depends on these topics, and not on how many others there are. */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { Firsts } from "#base";
 import type { TopicReader, TopicReaders, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
 import { AnswerBudget } from "./group-source.ts";
 import type { GroupSource } from "./group-source.ts";
 import * as limits from "./limits.ts";
-import { Firsts } from "./top-n.ts";
 
 interface Reader {
   readonly topic: TopicState;

@@ -8,10 +8,19 @@ import {
   firstIndexWhere,
   hasCompactPolicy,
   isInternalTopic,
+  isListSearch,
+  PageSelector,
   ProglogError,
+  TOPIC_SORTS,
   unknownTopic,
 } from "#base";
-import type { PartitionInfo, TopicInfo, TopicTotals, TopicTotalsPage } from "#base";
+import type {
+  GetTopicTotalsRequest,
+  PartitionInfo,
+  TopicInfo,
+  TopicTotals,
+  TopicTotalsPage,
+} from "#base";
 import type { CallAccess } from "./access/call-access.ts";
 import * as limits from "./limits.ts";
 import { checkReadable, findPartition } from "./targets.ts";
@@ -42,13 +51,15 @@ export async function listTopics(
 /** The same with sums in place of partitions, and with `default`. */
 export async function listTotals(
   from: Topics,
-  request: ListTopicsRequest,
+  query: GetTopicTotalsRequest,
   access: ListAccess,
 ): Promise<TopicTotalsPage> {
   checkReadable(from);
+  if (isListSearch(query)) return searchTotals(from, query, access);
+  const request = { prefix: query.prefix ?? "", after: query.after ?? "", limit: query.limit ?? 0 };
   const { found, more } = await findPage(from.listed.sorted, request, access, 0);
   const ids = new TopicIds(from.servers().clusterId);
-  const topics = found.map((topic) => totalsOf(from, topic, ids));
+  const topics = found.map((topic) => totalsOf(topic, sumsOf(from, topic), ids));
   const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
   const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
   const isOnLaterPage = more && at === found.length;
@@ -59,7 +70,65 @@ export async function listTotals(
   return { topics: topics.slice(0, count), more: more || topics.length > count };
 }
 
-function countOf({ limit }: ListTopicsRequest): number {
+/** A page for which every topic is looked at. Other requests run in between. */
+async function searchTotals(
+  from: Topics,
+  query: GetTopicTotalsRequest,
+  access: ListAccess,
+): Promise<TopicTotalsPage> {
+  const { sort = "name" } = query;
+  const valueOf = TOPIC_SORTS[sort];
+  const count = countOf(query);
+  const ids = new TopicIds(from.servers().clusterId);
+  // One more shows whether there are more.
+  const page = new PageSelector<{ name: string; value: number; totals: () => TopicTotals }>(
+    { ...query, after: query.after || undefined },
+    count + 1,
+  );
+  if (page.accepts(DEFAULT_TOPIC) && access?.allows(DEFAULT_TOPIC) !== false) {
+    const totals = totalsOfDefault(from, ids);
+    page.add({ name: DEFAULT_TOPIC, value: valueOf(totals), totals: () => totals });
+  }
+  const { sorted } = from.listed;
+  let hidden = access?.hiddenAmong(sorted);
+  let steps = 0;
+  for (const [at, topic] of sorted.entries()) {
+    const { name } = topic;
+    if (steps >= limits.topicChecksPerTurn) {
+      steps = 0;
+      await nextTurn();
+      // The access list may have changed.
+      hidden = access?.hiddenAmong(sorted);
+    }
+    if (hidden?.[at] === 1) continue;
+    steps += 1;
+    if (!page.accepts(name)) continue;
+    if (access?.allows(name) === false) {
+      if (hidden !== undefined) hidden[at] = 1;
+      continue;
+    }
+    // The answer has the sums by which it was sorted, because the next page begins after them.
+    const sums = sort === "name" ? undefined : sumsOf(from, topic);
+    steps += sums?.partitions ?? 0;
+    page.add({
+      name,
+      value: sums ? valueOf(sums) : 0,
+      totals: () => totalsOf(topic, sums ?? sumsOf(from, topic), ids),
+    });
+  }
+  const found = page.take();
+  const topics: TopicTotals[] = [];
+  let bytes = 0;
+  for (const row of found.slice(0, count)) {
+    const totals = row.totals();
+    bytes += textBytes(totals);
+    if (bytes > limits.topicsListedBytesMax && topics.length > 0) break;
+    topics.push(totals);
+  }
+  return { topics, more: topics.length < found.length, matches: page.matches };
+}
+
+function countOf({ limit }: GetTopicTotalsRequest): number {
   return Math.min(limit || limits.topicsListedMax, limits.topicsListedMax);
 }
 
@@ -119,12 +188,14 @@ export async function describeTopic(
   return describe(from, topic, new TopicIds(from.servers().clusterId));
 }
 
-function textBytes({ name, settings }: ListedTopic): number {
+function textBytes({ name, settings }: ListedTopic | TopicTotals): number {
   const text = Object.entries(settings).reduce((sum, pair) => sum + pair.join("").length + 8, 0);
   return TOPIC_BYTES + name.length + text;
 }
 
-function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals {
+type Sums = Pick<TopicTotals, "partitions" | "records" | "appendedRecords" | "sizeBytes">;
+
+function sumsOf(from: Topics, topic: ListedTopic): Sums {
   let records = 0;
   let appendedRecords = 0;
   let sizeBytes = 0;
@@ -134,7 +205,11 @@ function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals 
     appendedRecords += nextOffset;
     sizeBytes += each.sizeBytes;
   }
-  const { name, partitionCount: partitions } = topic;
+  return { partitions: topic.partitionCount, records, appendedRecords, sizeBytes };
+}
+
+function totalsOf(topic: ListedTopic, sums: Sums, ids: TopicIds): TopicTotals {
+  const { name } = topic;
   const { settings, compaction } = describedSettings(topic.settings);
   const isInternal = isInternalTopic(topic);
   const id = ids.of(topic.id);
@@ -144,10 +219,7 @@ function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals 
     settings,
     ...(compaction && { compaction }),
     isInternal,
-    partitions,
-    records,
-    appendedRecords,
-    sizeBytes,
+    ...sums,
   };
 }
 

@@ -48,8 +48,7 @@ function handlersOf({ topics, status }: MethodHost): Handlers<ServerMethodName> 
   return {
     GetServerStatus: () => (status ?? noCluster)(),
     GetPermissions: (request, access) => permissionsOf(access, request.topics ?? [], topics),
-    GetTopicTotals: ({ prefix = "", after = "", limit = 0 }, access) =>
-      listTotals(topics, { prefix, after, limit }, access),
+    GetTopicTotals: (request, access) => listTotals(topics, request, access),
   };
 }
 
@@ -71,7 +70,7 @@ export async function callMethod<Name extends ControlMethodName>(
   // The compiler cannot narrow `request` together with `name`.
   const answer: unknown = await (isLeaderMethod(name)
     ? (host.control ?? noCluster()).ask(name, request, access, signal)
-    : handlersOf(host)[name as ServerMethodName](request, access));
+    : handlersOf(host)[name as ServerMethodName](request as never, access));
   return answer as ControlResponse<Name>;
 }
 

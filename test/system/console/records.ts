@@ -6,6 +6,7 @@ import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { RawProducer, TOPIC } from "../../kafka/raw-producer.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
+import { runCli } from "../../support/server.ts";
 import { CLIPBOARD, copiedBy, expectAccessible, MARKUP, visit } from "./rig.ts";
 
 export function recordTests(): void {
@@ -56,6 +57,45 @@ export function recordTests(): void {
     await operator.ask("EraseRecords", { from: 0 });
     await page.goto(link);
     await details.getByText("This record was erased").waitFor();
+  });
+
+  test("a person appends a binary record again, edits a copy, and downloads all for an import", async () => {
+    await using server = await startTestServer({ topics: ["orders", "copy"] });
+    const orders = server.client().topic("orders");
+    const headers = [
+      { key: "lines", value: "a\r\nb" },
+      { key: "none", value: null },
+    ];
+    // The list loads only the beginning of such a value.
+    await orders.produce({
+      key: Uint8Array.of(0, 0, 4, 210),
+      value: "long ".repeat(1_000),
+      headers,
+    });
+    await using visitor = await visit(`${server.httpUrl}/console/topic?topic=orders`);
+    const { page } = visitor;
+    const dialog = page.getByRole("dialog");
+    await page.locator(".record-key", { hasText: "1234" }).click();
+    for (const edited of [undefined, "edited"]) {
+      await page.getByRole("button", { name: "Append again" }).click();
+      if (edited !== undefined) await dialog.getByLabel("Value", { exact: true }).fill(edited);
+      await dialog.getByRole("button", { name: "Append" }).click();
+      await dialog.waitFor({ state: "detached" });
+    }
+    await page.getByRole("button", { name: "Resume" }).click();
+    await page.locator(".record-row", { hasText: "edited" }).waitFor();
+    const [download] = await Promise.all([
+      page.waitForEvent("download"),
+      page.getByRole("button", { name: "Download" }).click(),
+    ]);
+    const target = ["--topic", "copy", "--address", server.address];
+    const { code, stderr } = await runCli(["log", "import", await download.path(), ...target]);
+    assert.equal(code, 0, stderr);
+    const first = await orders.read(0);
+    for (const [offset, text] of [first.text(), first.text(), "edited"].entries()) {
+      const copy = await server.client().topic("copy").read(offset);
+      assert.deepEqual([copy.key, copy.text(), copy.headers], [first.key, text, first.headers]);
+    }
   });
 
   test("the list says that it lacks records behind an open transaction", async () => {

@@ -172,8 +172,12 @@ export function topicTests(): void {
     await page.getByRole("button", { name: "Previous page" }).click();
     await link("t00").waitFor();
 
+    // The topic with the most records is on the second page of names.
+    await page.getByRole("button", { name: "Records" }).click();
+    await page.locator("tbody tr:first-child", { hasText: "t57" }).waitFor();
+
     await page.keyboard.press("/");
-    await page.keyboard.type("t5");
+    await page.keyboard.type("7");
     await link("t00").waitFor({ state: "hidden" });
     await link("t57").click();
     await page.getByRole("main").getByRole("link", { name: "Groups" }).click();
@@ -181,7 +185,7 @@ export function topicTests(): void {
     await expectAccessible(page);
     await page.goBack();
     await page.goBack();
-    assert.equal(await page.getByRole("searchbox", { name: "Filter" }).inputValue(), "t5");
+    assert.equal(await page.getByRole("searchbox", { name: "Filter" }).inputValue(), "7");
   });
 
   test("the topic default gets a retention, and cannot be deleted", async () => {

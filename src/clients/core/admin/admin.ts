@@ -4,7 +4,11 @@ import {
   type ErasedKey,
   type GroupDetails,
   type GroupPage,
+  type GroupSort,
   type GroupSummary,
+  invalid,
+  isListSearch,
+  type ListQuery,
   limits,
   type OpenTransactions,
   ProglogError,
@@ -16,6 +20,7 @@ import {
   type TopicReaders,
   topicSettingNotices,
   type TopicSettings,
+  type TopicSort,
   type TopicTotalsPage,
   type TruncatedTopic,
   type Warnings,
@@ -28,7 +33,7 @@ import {
   type CreateTopicOptions,
   type GroupTopicOptions,
   type ListOptions,
-  type PageOptions,
+  type SortedPageOptions,
   type PermissionsOptions,
   type ResetGroupOptions,
   type SignalOptions,
@@ -56,7 +61,15 @@ export interface AdminPorts {
 
 const OF_CALL = { signal: true } as const;
 const OF_LIST = { prefix: true, ...OF_CALL } as const;
-const OF_PAGE = { ...OF_LIST, after: true, limit: true } as const;
+const OF_PAGE = {
+  ...OF_LIST,
+  after: true,
+  limit: true,
+  contains: true,
+  sort: true,
+  descending: true,
+  afterValue: true,
+} as const;
 const OF_CHANGE = { partitions: true, retention: true, settings: true, ...OF_CALL } as const;
 const OF_GROUP = { topic: true, ...OF_CALL } as const;
 
@@ -135,10 +148,10 @@ export class Admin {
   }
 
   /** One page of the topics that this client may use, with `default`, and with sums in place of partitions. */
-  async topicPage(options: PageOptions = {}): Promise<TopicTotalsPage> {
+  async topicPage(options: SortedPageOptions<TopicSort> = {}): Promise<TopicTotalsPage> {
     this.#ports.warnings.ofOptions("topicPage()", options, OF_PAGE);
-    const { prefix, after, limit, signal } = options;
-    return this.#ports.call("GetTopicTotals", { prefix, after, limit }, signal);
+    const { signal, ...query } = options;
+    return checkedPage(query, await this.#ports.call("GetTopicTotals", query, signal));
   }
 
   /** The consumer groups that read these topics, as far as this client may see them, with their lag. */
@@ -171,10 +184,10 @@ export class Admin {
   }
 
   /** One page of `groups()`. */
-  async groupPage(options: PageOptions = {}): Promise<GroupPage> {
+  async groupPage(options: SortedPageOptions<GroupSort> = {}): Promise<GroupPage> {
     this.#ports.warnings.ofOptions("groupPage()", options, OF_PAGE);
-    const { prefix, after, limit, signal } = options;
-    return this.#ports.call("ListGroups", { prefix, after, limit }, signal);
+    const { signal, ...query } = options;
+    return checkedPage(query, await this.#ports.call("ListGroups", query, signal));
   }
 
   /** The members, offsets and stuck keys of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
@@ -263,4 +276,10 @@ function topicLists(topics: readonly string[]): string[][] {
     lists.push(topics.slice(at, at + limits.topicsNamedMax));
   }
   return lists;
+}
+
+/** A leader of release 0.3 ignores the fields that it does not know, and would answer with other rows. */
+function checkedPage<Page extends GroupPage | TopicTotalsPage>(query: ListQuery, page: Page): Page {
+  if (!isListSearch(query) || page.matches !== undefined) return page;
+  throw invalid("the server's release cannot search or sort this list: upgrade all servers first");
 }

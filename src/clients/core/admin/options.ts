@@ -31,6 +31,16 @@ export interface PageOptions extends ListOptions {
   readonly limit?: number | undefined;
 }
 
+export interface SortedPageOptions<Sort extends string> extends PageOptions {
+  /** Only names that contain this, in upper or lower case. */
+  readonly contains?: string | undefined;
+  /** What the whole list is sorted by. Default: the name, which also orders equal numbers. */
+  readonly sort?: Sort | undefined;
+  readonly descending?: boolean | undefined;
+  /** With `after` and a `sort` by a number: that number in the last row of the previous page. */
+  readonly afterValue?: number | undefined;
+}
+
 /** How much of each partition is kept. `"unlimited"` removes a limit; 0 deletes all records, as in Kafka. */
 export interface TopicRetention {
   readonly ms?: RetentionLimit | undefined;

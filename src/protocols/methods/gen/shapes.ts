@@ -167,6 +167,10 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"prefix","wire":"prefix","json":"prefix","type":"string"},
     {"name":"after","wire":"after","json":"after","type":"string"},
     {"name":"limit","wire":"limit","json":"limit","type":"uint64"},
+    {"name":"contains","wire":"contains","json":"contains","type":"string"},
+    {"name":"sort","wire":"sort","json":"sort","type":"enum","words":["name","partitions","records","size"],"absent":"omitted"},
+    {"name":"descending","wire":"descending","json":"descending","type":"bool"},
+    {"name":"afterValue","wire":"afterValue","json":"after_value","type":"uint64"},
   ],
   TopicTotals: [
     {"name":"name","wire":"name","json":"name","type":"string"},
@@ -182,6 +186,7 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
   TopicTotalsPage: [
     {"name":"topics","wire":"topics","json":"topics","isList":true,"type":"message","message":"TopicTotals"},
     {"name":"more","wire":"more","json":"more","type":"bool"},
+    {"name":"matches","wire":"matches","json":"matches","isOptional":true,"absent":"omitted","type":"uint32"},
   ],
   CreateTopicRequest: [
     {"name":"name","wire":"name","json":"name","isRequired":true,"type":"string"},
@@ -257,6 +262,10 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"prefix","wire":"prefix","json":"prefix","type":"string"},
     {"name":"after","wire":"after","json":"after","isOptional":true,"absent":"undefined","type":"string"},
     {"name":"limit","wire":"limit","json":"limit","type":"uint32"},
+    {"name":"contains","wire":"contains","json":"contains","type":"string","absent":"omitted"},
+    {"name":"sort","wire":"sort","json":"sort","type":"enum","words":["name","members","lag","stuck","dead"],"absent":"omitted"},
+    {"name":"descending","wire":"descending","json":"descending","type":"bool","absent":"omitted"},
+    {"name":"afterValue","wire":"afterValue","json":"after_value","type":"uint64","absent":"omitted"},
     {"name":"log","wire":"log","json":"log","type":"string"},
   ],
   GroupSummary: [
@@ -274,6 +283,7 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"groups","wire":"groups","json":"groups","isList":true,"type":"message","message":"GroupSummary"},
     {"name":"more","wire":"more","json":"more","type":"bool"},
     {"name":"problem","wire":"problem","json":"problem","isOptional":true,"absent":"omitted","type":"string"},
+    {"name":"matches","wire":"matches","json":"matches","isOptional":true,"absent":"omitted","type":"uint32"},
   ],
   ListReadersRequest: [
     {"name":"topics","wire":"topics","json":"topics","isList":true,"type":"string"},

@@ -1,0 +1,85 @@
+/** Filters and sorts the lists of topics and of groups, page by page. */
+import type {
+  GetTopicTotalsRequest,
+  GroupSort,
+  GroupSummary,
+  TopicSort,
+  TopicTotals,
+} from "../gen/messages.ts";
+import { Firsts } from "./top-n.ts";
+
+export type ListQuery = Omit<GetTopicTotalsRequest, "sort"> & {
+  readonly sort?: string | undefined;
+};
+
+/** The number by which each order sorts a row. */
+export const TOPIC_SORTS: Readonly<
+  Record<TopicSort, (row: Pick<TopicTotals, "partitions" | "records" | "sizeBytes">) => number>
+> = {
+  name: () => 0,
+  partitions: (row) => row.partitions,
+  records: (row) => row.records,
+  size: (row) => row.sizeBytes ?? 0,
+};
+
+export const GROUP_SORTS: Readonly<Record<GroupSort, (row: GroupSummary) => number>> = {
+  name: () => 0,
+  members: (row) => row.members,
+  lag: (row) => row.lagRecords,
+  stuck: (row) => row.waitingLanes,
+  dead: (row) => row.deadRecords,
+};
+
+/** Whether a page is more than a range of names. Its answer then has `matches`. */
+export function isListSearch({ contains = "", sort = "name", descending }: ListQuery): boolean {
+  return contains !== "" || sort !== "name" || descending === true;
+}
+
+interface Place {
+  readonly name: string;
+  /** 0 in the order of names. */
+  readonly value: number;
+}
+
+/** Selects one page from rows that arrive in any order. It keeps at most twice as many. */
+export class PageSelector<Row extends Place> {
+  /** The rows that were added, also those of other pages. */
+  matches = 0;
+  readonly #prefix: string;
+  readonly #part: string;
+  readonly #after: Place | undefined;
+  readonly #compare: (a: Place, b: Place) => number;
+  readonly #first: Firsts<Row>;
+
+  constructor(query: ListQuery, rowsMax: number) {
+    const { prefix = "", contains = "", sort = "name", after, afterValue = 0 } = query;
+    const sign = query.descending === true ? -1 : 1;
+    this.#prefix = prefix;
+    this.#part = contains.toLowerCase();
+    this.#after = after === undefined ? undefined : { name: after, value: afterValue };
+    this.#compare =
+      sort === "name"
+        ? (a, b) => sign * byName(a, b)
+        : (a, b) => sign * (a.value - b.value) || byName(a, b);
+    this.#first = new Firsts<Row>(rowsMax, this.#compare);
+  }
+
+  /** Whether a name passes the filters. Only such rows may be added. */
+  accepts(name: string): boolean {
+    if (!name.startsWith(this.#prefix)) return false;
+    return this.#part === "" || name.toLowerCase().includes(this.#part);
+  }
+
+  add(row: Row): void {
+    this.matches += 1;
+    if (this.#after === undefined || this.#compare(row, this.#after) > 0) this.#first.add(row);
+  }
+
+  take(): readonly Row[] {
+    return this.#first.take();
+  }
+}
+
+function byName(a: Place, b: Place): number {
+  return a.name < b.name ? -1 : Number(a.name > b.name);
+}

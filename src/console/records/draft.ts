@@ -1,0 +1,29 @@
+/** A key, a value or a header while a person edits it. */
+import { type DecodedRecord, invalid } from "#base";
+import { bytesOfHex, decode, hexOf } from "./content.ts";
+
+/** A record that is to be appended again. */
+export type Original = DecodedRecord & { readonly partition: number };
+
+export interface Draft {
+  /** Null and the empty text both look like an empty field. */
+  readonly text: string | null;
+  readonly isHex: boolean;
+}
+
+/** Bytes that a field would change are edited as hex: an input drops line ends, and a text area drops CR. */
+export function draftOf(bytes: Uint8Array | null, field: "input" | "textarea"): Draft {
+  if (bytes === null) return { text: null, isHex: false };
+  const { text, isBinary } = decode(bytes);
+  const isHex = isBinary || (field === "input" ? /[\r\n]/ : /\r/).test(text);
+  return { text: isHex ? hexOf(bytes) : text, isHex };
+}
+
+/** `name` begins the message of the error. */
+export function bytesOf({ text, isHex }: Draft, name: string): Uint8Array | null {
+  if (text === null) return null;
+  const bytes = isHex ? bytesOfHex(text) : new TextEncoder().encode(text);
+  if (bytes === undefined)
+    throw invalid(`${name} is not hex: write two digits for each byte, such as 00 ff`);
+  return bytes;
+}
