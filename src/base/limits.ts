@@ -177,6 +177,12 @@ export const laneErrorBytesMax = 256;
 export const concurrencyDefault = 10;
 /** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
 export const consumerCloseMs = 25_000;
+/** After that: the wait for handlers whose signals are aborted, and then for the return of their records. */
+export const consumerAbortMs = 500;
+export const consumerReleaseMs = 2_000;
+/** The errors in the description of a failure, with causes and parts; and the frames of its stack. */
+export const errorPartsMax = 6;
+export const errorFramesMax = 3;
 /** A worker extends its leases so often within their duration, and reports a handler after so many. */
 export const extensionsPerLease = 6;
 export const slowHandlerLeases = 10;

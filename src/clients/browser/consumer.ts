@@ -13,6 +13,7 @@ import {
   type Consumer,
   type ConsumerOptions,
   GroupConsumer,
+  nextWorkerName,
   type WorkerPorts,
 } from "#clients/core";
 import { type Endpoint, warn } from "./endpoint.ts";
@@ -34,6 +35,8 @@ export function openConsumer(
     work: (request, signal) => work(endpoint, request, signal),
     clock: systemClock,
     random: systemRandom,
+    // A page knows neither its host nor its process.
+    workerName: () => nextWorkerName("browser"),
     warn,
     inBytes: (record) => {
       endpoint.warnings.ofFields(record, "log.topic");

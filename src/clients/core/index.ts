@@ -16,5 +16,12 @@ export type * from "./table/types.ts";
 export type * from "./worker/consumer-types.ts";
 export { unshared } from "./worker/delivery.ts";
 export { GroupConsumer } from "./worker/group-consumer.ts";
+export { nextWorkerName } from "./worker/names.ts";
 export { checkWholeTopic } from "./worker/options.ts";
-export type { HandlerSpan, RunningConsumer, WorkerPorts } from "./worker/ports.ts";
+export type {
+  HandlerSpan,
+  KeptLeases,
+  LeaseKeeper,
+  RunningConsumer,
+  WorkerPorts,
+} from "./worker/ports.ts";

@@ -13,6 +13,8 @@ export const produceGroupsMs = 5_000;
 export const produceGroupsIdleMs = 100;
 /** Results of workers that follow each other within this time use a stream. */
 export const workStreamIdleMs = 100;
+/** While the event loop is blocked, leases are extended for at most this multiple of their duration. */
+export const blockedLeasesMax = 10;
 /** A gRPC answer: the largest record of a compressed batch, with the tags of its headers. */
 export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** A unary call of a client, including all attempts. */

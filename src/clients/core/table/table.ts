@@ -26,7 +26,7 @@ import {
   unknownOptions,
   unlessAborted,
 } from "#base";
-import { describeError } from "../worker/problems.ts";
+import { describeError } from "../worker/error-text.ts";
 import { KeptRecord, nameOfKey, Rows } from "./rows.ts";
 import type {
   DecodingTableOptions,

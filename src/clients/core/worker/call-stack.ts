@@ -8,6 +8,9 @@
 
 const FRAMES_MAX = 200;
 
+/** Begins the name of the function from which a worker calls its handler. */
+export const HANDLER_PREFIX = "handlerOf_";
+
 /** Gives the function the name by which `isCalledWithin` finds it. */
 export function named<F extends object>(name: string, code: F): F {
   return Object.defineProperty(code, "name", { value: name });

@@ -44,12 +44,17 @@ export interface ConsumerOptions extends IncompleteOptions {
 export interface RunOptions {
   /** The most handlers that run at once. From 1 to 1,000; default: 10. */
   readonly concurrency?: number | undefined;
+  /**
+   * After this time in a handler, its `record.signal` is aborted and the attempt has failed. A handler that
+   * continues can overlap with later ones of its key, and its outputs are dropped. Default: no limit.
+   */
+  readonly timeoutMs?: number | undefined;
   /** Replaces the consumer's `onError`. */
   readonly onError?: ConsumerErrorListener | undefined;
 }
 
 export interface ConsumerCloseOptions {
-  /** After this time, the signals of running handlers are aborted and their leases expire. Default: 25 s. */
+  /** After this time, the signals of running handlers are aborted and their records are given back. Default: 25 s. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -60,7 +65,7 @@ export interface Delivery extends LeasedRecord, ValueReader {
   readonly partition: number;
   /** From 1. It counts failures, and leases that expired while the record was their first unfinished one. */
   readonly attempt: number;
-  /** Aborted when the lease is lost, or `close` times out. Another worker may then get the record. */
+  /** Aborted when the lease is lost, or the handler or `close` times out. Another worker may then get the record. */
   readonly signal: AbortSignal;
   /** Delivers the record again after this time, without using an attempt. Its key waits. */
   postpone(delayMs: number): void;

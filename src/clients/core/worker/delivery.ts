@@ -38,6 +38,9 @@ export class Handling {
   /** An upper bound for the size of the outputs in a call. */
   outputsBytes = 0;
   hasReturned = false;
+  /** The worker has decided the outcome. After a time limit, that is before the handler returns. */
+  isDecided = false;
+  cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;
   /** Made on demand: it costs more than all other work for a record. */
   #controller: AbortController | undefined;

@@ -14,6 +14,8 @@ import { RepeatedCall } from "./repeated-call.ts";
 export interface WorkerIdentity {
   readonly topic: string;
   readonly group: string;
+  /** Random, and shorter than the name in `worker`. */
+  readonly id: string;
   readonly worker: string;
   readonly settings: WorkerSettings;
   readonly follow: boolean;
@@ -74,6 +76,8 @@ export class Exchange {
   #afterQueue: (() => void)[] = [];
   #state: "leasing" | "draining" | "stopped" = "leasing";
   #hasAnswer = false;
+  /** The server may list this worker. A call without results that asks for no leases ends that. */
+  #isListed = false;
   #topicEpoch: number | undefined;
   #isTopicMissing = false;
   #failingSinceMs: number | undefined;
@@ -147,7 +151,36 @@ export class Exchange {
     if (this.#state !== "leasing") return;
     this.#state = "draining";
     this.#cancelPause?.();
-    this.#poll?.send(limits.workLastPollTimeoutMs);
+    if (this.#poll === undefined) return;
+    this.#isListed = false;
+    this.#poll.send(limits.workLastPollTimeoutMs);
+  }
+
+  /** Removes a drained, idle worker from the list of its group, in one attempt. Returns whether that needs a call. */
+  leave(): boolean {
+    if (!this.#isListed || this.#state !== "draining") return false;
+    this.#isListed = false;
+    this.#poll = this.#call(NO_RESULTS, 0, () => (this.#poll = undefined));
+    this.#poll.send(limits.workLastPollTimeoutMs);
+    return true;
+  }
+
+  /** A call that only reports these results, for the `LeaseKeeper`. */
+  requestWith(results: readonly WorkResult[]): WorkRequest {
+    const { topic, group, worker } = this.#identity;
+    const [topicEpoch, settings] = [this.#topicEpoch, this.#settings];
+    return {
+      topic,
+      topicEpoch,
+      group,
+      worker,
+      requestId: "",
+      results,
+      maxLeases: 0,
+      runRecords: 1,
+      waitMs: 0,
+      settings,
+    };
   }
 
   /** Ends the calls, and drops the unsent results. */
@@ -214,8 +247,8 @@ export class Exchange {
     waitMs: number,
     ended: (response: WorkResponse) => void,
   ): RepeatedCall {
-    const { topic, group, worker } = this.#identity;
-    const requestId = `${worker}-${(this.#requests += 1).toString(36)}`;
+    const { topic, group, id, worker } = this.#identity;
+    const requestId = `${id}-${(this.#requests += 1).toString(36)}`;
     const maxLeases = this.#wantedLeases();
     const runRecords = this.#listener.runRecords();
     this.#reserved += maxLeases;
@@ -245,6 +278,7 @@ export class Exchange {
 
   #answered(answer: Answer): void {
     this.#hasAnswer = true;
+    this.#isListed ||= this.#state === "leasing" || answer.results.length > 0;
     this.#topicEpoch ??= answer.response.topicEpoch;
     this.#failingSinceMs = undefined;
     this.#isOutageReported = false;

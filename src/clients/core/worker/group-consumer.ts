@@ -127,9 +127,11 @@ export class GroupConsumer implements Consumer {
     const { concurrency = limits.concurrencyDefault, onError = this.#options.onError } = options;
     const settings = settingsOf(this.#options, kind);
     const id = randomId(ports.random).toString(36);
+    const name = ports.workerName?.() ?? id;
+    const { timeoutMs } = options;
     const worker = new Worker(
       ports,
-      { topic, group, worker: id, settings, follow, concurrency, handler },
+      { topic, group, id, worker: name, settings, follow, concurrency, timeoutMs, handler },
       new Problems(ports, subject, onError),
     );
     const unsubscribe = onAbort(closeSignal, () => void this.close());

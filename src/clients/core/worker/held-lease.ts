@@ -34,7 +34,7 @@ export class HeldLease {
   /** The server has given or extended the lease, at some time between `sentMs` and `nowMs`. */
   confirm(sentMs: number, nowMs: number, leaseMs: number): void {
     this.isExtending = false;
-    this.deadlineMs = sentMs + leaseMs;
+    this.deadlineMs = Math.max(this.deadlineMs, sentMs + leaseMs);
     // After two missed extensions, a handler that blocks would have too little of the lease left.
     const freshMs = (2 * leaseMs) / limits.extensionsPerLease;
     this.startUntilMs = Math.min(this.deadlineMs, nowMs + freshMs);

@@ -24,7 +24,11 @@ const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
   onIncomplete: true,
 };
 const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
-const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = { concurrency: true, onError: true };
+const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
+  concurrency: true,
+  timeoutMs: true,
+  onError: true,
+};
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
 const ORDERS: readonly unknown[] = ["key", "partition", "none"] satisfies ConsumerOrder[];
 /** Attempts are sent in 32 bits. */
@@ -88,6 +92,7 @@ export function checkRun(handler: unknown, options: RunOptions): void {
   checkFunction("the handler of run()", handler);
   checkNames("run()", options, RUN_OPTIONS, { call: "consumer()", known: CONSUMER_OPTIONS });
   checkWhole("concurrency", options.concurrency, 1, limits.workLeasesMax);
+  checkWhole("timeoutMs", options.timeoutMs, 1, limits.timerMsMax);
   if (options.onError !== undefined) checkFunction("onError", options.onError);
 }
 

@@ -17,6 +17,10 @@ export interface WorkerPorts {
   readonly random: Random;
   /** Calls back after pending I/O. Default: a timer of 0 ms. */
   readonly nextTurn?: ((callback: () => void) => void) | undefined;
+  /** The name of a new worker. Default: a random one. */
+  readonly workerName?: (() => string) | undefined;
+  /** Called for each worker. Without it, leases are extended only while the event loop turns. */
+  readonly leaseKeeper?: (() => LeaseKeeper) | undefined;
   warn(text: string): void;
   /** Asked at the end of the topic if the server has not told what it holds back. */
   readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
@@ -28,6 +32,21 @@ export interface WorkerPorts {
   readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
   /** Starts the span of a handler; undefined if the program does not trace. */
   readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
+}
+
+/** Extends leases from a place that handlers cannot block. */
+export interface LeaseKeeper {
+  /** Repeats this call from the monotonic time `fromMs` on, in place of the one before. */
+  keep(request: WorkRequest, fromMs: number): void;
+  /** What the latest call has extended, if there is a new answer. */
+  takeKept(): KeptLeases | undefined;
+  close(): void;
+}
+
+export interface KeptLeases {
+  readonly leases: Iterable<string>;
+  /** The call was not sent before this time. */
+  readonly sentMs: number;
 }
 
 /** Its `close` can resolve before the consumer has ended. */

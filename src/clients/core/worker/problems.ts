@@ -1,6 +1,7 @@
 /** Reports the problems after which a worker continues. */
-import { isError, limits, printable, type ProglogError, textPrefix } from "#base";
+import { limits, printable, type ProglogError } from "#base";
 import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
+import { describeError } from "./error-text.ts";
 import type { WorkerPorts } from "./ports.ts";
 
 /** Calls the program's `onError`. Without one, it emits a limited number of warnings. */
@@ -24,9 +25,9 @@ export class Problems {
     else void this.#call(this.#listener, error);
   }
 
-  /** `text` replaces the error's message in a warning. */
-  ofRecord(error: unknown, record: Delivery | undefined, text?: () => string): void {
-    if (this.#listener === undefined) this.#warnLimited(text ?? (() => describeError(error)));
+  /** `text` is for the warning. */
+  ofRecord(error: unknown, record: Delivery | undefined, text: () => string): void {
+    if (this.#listener === undefined) this.#warnLimited(text);
     else void this.#call(this.#listener, error, record);
   }
 
@@ -61,34 +62,4 @@ export class Problems {
 export function describeRecord({ offset, partition, topic }: Delivery): string {
   // After a redrive, this is the topic of the dead letters.
   return `offset ${offset} of partition ${partition} of "${topic}"`;
-}
-
-/** A text for any value that a handler can throw. */
-export function describeError(thrown: unknown): string {
-  try {
-    return textPrefix(textOf(thrown), limits.errorTextCharsMax);
-  } catch {
-    return "a value that cannot be converted to text";
-  }
-}
-
-function textOf(thrown: unknown): string {
-  if (isError(thrown)) {
-    const { name, message } = thrown;
-    return name === "ProglogError" ? message : `${name}: ${message}`;
-  }
-  if (typeof thrown === "object") return JSON.stringify(thrown);
-  // oxlint-disable-next-line typescript/no-base-to-string -- it is no object
-  return String(thrown);
-}
-
-/** The first frame of an error's stack in the program's own code, with a leading space; or nothing. */
-export function describeOrigin(thrown: unknown): string {
-  try {
-    const frames = (thrown as Error).stack?.match(/(?<=^ {4})at .*/gm) ?? [];
-    const frame = frames.find((each) => !/node_modules|node:|<anonymous>\)/.test(each));
-    return frame === undefined ? "" : ` (${textPrefix(frame, limits.errorTextCharsMax)})`;
-  } catch {
-    return "";
-  }
 }

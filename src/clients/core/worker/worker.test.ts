@@ -14,6 +14,7 @@ import {
 } from "#base";
 import type { ConsumerOptions, Delivery } from "./consumer-types.ts";
 import { GroupConsumer } from "./group-consumer.ts";
+import type { KeptLeases, LeaseKeeper } from "./ports.ts";
 
 interface Call {
   readonly request: WorkRequest;
@@ -31,10 +32,13 @@ class Script {
   readonly calls: Call[] = [];
   readonly consumer: GroupConsumer;
   isRunning = false;
+  /** The calls that only leave the group, which are answered at once. */
+  leaves = 0;
+  readonly #requestIds = new Set<string>();
   /** Time that has passed without timers, as in a handler that blocks. */
   blockedMs = 0;
 
-  constructor(options: ConsumerOptions = {}) {
+  constructor(options: ConsumerOptions = {}, keeper?: LeaseKeeper) {
     this.consumer = new GroupConsumer(
       {
         work: (request, signal) => this.#work(request, signal),
@@ -43,6 +47,7 @@ class Script {
           monotonic: () => this.clock.monotonic() + this.blockedMs,
           after: (ms, callback) => this.clock.after(ms, callback),
         },
+        leaseKeeper: keeper && (() => keeper),
         random: seededRandom(1),
         warn: (text) => this.warnings.push(text),
         inBytes: (record) => encodeTexts(record, (text) => Buffer.from(text)),
@@ -73,6 +78,12 @@ class Script {
   }
 
   #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
+    const { requestId, maxLeases, results } = request;
+    if (!this.#requestIds.has(requestId) && maxLeases + results.length === 0) {
+      this.leaves += 1;
+      return Promise.resolve({ leases: [], refused: [], lagRecords: 1 });
+    }
+    this.#requestIds.add(requestId);
     return new Promise((resolve, reject) => {
       this.calls.push({
         request,
@@ -158,7 +169,9 @@ test("a handler can throw anything, postpone and reject; only a finished record 
     [0, 1, 2, 3, 4, 5, 6].map((n) => of(n)?.outcome),
     ["fail", "fail", "fail", "fail", "release", "reject", "done"],
   );
-  assert.deepEqual([of(0)?.error?.length, of(4)?.delayMs, of(5)?.error], [256, 2, "bad"]);
+  assert.deepEqual([of(4)?.delayMs, of(5)?.error], [2, "bad"]);
+  assert.match(of(0)?.error ?? "", /^TypeError: x{100,900} \(at /);
+  assert.ok(String(of(0)?.error).length <= limits.laneErrorBytesMax);
   const outputs = results.flatMap((result) => result.outputs ?? []);
   assert.deepEqual(outputs[0]?.record.value, new TextEncoder().encode("kept"));
   assert.equal(outputs.length, 1);
@@ -367,6 +380,7 @@ test("close ends the poll, releases its leases, and waits for handlers and their
   await done.answer();
   await run;
   assert.deepEqual([isClosed, script.isRunning, records.length], [true, false, 1]);
+  assert.equal(script.leaves, 1);
   await script.consumer.run(handler);
 });
 
@@ -395,7 +409,7 @@ test("close gives up on a handler that hangs, and does not wait for absent serve
   const run = script.consumer.run(handler, { concurrency: 1 });
   await (await script.call()).answer([lease("a", 0)]);
   const closed = script.consumer.close({ timeoutMs: 50 });
-  await script.pass(50);
+  for (const ms of [50, limits.consumerAbortMs, limits.consumerReleaseMs]) await script.pass(ms);
   await Promise.all([run, closed]);
   assert.ok(records[0]?.signal.aborted);
   assert.match(script.warnings[0] ?? "", /gave up after 50 ms, with 1 handler still running/);
@@ -407,6 +421,73 @@ test("close gives up on a handler that hangs, and does not wait for absent serve
   stop.abort();
   await (await idle.call()).fail("UNAVAILABLE");
   await idleRun;
+});
+
+test("a close that times out gives records back, and delays those whose handlers continue", async () => {
+  const script = new Script();
+  const { handler, ends } = gated();
+  const run = script.consumer.run(handler, { concurrency: 3, timeoutMs: 60 });
+  await (await script.call()).answer([lease("a", 0), lease("b", 1), lease("c", 2)]);
+  void script.consumer.close({ timeoutMs: 50 });
+  await script.pass(50);
+  ends[0]?.reject(new Error("the pool is closed"));
+  ends[1]?.resolve();
+  const first = await script.call();
+  assert.deepEqual(first.results, ["a release 0", "b release 1"]);
+  assert.ok(first.request.results.every(({ delayMs }) => delayMs === undefined));
+  await first.answer();
+  const last = await script.call(limits.consumerAbortMs);
+  assert.deepEqual([last.results, last.request.results[0]?.delayMs], [["c release 2"], 30_000]);
+  await last.answer();
+  await run;
+  assert.equal(script.leaves, 1);
+});
+
+test("the time limit fails the attempt and frees the slot, and the handler's late result is dropped", async () => {
+  const script = new Script({ order: "partition" });
+  const { handler, records, ends } = gated();
+  void script.consumer.run(handler, { concurrency: 1, timeoutMs: 50 });
+  await (await script.call()).answer([lease("a", 0, 1, 2)]);
+  await script.pass(40);
+  ends[0]?.resolve();
+  await script.pass();
+  await script.pass(49);
+  assert.equal(script.calls.length, 0);
+  const call = await script.call(1);
+  assert.deepEqual([call.results, call.request.maxLeases], [["a done 0", "a fail 1"], 1]);
+  assert.deepEqual(
+    records.map(({ signal }) => signal.aborted),
+    [false, true],
+  );
+  assert.match(script.warnings.join(), /offset 1 .* failed .* within timeoutMs, 50 ms/);
+  records[1]?.produce("out", { value: "late" });
+  ends[1]?.resolve();
+  await call.answer();
+  assert.deepEqual([(await script.call(100)).results, records.length], [[], 2]);
+});
+
+test("after a block, only handlers whose leases the keeper has extended continue", async () => {
+  let offsets: number[] = [];
+  const kept: KeptLeases[] = [];
+  const keeper: LeaseKeeper = {
+    keep: ({ results }) => (offsets = results.map(({ offset }) => offset)),
+    takeKept: () => kept.pop(),
+    close: () => undefined,
+  };
+  const script = new Script({ order: "partition" }, keeper);
+  const { handler, records, ends } = gated();
+  void script.consumer.run(handler, { concurrency: 2 });
+  await (await script.call()).answer([lease("a", 0, 1), lease("b", 7)]);
+  ends[0]?.resolve();
+  await (await script.call(100)).answer();
+  assert.deepEqual(offsets, [0, 7]);
+  script.blockedMs = 60_000;
+  kept.push({ leases: ["a"], sentMs: script.clock.monotonic() + 55_000 });
+  await script.pass(5_000);
+  assert.deepEqual(
+    records.filter(({ signal }) => signal.aborted).map(({ offset }) => offset),
+    [7],
+  );
 });
 
 test("a missing topic is awaited with one warning, and a deleted one ends the consumer", async () => {
@@ -470,6 +551,7 @@ test("invalid arguments are refused with what to do", async () => {
   const { handler } = gated();
   await assert.rejects(consumer.run({} as never), /must be a function/);
   await assert.rejects(consumer.run(handler, { concurrency: 1_001 }), /from 1 to 1000/);
+  await assert.rejects(consumer.run(handler, { timeoutMs: 0 }), /timeoutMs must be/);
   await assert.rejects(consumer.close({ timeoutMs: NaN }), /timeoutMs must be/);
   void consumer.run(handler);
   await assert.rejects(consumer.run(handler), /already running/);

@@ -7,17 +7,20 @@ import {
   textPrefix,
   type WorkOutcome,
   type WorkRefusal,
+  type WorkResult,
 } from "#base";
-import { isCalledWithin, named } from "./call-stack.ts";
+import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { Handling } from "./delivery.ts";
+import { describeError, describeOrigin } from "./error-text.ts";
 import { type Answer, Exchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
-import { nextTurn, type WorkerPorts } from "./ports.ts";
-import { describeError, describeOrigin, describeRecord, type Problems } from "./problems.ts";
+import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
+import { describeRecord, type Problems } from "./problems.ts";
 
 export interface WorkerOptions extends WorkerIdentity {
   readonly concurrency: number;
+  readonly timeoutMs: number | undefined;
   readonly handler: (record: Delivery) => unknown;
 }
 
@@ -39,6 +42,7 @@ export class Worker {
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
   readonly #exchange: Exchange;
+  readonly #keeper: LeaseKeeper | undefined;
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
   readonly #held = new Map<string, HeldLease>();
   /** Leases whose next record can start. */
@@ -54,24 +58,27 @@ export class Worker {
   #cancelProgress: (() => void) | undefined;
   #cancelTimeout: (() => void) | undefined;
   #timeoutAtMs = Infinity;
+  /** Set when `close` has aborted the handlers. */
+  #interruption: ProglogError | undefined;
 
   constructor(ports: WorkerPorts, options: WorkerOptions, problems: Problems) {
     this.#ports = ports;
     this.#options = options;
     this.#problems = problems;
+    this.#keeper = ports.leaseKeeper?.();
     this.#runRecords = options.settings.order === "partition" ? limits.runRecordsFirst : 1;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     const { handler } = options;
-    this.#handle = named(`handlerOf_${options.worker}`, async (held, handling) => {
+    this.#handle = named(HANDLER_PREFIX + options.id, async (held, handling) => {
       const { record } = handling;
       try {
         const span = (handling.span = ports.trace?.(record, options.group));
         await (span === undefined ? handler(record) : span.within(() => handler(record)));
       } catch (thrown) {
-        this.#threw(held, handling, thrown);
+        if (this.#handlerEnded(held, handling)) this.#threw(held, handling, thrown);
         return;
       }
-      this.#returned(held, handling);
+      if (this.#handlerEnded(held, handling)) this.#returned(held, handling);
     });
     this.#exchange = new Exchange(ports, options, problems, {
       freeSlots: () => options.concurrency - this.#held.size,
@@ -128,6 +135,7 @@ export class Worker {
       held.confirm(sentMs, nowMs, leaseMs);
       if (held.isStalled) this.#continue(held);
     }
+    this.#instructKeeper();
     // After a late answer, a deadline can come before the timer.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
@@ -157,7 +165,8 @@ export class Worker {
       if (held.handling === undefined) this.#continue(held);
       else held.handling.abort(reason);
     }
-    if (isNews || error.code !== "LEASE_LOST") this.#problems.ofRecord(reason, record);
+    if (isNews || error.code !== "LEASE_LOST")
+      this.#problems.ofRecord(reason, record, () => message);
   }
 
   /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
@@ -173,7 +182,8 @@ export class Worker {
       this.#ready.shift();
       if (!held.isLost) this.#start(held, nowMs);
     }
-    if (this.#state === "closing" && this.#held.size === 0 && this.#exchange.isIdle) this.#end();
+    if (this.#state !== "closing" || this.#held.size > 0 || !this.#exchange.isIdle) return;
+    if (!this.#exchange.leave()) this.#end();
   }
 
   #start(held: HeldLease, nowMs: number): void {
@@ -186,8 +196,23 @@ export class Worker {
       this.#extend(held);
     } else {
       held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
+      const { timeoutMs } = this.#options;
+      if (timeoutMs !== undefined) this.#limitTime(held, held.handling, timeoutMs);
       void this.#handle(held, held.handling);
     }
+  }
+
+  #limitTime(held: HeldLease, handling: Handling, timeoutMs: number): void {
+    handling.cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
+      const message = `the handler has not returned within timeoutMs, ${timeoutMs} ms`;
+      const error = new ProglogError("DEADLINE_EXCEEDED", message);
+      const { record } = handling;
+      this.#leave(held, handling, message);
+      this.#giveUp(held, "fail", undefined, message);
+      handling.abort(error);
+      this.#problems.ofRecord(error, record, () => this.#describeFailure(record, message));
+      this.#advance();
+    });
   }
 
   /** Lets results and extensions leave, which handlers that never wait for I/O would prevent. */
@@ -203,13 +228,30 @@ export class Worker {
     nextTurn(this.#ports, isSlow ? () => this.afterResults(resume) : resume);
   }
 
+  /** Returns whether the handler decides the outcome of its record. */
+  #handlerEnded(held: HeldLease, handling: Handling): boolean {
+    handling.hasReturned = true;
+    if (handling.isDecided) return false;
+    if (this.#interruption === undefined) return true;
+    // Also if it has returned: it may have stopped in the middle of its work.
+    this.#leave(held, handling, this.#interruption.message);
+    this.#giveUp(held, "release");
+    this.#advance();
+    return false;
+  }
+
   #returned(held: HeldLease, handling: Handling): void {
     const { record, verdict, outputs, outputsBytes } = handling;
     if (verdict?.outcome === "reject") {
       const { reason } = verdict;
       const error = describeError(reason);
       this.#leave(held, handling, error);
-      this.#giveUp(held, "reject", undefined, error);
+      this.#giveUp(
+        held,
+        "reject",
+        undefined,
+        error + describeOrigin(reason, limits.errorFramesMax),
+      );
       const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
       if (isError(reason)) this.#problems.ofRecord(reason, record, text);
     } else if (verdict !== undefined) {
@@ -243,9 +285,9 @@ export class Worker {
     } else {
       const error = describeError(thrown);
       this.#leave(held, handling, error);
-      this.#giveUp(held, "fail", undefined, error);
+      this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
       this.#problems.ofRecord(thrown, record, () =>
-        this.#describeFailure(record, error + describeOrigin(thrown)),
+        this.#describeFailure(record, error + describeOrigin(thrown, 1)),
       );
     }
     this.#advance();
@@ -265,7 +307,8 @@ export class Worker {
   }
 
   #leave(held: HeldLease, handling: Handling, failure: string | undefined): void {
-    handling.hasReturned = true;
+    handling.isDecided = true;
+    handling.cancelTimeLimit?.();
     held.handling = undefined;
     handling.span?.end(failure);
   }
@@ -331,6 +374,32 @@ export class Worker {
     this.#exchange.add({ lease: held.lease.lease, offset, outcome: "extend" });
   }
 
+  /** Before handlers start, because their blocks can follow each other without a turn of the event loop. */
+  #instructKeeper(): void {
+    if (this.#keeper === undefined || this.#state === "ended") return;
+    this.#noteKept();
+    const results: WorkResult[] = [];
+    let deadlineMs = Infinity;
+    for (const [lease, held] of this.#held) {
+      if (held.isLost) continue;
+      // A later offset would finish earlier records, whose outputs may not be sent yet.
+      results.push({ lease, offset: held.offsetAt(0), outcome: "extend" });
+      deadlineMs = Math.min(deadlineMs, held.deadlineMs);
+    }
+    const fromMs = deadlineMs - this.#options.settings.leaseMs / 2;
+    this.#keeper.keep(this.#exchange.requestWith(results), fromMs);
+  }
+
+  #noteKept(): void {
+    const kept = this.#keeper?.takeKept();
+    if (kept === undefined) return;
+    const deadlineMs = kept.sentMs + this.#options.settings.leaseMs;
+    for (const lease of kept.leases) {
+      const held = this.#held.get(lease);
+      if (held !== undefined) held.deadlineMs = Math.max(held.deadlineMs, deadlineMs);
+    }
+  }
+
   /** One timer serves all leases. It is early if a deadline comes before the next extension. */
   #scheduleExtension(): void {
     const { clock } = this.#ports;
@@ -342,6 +411,7 @@ export class Worker {
     this.#cancelExtension?.();
     this.#cancelExtension = clock.after(delayMs, () => {
       this.#cancelExtension = undefined;
+      this.#noteKept();
       if (this.#held.size > 0) this.#scheduleExtension();
       for (const held of this.#held.values()) {
         this.#extend(held);
@@ -357,11 +427,12 @@ export class Worker {
       const message = `the lease of ${describeRecord(record)} could not be extended in time`;
       handling.abort(new ProglogError("LEASE_LOST", message));
     }
+    if (this.#options.timeoutMs !== undefined) return;
     const slowMs = limits.slowHandlerLeases * this.#options.settings.leaseMs;
     if (handling.isReportedAsSlow || nowMs - startedMs < slowMs) return;
     handling.isReportedAsSlow = true;
-    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, give its work a timeout`;
-    this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record);
+    const message = `the handler of ${describeRecord(record)} has been running for ${Math.round((nowMs - startedMs) / 1000)} s, and keeps its record until it returns. If it hangs, set timeoutMs of run()`;
+    this.#problems.ofRecord(new ProglogError("DEADLINE_EXCEEDED", message), record, () => message);
   }
 
   #fail(error: ProglogError): void {
@@ -378,18 +449,39 @@ export class Worker {
       running.length > 0
         ? `${running.length} ${running.length === 1 ? "handler" : "handlers"} still running`
         : "results that no server has confirmed";
-    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records are delivered again when the leases expire`;
-    const error = new ProglogError("DEADLINE_EXCEEDED", message);
+    const message = `close() gave up after ${timeoutMs} ms, with ${left}. Their records are delivered again`;
+    const error = (this.#interruption = new ProglogError("DEADLINE_EXCEEDED", message));
     const hasLeft = running.length > 0 || this.#exchange.hasResults;
-    this.#end();
-    for (const handling of running) handling?.abort(error);
+    if (running.length === 0 || this.#failure !== undefined) this.#end();
+    else
+      this.#cancelTimeout = this.#ports.clock.after(limits.consumerAbortMs, () =>
+        this.#abandon(message),
+      );
+    for (const handling of running) {
+      handling?.cancelTimeLimit?.();
+      handling?.abort(error);
+    }
     if (hasLeft && this.#failure === undefined) this.#problems.ofWorker(error);
+  }
+
+  /**
+   * Gives back the records of handlers that ignore their signals, because expiries would make them dead
+   * letters. They wait as long as for an expiry, so that the process can end first.
+   */
+  #abandon(reason: string): void {
+    this.#cancelTimeout = this.#ports.clock.after(limits.consumerReleaseMs, () => this.#end());
+    for (const held of this.#held.values()) {
+      if (held.handling !== undefined) this.#leave(held, held.handling, reason);
+      this.#giveUp(held, "release", this.#options.settings.leaseMs);
+    }
+    this.#advance();
   }
 
   #end(): void {
     this.#state = "ended";
     this.#held.clear();
     this.#ready.clear();
+    this.#keeper?.close();
     this.#exchange.stop();
     this.#cancelExtension?.();
     this.#cancelProgress?.();

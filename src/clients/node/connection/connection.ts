@@ -14,7 +14,7 @@ import { abortError, onAbort, ProglogError } from "#base";
 import type { ControlMethodName } from "#protocols/methods";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
-import { targetOf } from "./addresses.ts";
+import { formatHostPort, parseSeeds, targetOf } from "./addresses.ts";
 import { TLS_NAMES_OPTION } from "./balancer.ts";
 import {
   type ClientTls,
@@ -72,8 +72,16 @@ export interface SecurityOptions {
   readonly credentials?: ChannelCredentials | undefined;
 }
 
+/** How another thread can reach the servers, without the channel. */
+export interface DirectAccess {
+  readonly addresses: readonly string[];
+  readonly tls: (TlsMaterial & Pick<ClientTls, "serverName">) | undefined;
+}
+
 /** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
 export class Connection {
+  /** Undefined for credentials and addresses that only grpc-js can use. */
+  directAccess: DirectAccess | undefined;
   #grpc: GrpcClient;
   readonly #files: TlsFiles | undefined;
   readonly #cancels = new Set<() => void>();
@@ -90,6 +98,7 @@ export class Connection {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
       this.#grpc = openChannel(address, known, plaintextOptions);
+      if (credentials === undefined) this.directAccess = directAccessOf(address, undefined);
       return;
     }
     const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
@@ -102,9 +111,12 @@ export class Connection {
       );
     const first = TlsFiles.read(tls);
     this.#grpc = open(first);
+    const { serverName } = tls;
+    this.directAccess = directAccessOf(address, { serverName, ...first });
     this.#files = new TlsFiles(tls, first, (material) => {
       const before = this.#grpc;
       this.#grpc = open(material, { [RENEWED_OPTION]: 1 });
+      this.directAccess = directAccessOf(address, { serverName, ...material });
       // `close` rejects new calls and calls without a connection. Running calls continue on their
       // connections.
       before.close();
@@ -303,6 +315,11 @@ function tlsOptions(address: string, { serverName }: ClientTls): ChannelOptions 
   if (isCluster) return { [TLS_NAMES_OPTION]: 1 };
   const host = /^[^:]+:\/*\[?(.+?)\]?(?::\d+)?$/.exec(address)?.[1] ?? "";
   return isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": tlsNameOf(host) };
+}
+
+function directAccessOf(address: string, tls: DirectAccess["tls"]): DirectAccess | undefined {
+  if (!targetOf(address).isCluster) return undefined;
+  return { addresses: parseSeeds(address).map(formatHostPort), tls };
 }
 
 /** The address that a call goes to, for messages; before there is a connection, "the server". */

@@ -1,3 +1,4 @@
+import { hostname } from "node:os";
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
 import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "#protocols/api";
 import {
@@ -13,6 +14,7 @@ import {
   type Consumer,
   type ConsumerOptions,
   GroupConsumer,
+  nextWorkerName,
   type RunningConsumer,
   type WorkerPorts,
 } from "#clients/core";
@@ -22,6 +24,7 @@ import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 import { startHandlerSpan } from "./handler-span.ts";
 import { heldByOldServer } from "./held-by-old-server.ts";
+import { leaseKeepersOf } from "./lease-keeper.ts";
 import { WorkStreams } from "./work-streams.ts";
 
 /** The consumers of a client. Their calls take no turns with its other calls. */
@@ -42,6 +45,8 @@ export class Consumers {
       clock: systemClock,
       random: systemRandom,
       nextTurn: (callback) => void setImmediate(callback),
+      workerName: () => nextWorkerName(`${hostname()}:${process.pid}`),
+      leaseKeeper: leaseKeepersOf(connection),
       warn,
       heldBack: (topic) => heldByOldServer(connection, topic),
       inBytes,

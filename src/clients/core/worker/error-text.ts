@@ -1,0 +1,75 @@
+/** Describes what a handler has thrown. That can be any value, also one whose getters throw. */
+import { isError, limits, textPrefix } from "#base";
+import { HANDLER_PREFIX } from "./call-stack.ts";
+
+/** The messages leave a quarter of a stored error to the stack. */
+const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
+
+/** The value with its causes and their codes. Each gets a share of the room, so that a long message hides no cause. */
+export function describeError(thrown: unknown): string {
+  const texts = textsOf(thrown);
+  const room = new Uint8Array(Math.floor(MESSAGES_BYTES_MAX / texts.length));
+  const encoder = new TextEncoder();
+  return texts.map((text) => text.slice(0, encoder.encodeInto(text, room).read)).join("; cause: ");
+}
+
+/** The first frames of an error's stack, with a leading space; or nothing. Those of the program's own code are preferred. */
+export function describeOrigin(thrown: unknown, framesMax: number): string {
+  try {
+    const all = (thrown as Error).stack?.match(/(?<=^ {4})at .*/gm) ?? [];
+    const workerAt = all.findIndex((frame) => frame.includes(HANDLER_PREFIX));
+    const frames = workerAt < 0 ? all : all.slice(0, workerAt);
+    const own = frames.filter((frame) => !/node_modules|node:|<anonymous>\)/.test(frame));
+    const text = (own.length > 0 ? own : frames).slice(0, framesMax).join(", ");
+    return text === "" ? "" : ` (${textPrefix(text, limits.errorTextCharsMax)})`;
+  } catch {
+    return "";
+  }
+}
+
+function textsOf(thrown: unknown): string[] {
+  const texts: string[] = [];
+  // The loop also visits what it adds, and a cycle of causes adds nothing.
+  const values = new Set([thrown]);
+  for (const value of values) {
+    try {
+      if (!isQuoted(value, texts)) texts.push(textOf(value));
+      for (const cause of causesOf(value)) {
+        if (values.size < limits.errorPartsMax) values.add(cause);
+      }
+    } catch {
+      texts.push("a value that cannot be converted to text");
+    }
+  }
+  return texts;
+}
+
+function causesOf(value: unknown): unknown[] {
+  if (!isError(value)) return [];
+  const { cause, errors } = value as Partial<AggregateError>;
+  const parts: unknown[] = Array.isArray(errors) ? errors.slice(0, limits.errorPartsMax) : [];
+  return cause === undefined || cause === null ? parts : [cause, ...parts];
+}
+
+/** Many errors repeat the message of their cause. */
+function isQuoted(value: unknown, texts: readonly string[]): boolean {
+  if (!isError(value) || value.message === "") return false;
+  return texts.some((text) => text.includes(`: ${value.message}`) && text.includes(codeOf(value)));
+}
+
+function codeOf(error: Error): string {
+  const { code } = error as { code?: unknown };
+  return typeof code === "string" || typeof code === "number" ? String(code) : "";
+}
+
+function textOf(value: unknown): string {
+  if (isError(value)) {
+    const { name, message } = value;
+    const code = codeOf(value);
+    if (name === "ProglogError") return `${message} [${code}]`;
+    const title = message.includes(code) ? name : `${name} [${code}]`;
+    return message === "" ? String(title) : `${title}: ${message}`;
+  }
+  // oxlint-disable-next-line typescript/no-base-to-string -- it is no object
+  return String(typeof value === "object" ? JSON.stringify(value) : value);
+}
