@@ -23,6 +23,9 @@ export const expiriesBeforeProbe = 2;
 export const expiredProbesMax = 2;
 /** A backoff is longer or shorter by up to this part, so that retries do not come together. */
 export const backoffJitterRatio = 0.2;
+/** In a group with more lanes, so many neighbouring records have the same jitter, and so share a read. */
+export const ownJitterLanesMax = 2_048;
+export const sharedJitterOffsets = 64;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 

@@ -54,11 +54,12 @@ export class Offer implements Budget {
   readonly #recordsOf: (source: Source) => SourceRecords;
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
+  #isPassReading = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
     this.#group = group;
     this.#recordsOf = recordsOf;
-    this.#collectRead();
+    this.#beginPass();
     // Also while cursors find enough work, or a lane that is behind would wait for the end of the topic.
     this.#scan();
   }
@@ -103,18 +104,29 @@ export class Offer implements Budget {
     return false;
   }
 
-  /** Lanes whose records have been read go first, while these are in memory. */
-  #collectRead(): void {
-    const { unread, ready } = this.#group;
-    while (unread.first !== undefined && this.steps > limits.groupStepsPerTurn / 2) {
-      const lane = unread.first;
-      this.steps -= limits.stepsPerLease;
-      if (this.#recordsOf(lane.source).recordAt(lane.from, "front") === undefined) break;
-      ready.unshift(lane);
+  /**
+   * Once a record is missing in memory, all lanes that can be leased are served in the order of the log, so
+   * that each batch is read once for them. Later lanes cannot join, so no lane waits for more than two passes.
+   */
+  #beginPass(): void {
+    const { pass, unread, ready } = this.#group;
+    if (pass.first !== undefined || unread.first === undefined) return;
+    const lanes: Lane[] = [];
+    for (const { first } of [unread, ready]) {
+      for (let lane = first; lane !== undefined; lane = lane.next) lanes.push(lane);
     }
-    if (unread.first === undefined) return;
-    this.isBusy = true;
-    if (ready.first !== undefined) this.#group.wake();
+    lanes.sort((a, b) => a.source.partition - b.source.partition || a.from - b.from);
+    for (const lane of lanes) pass.push(lane);
+    this.steps -= Math.min(lanes.length, limits.groupStepsPerTurn / 4);
+  }
+
+  /** The pass reads only what a poll needs next: records that are read ahead would leave the memory again. */
+  #nextOfPass(): Lane | undefined {
+    const lane = this.#group.pass.first;
+    if (lane === undefined || this.#isPassReading) return undefined;
+    if (this.#recordsOf(lane.source).recordAt(lane.from, "front") !== undefined) return lane;
+    this.#isPassReading = this.isBusy = true;
+    return undefined;
   }
 
   /** One step, for the oldest and the newest lane in turns: a long search must not delay all others. */
@@ -134,9 +146,16 @@ export class Offer implements Budget {
     return false;
   }
 
-  /** The first of `ready`, after looking for one. */
+  /** The next lane of the pass, or else the first of `ready`, after looking for one. */
   #nextLane(): Lane | undefined {
-    const { ready } = this.#group;
+    const next = this.#nextOfPass();
+    if (next !== undefined) return next;
+    const { ready, unread } = this.#group;
+    // No read would wake the group for the next pass.
+    if (!this.#isPassReading && unread.first !== undefined) {
+      this.isBusy = true;
+      this.#group.wake();
+    }
     while (ready.first === undefined) {
       if (!this.#mayContinue()) return undefined;
       if (this.#advance() || this.#scan()) continue;
@@ -183,7 +202,8 @@ export class Offer implements Budget {
     if (parkIfTwinned(lane)) return undefined;
     const group = this.#group;
     const records = this.#recordsOf(lane.source);
-    const found = records.recordAt(lane.from, "front");
+    const mayRead = !this.#isPassReading || lane.isSuspect;
+    const found = records.recordAt(lane.from, mayRead ? "front" : "peek");
     if (found?.kind === "record") return found;
     if (found === undefined) {
       this.isBusy = true;

@@ -25,8 +25,8 @@ export type Found =
   | { readonly kind: "gone" }
   | { readonly kind: "unreadable"; readonly error: ProglogError };
 
-/** What a read is for. Each purpose has one read at a time, so that none waits for another. */
-export type Purpose = "cursor" | "scan" | "front";
+/** What a read is for. Each purpose has one read at a time, so that none waits for another. `peek` starts none. */
+export type Purpose = "cursor" | "scan" | "front" | "peek";
 
 /** A lookup returns undefined if it must wait. The driver wakes the group when it should ask again. */
 export interface SourceRecords {

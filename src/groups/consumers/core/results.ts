@@ -185,7 +185,12 @@ export function doom(lane: Lane, reason: string): void {
 /** The jitter is a hash, because the core has no randomness. */
 function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number {
   const doubled = backoffMs(failures, policy.delayMsMin, policy.delayMsMax);
-  const chance = hashNumbers([lane.source.group.epoch, lane.key, lane.from, failures]) / 2 ** 53;
+  const { group, partition } = lane.source;
+  const drawnFor =
+    group.laneCount > limits.ownJitterLanesMax
+      ? [partition, Math.floor(lane.from / limits.sharedJitterOffsets)]
+      : [lane.key, lane.from];
+  const chance = hashNumbers([group.epoch, ...drawnFor, failures]) / 2 ** 53;
   const jitter = 1 + limits.backoffJitterRatio * (2 * chance - 1);
   return Math.min(Math.round(doubled * jitter), limits.laneDelayMsMax);
 }

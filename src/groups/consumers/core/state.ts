@@ -122,7 +122,9 @@ export class Group implements GroupValue {
   /** Lanes that can be leased, in the usual way and as probes. */
   readonly ready: List<Lane> = new List();
   readonly probes: List<Lane> = new List();
-  /** Lanes whose first record is being read. */
+  /** Lanes that are served in the order of the log, while their records are read. */
+  readonly pass: List<Lane> = new List();
+  /** Lanes whose first record was not in memory. They wait for the next pass. */
   readonly unread: List<Lane> = new List();
   /** Lanes whose first record the scanner must find. */
   readonly starved: List<Lane> = new List();

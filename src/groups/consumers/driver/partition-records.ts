@@ -56,7 +56,8 @@ export class PartitionRecords implements SourceRecords {
 
   keysAt(offset: number, purpose: Purpose): Chunk | undefined {
     const { cache, readBytes } = this.#owner;
-    const bytes = purpose === "front" ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
+    const isFront = purpose === "front" || purpose === "peek";
+    const bytes = isFront ? Math.min(readBytes, limits.frontReadBytes) : readBytes;
     const failure = this.#failureAt(offset, purpose);
     if (failure !== undefined) {
       this.#owner.onRead(failure.retryAtMs - this.#owner.clock.monotonic());
@@ -69,7 +70,7 @@ export class PartitionRecords implements SourceRecords {
       // The read has the same error, and reports it.
       failureOf(caught);
     }
-    if (chunk === undefined && !this.#reads.has(purpose)) {
+    if (chunk === undefined && purpose !== "peek" && !this.#reads.has(purpose)) {
       this.#reads.set(purpose, this.#read(offset, bytes, purpose));
     }
     return chunk;
