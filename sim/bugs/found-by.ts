@@ -222,7 +222,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   },
   "no-first-state-record": { by: "scenario", name: "late-expiry" },
   "extension-without-barrier": { by: "scenario", name: "extension-by-former-leader" },
-  "old-token-accepted": { by: "sim", subject: "consumers", minutes: 0.5, seed: 3, replicas: 3 },
+  "old-token-accepted": { by: "sim", subject: "consumers", minutes: 0.5, seed: 4, replicas: 3 },
   "late-done-ends-lease": { by: "sim", subject: "consumers", minutes: 0.5, seed: 3, replicas: 3 },
   "outputs-of-repeated-done": {
     by: "sim",
@@ -255,7 +255,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     seed: 1,
     replicas: 3,
   },
-  "late-done-rejected": { by: "sim", subject: "consumers", minutes: 0.5, seed: 12, replicas: 3 },
+  "late-done-rejected": { by: "sim", subject: "consumers", minutes: 0.5, seed: 7, replicas: 5 },
   "closed-lane-stays-stored": {
     by: "sim",
     subject: "consumers",
