@@ -1,5 +1,9 @@
 /** The outputs and dead letters that are appended in one entry with the state. */
 import {
+  assert,
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  BatchBuilder,
   checkRecord,
   checkTopicName,
   DEFAULT_TOPIC,
@@ -7,12 +11,15 @@ import {
   isInternalName,
   partitionOfKey,
   ProglogError,
+  recordBytes,
   recordSize,
   rejected,
+  replaceRecords,
   unknownPartition,
   unknownTopic,
 } from "#base";
 import type { AppendTarget, RecordInput, TargetedBatch, TopicPartition, WorkOutput } from "#base";
+import { encodeLz4 } from "#storage/compression";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
@@ -68,9 +75,29 @@ export class Attachments {
   batches(nowMs: number): TargetedBatch[] {
     return Array.from(this.#batches.values(), ({ to, records }) => ({
       to,
-      batch: encodeBatch(records, { nowMs }),
+      batch: batchOf(records, nowMs),
     }));
   }
+}
+
+/**
+ * With its origin, a dead letter can exceed the limits of a record. Servers, mirrors and clients accept such
+ * a record in an lz4 batch, also those of 0.3.0. That is at most a few bytes per block larger than its records.
+ */
+function batchOf(records: readonly RecordInput[], nowMs: number): Uint8Array {
+  if (!records.some(isOversized)) return encodeBatch(records, { nowMs });
+  const builder = new BatchBuilder();
+  const isWhole = records.every((record) => builder.addChecked(record, nowMs));
+  assert(isWhole, "attachments fit into a batch");
+  const plain = builder.finish();
+  return replaceRecords(plain, encodeLz4(plain.subarray(BATCH_OVERHEAD_BYTES)), BATCH_CODEC.lz4);
+}
+
+function isOversized(record: RecordInput): boolean {
+  return (
+    recordBytes(record) > limits.recordBytesMax ||
+    (record.headers?.length ?? 0) > limits.recordHeadersMax
+  );
 }
 
 /**

@@ -1,5 +1,5 @@
 /** A dead letter is a copy of a record in the topic of its group, with its origin in headers. */
-import { deadTopicOf, recordBytes } from "#base";
+import { deadTopicOf, recordSize } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Found, Lane } from "#groups/consumers/core";
@@ -52,9 +52,7 @@ export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>
   if (found.kind === "record") {
     const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
     const whole = { key, value, headers: all, timestampMs };
-    if (all.length <= limits.recordHeadersMax && recordBytes(whole) <= limits.recordBytesMax) {
-      return whole;
-    }
+    if (recordSize(whole) <= limits.deadLetterBytesMax) return whole;
   }
   own.push(header(HEADER.omitted, whyOmitted(found).slice(0, limits.errorTextCharsMax)));
   const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { ProglogError } from "#base";
-import type { DecodedRecord } from "#base";
 import {
   bytes,
   DEAD_TOPIC,
@@ -50,15 +50,51 @@ test("the last attempt makes a dead letter, which keeps its origin through a red
     assert.deepEqual(rig.counts, { done: 2, failed: 2, dead: 2 });
   }, 2));
 
-test("a record without room for its origin gets a short letter, and a redrive finds its value", () =>
+for (const [name, valueBytes, headerCount] of [
+  ["bytes", 2 ** 20 - 3, 1],
+  ["headers", 1, 1_000],
+] as const) {
+  test(`the letter of a record with the most ${name} is whole, and outlasts the record`, () =>
+    withRig(async (rig) => {
+      const value = new Uint8Array(randomBytes(valueBytes));
+      const headers = Array.from({ length: headerCount }, () => ({ key: "h", value: bytes("7") }));
+      for (const key of "ab") await rig.produce([{ key: bytes(key), value, headers }]);
+      const table = await rig.consumers.loaded();
+      for (let round = 0; round < 3; round++) {
+        const leases = [await rig.leaseOne(POLL), await rig.leaseOne(POLL)];
+        for (const record of leases.flatMap(({ records }) => records)) {
+          assert.equal(Buffer.compare(record.value ?? bytes(""), value), 0);
+          assert.deepEqual(record.headers.slice(0, headerCount), headers);
+        }
+        await rig.report(
+          ...leases.map((each) => resultOf(each, "reject", { error: "e".repeat(999) })),
+        );
+        await rig.until(() => rig.counts["dead"] === 2 * (round + 1));
+        await rig.replica.removeBefore({ topic: "orders", partition: 0 }, 2);
+        assert.equal(await table.redrive(KEY), 2);
+      }
+      await rig.replica.eraseRecords({ topic: DEAD_TOPIC, partition: 0 }, { from: 4, to: 5 });
+      assert.deepEqual(offsetsOf(await rig.lease(POLL)), [5]);
+    }));
+}
+
+test("a redrive finds the value for a letter that 0.3.0 has written without it", () =>
   withRig(async (rig) => {
     const value = new Uint8Array(2 ** 20 - 1).fill(7);
-    await rig.produce([{ key: bytes("a"), value }, "a"]);
-    await rig.report(resultOf(await rig.leaseOne(), "reject"));
-    await rig.report(resultOf(await rig.leaseOne(POLL)));
-    const letter = (await rig.read(DEAD_TOPIC))[0] as DecodedRecord;
-    assert.deepEqual([textOf(letter.key), letter.value], ["a", null]);
-    assert.match(headersOf(letter)["proglog-omitted"] ?? "", /too large/);
+    await rig.produce([{ key: bytes("a"), value }]);
+    await rig.report(resultOf(await rig.leaseOne()));
+    const origin = {
+      "topic-epoch": rig.topics.named("orders")?.id,
+      partition: 0,
+      offset: 0,
+      omitted: "too large",
+    };
+    const headers = Object.entries(origin).map(([name, text]) => ({
+      key: `proglog-${name}`,
+      value: bytes(String(text)),
+    }));
+    const to = { topic: DEAD_TOPIC, partition: 0, create: true };
+    await rig.topics.append({ key: bytes("a"), value: null, headers }, { to });
     await rig.consumers.table?.redrive(KEY);
     await rig.failOver();
     assert.equal(

@@ -34,9 +34,9 @@ function set(rig: Rig, name: string, settings: TopicSettings): Promise<void> {
   return rig.replica.changeTopic({ kind: "set", name, settings });
 }
 
-async function rejectOne(rig: Rig): Promise<void> {
+async function rejectOne(rig: Rig, record: string | RecordInput = "a"): Promise<void> {
   const before = rig.counts["dead"] ?? 0;
-  await rig.produce(["a"]);
+  await rig.produce([record]);
   await rig.report(resultOf(await rig.leaseOne({ waitMs: 30_000 }), "reject"));
   await rig.until(() => (rig.counts["dead"] ?? 0) > before);
 }
@@ -92,6 +92,11 @@ test("a topic of 0.3.0 serves its group, and a new one only if it has letters of
     await rejectOne(rig);
     await deleteGroup(rig);
     assert.deepEqual(rig.topics.named(DEAD_TOPIC)?.settings, {});
+    await rig.work();
+
+    await rejectOne(rig, { value: new Uint8Array(2 ** 20) });
+    await rig.replica.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);
+    await deleteGroup(rig);
     await rig.work();
 
     await deleteGroup(rig);
