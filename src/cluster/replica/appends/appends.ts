@@ -156,9 +156,9 @@ export class Appends {
     this.#transactions = new TransactionRules(deps.log);
     this.#transactions.onDropped = ({ owner, transactionalId }) =>
       reportLimit(deps.observer, "transactional_ids", owner, transactionalId);
-    this.#producers.onDropped = ({ owner, id }) => {
+    this.#producers.onDropped = ({ owner, id }, limit) => {
       // Every replica drops the same producer, and does so again when it replays its log.
-      if (this.isLeading) reportLimit(deps.observer, "producers", owner, String(id));
+      if (this.isLeading) reportLimit(deps.observer, limit, owner, String(id));
     };
     this.#timeouts = new TransactionTimeouts({
       expire: (row, request) => void this.#expire(row, request),

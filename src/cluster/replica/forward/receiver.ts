@@ -1,4 +1,4 @@
-import { assert, decodeBatch, problemOf, ProglogError, spanErrorOf } from "#base";
+import { assert, decodeBatch, problemOf, ProglogError, reportLimit, spanErrorOf } from "#base";
 import type { AppendOptions, AppendOrigin, AppendStream, Clock, Observer, Span } from "#base";
 import type { ReplicaId } from "#cluster/raft";
 import { notAppended } from "../appends/checks.ts";
@@ -33,7 +33,14 @@ interface FollowedStream {
  */
 export class ForwardedAppends {
   readonly #deps: ForwardedDeps;
-  readonly #streams = new SharedMap<FollowedStream>(limits.forwardedStreamsMax);
+  readonly #streams = new SharedMap<FollowedStream>(limits.forwardedStreamsMax, (subject) =>
+    this.#overLimit.add(subject),
+  );
+  /**
+   * The subjects that have lost streams in this term. Most of these have ended, which the leader does not
+   * learn. So the limit is reported only when it refuses an append.
+   */
+  readonly #overLimit = new Set<string>();
   #term = 0;
 
   constructor(deps: ForwardedDeps) {
@@ -68,7 +75,10 @@ export class ForwardedAppends {
       throw notAppended(ProglogError.from(error));
     }
     if (!local.decides || local.term !== request.term) throw local.notLeader();
-    if (request.term !== this.#term) this.#streams.clear();
+    if (request.term !== this.#term) {
+      this.#streams.clear();
+      this.#overLimit.clear();
+    }
     this.#term = request.term;
     return request;
   }
@@ -132,6 +142,9 @@ export class ForwardedAppends {
     const key = `${from}/${stream.id}`;
     const known = this.#streams.get(key) ?? { stream: {}, next: 0 };
     if (known.next !== stream.position) {
+      if (known.next === 0 && this.#overLimit.has(subject)) {
+        reportLimit(this.#deps.observer, "forwarded_streams", subject);
+      }
       const error = new ProglogError(
         "UNAVAILABLE",
         "an earlier append of the same stream did not arrive",

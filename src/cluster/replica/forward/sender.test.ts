@@ -294,12 +294,12 @@ describe("a stream on a follower", () => {
 });
 
 describe("appends from other servers", () => {
-  const leading = (): { local: Local; at: ForwardedAppends } => {
+  const leading = (observer = silentObserver): { local: Local; at: ForwardedAppends } => {
     const local = new Local();
     local.decides = true;
     return {
       local,
-      at: new ForwardedAppends({ local, clock: systemClock, observer: silentObserver }),
+      at: new ForwardedAppends({ local, clock: systemClock, observer }),
     };
   };
   const request = (term: number, ...positions: readonly (number | undefined)[]): Uint8Array =>
@@ -354,7 +354,13 @@ describe("appends from other servers", () => {
   });
 
   test("go on while another subject opens more streams than the leader tracks", async () => {
-    const { at } = leading();
+    const reports: unknown[] = [];
+    const { at } = leading({
+      ...silentObserver,
+      log: (_level, event, { limit, subject } = {}) => {
+        if (event === "limit.reached") reports.push([limit, subject]);
+      },
+    });
     await at.answer(request(3, 0), 5);
     const [first = assert.fail()] = decodeForwardRequest(request(3, 0)).appends;
     for (let id = 100; id < 1.5 * limits.forwardedStreamsMax;) {
@@ -366,6 +372,11 @@ describe("appends from other servers", () => {
       await at.answer(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
     }
     assert.deepEqual(await codes(at.answer(request(3, 1), 5), 1), ["appended"]);
+    await at.answer(request(3, 1), 6);
+    assert.deepEqual(reports, [], "neither ended streams nor a lost request are reported");
+    const appends = [{ ...first, subject: "other", stream: { id: 100, position: 1 } }];
+    await at.answer(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
+    assert.deepEqual(reports, [["forwarded_streams", "other"]]);
   });
 
   test("are refused if their stream was forgotten and they are not its first", async () => {

@@ -69,9 +69,12 @@ export class ProducerPartitions {
    * They are only in this replica's memory. That is safe, because a row here is as exact as it was in
    * the table, and the table accepts any sequence for a row that it does not have.
    */
-  readonly #dropped = new SharedMap<{ readonly epoch: number; readonly batches: ProducerBatch[] }>(
+  readonly #dropped = new SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>(
     limits.producerPartitionsDroppedMax,
+    (owner, { id }) => this.onForgotten(owner, id),
   );
+  /** Called when the batches of a producer in a partition have left the memory too. */
+  onForgotten: (owner: string, producerId: number) => void = () => undefined;
 
   constructor(capacityBytes: number = limits.producerPartitionBytesMax) {
     this.#capacityBytes = capacityBytes;
@@ -264,7 +267,8 @@ export class ProducerPartitions {
 
   #drop(row: Row): void {
     const { key, owner } = row;
-    this.#dropped.set(key, owner, { epoch: this.#epochOf(row), batches: this.#batchesIn(row) });
+    const id = getU64(this.#arena.bytes, row.at);
+    this.#dropped.set(key, owner, { id, epoch: this.#epochOf(row), batches: this.#batchesIn(row) });
     this.#remove(row);
     this.#rows.delete(key);
   }

@@ -89,8 +89,11 @@ export interface ProducerAhead {
  * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
-  /** Called when the full table has forgotten a producer. */
-  onDropped: (producer: Producer) => void = () => undefined;
+  /** Called when the full table has forgotten a producer, or its batches in a partition. */
+  onDropped: (
+    producer: Pick<Producer, "owner" | "id">,
+    limit: "producers" | "producer_batches",
+  ) => void = () => undefined;
   readonly #producersMax: number;
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
@@ -110,6 +113,7 @@ export class ProducerTable implements SideState {
     this.#producersMax = producersMax;
     this.#shares = new ProducerShares(share);
     this.#partitions = new ProducerPartitions(partitionBytesMax);
+    this.#partitions.onForgotten = (owner, id) => this.onDropped({ owner, id }, "producer_batches");
   }
 
   get size(): number {
@@ -445,7 +449,7 @@ export class ProducerTable implements SideState {
     const first = this.#shares.firstAboveShare() ?? longestUnused;
     if (first === undefined) return;
     this.#forget(first.id);
-    this.onDropped(first);
+    this.onDropped(first, "producers");
   }
 
   #insert(created: Omit<MutableProducer, "successorName">): void {

@@ -7,7 +7,7 @@ function fill(map: SharedMap<number>, owner: string, count: number): void {
 }
 
 test("one subject keeps its most recently set entries", () => {
-  const map = new SharedMap<number>(8);
+  const map = new SharedMap<number>(8, () => undefined);
   fill(map, "a", 10);
   map.set("a0", "a", 0);
   map.set("new", "a", 1);
@@ -19,7 +19,7 @@ test("one subject keeps its most recently set entries", () => {
 });
 
 test("the subject with the most entries loses its own, although others are older", () => {
-  const map = new SharedMap<number>(8);
+  const map = new SharedMap<number>(8, () => undefined);
   fill(map, "a", 2);
   fill(map, "b", 3);
   fill(map, "c", 100);
@@ -28,7 +28,9 @@ test("the subject with the most entries loses its own, although others are older
 });
 
 test("with more subjects than entries, the oldest entries go", () => {
-  const map = new SharedMap<number>(4);
+  const losers: string[] = [];
+  const map = new SharedMap<number>(4, (owner) => losers.push(owner));
   for (const owner of "abcdef") fill(map, owner, 1);
   assert.deepEqual([map.size, map.get("b0"), map.get("c0")], [4, undefined, 0]);
+  assert.deepEqual(losers, ["a", "b"]);
 });

@@ -12,12 +12,14 @@ const SLACK = 1.25;
  */
 export class SharedMap<V> {
   readonly #sizeKept: number;
+  readonly #onDropped: (owner: string, value: V) => void;
   /** Least recently set first. */
   readonly #entries = new Map<string, Owned<V>>();
 
   /** Keeps at least `sizeKept` entries, and at most a quarter more. */
-  constructor(sizeKept: number) {
+  constructor(sizeKept: number, onDropped: (owner: string, value: V) => void) {
     this.#sizeKept = sizeKept;
+    this.#onDropped = onDropped;
   }
 
   get size(): number {
@@ -46,12 +48,13 @@ export class SharedMap<V> {
     const counts = new Map<string, number>();
     for (const { owner } of this.#entries.values()) counts.set(owner, (counts.get(owner) ?? 0) + 1);
     const share = fairShare([...counts.values()], this.#sizeKept);
-    for (const [key, { owner }] of this.#entries) {
+    for (const [key, { owner, value }] of this.#entries) {
       if (this.#entries.size === this.#sizeKept) return;
       const count = counts.get(owner) ?? 0;
       if (count <= share) continue;
       counts.set(owner, count - 1);
       this.#entries.delete(key);
+      this.#onDropped(owner, value);
     }
   }
 }

@@ -47,15 +47,18 @@ function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefine
 
 /** Whether the group or the server has no room for a new member, or for the member's new bytes. */
 function isFull(group: GroupContext, event: JoinEvent): boolean {
-  const { members, pending, host } = group;
+  const { members, pending } = group;
+  const { quota } = group.host;
   const { memberId, instanceId } = event;
   const knownId = memberId === "" && instanceId !== null ? members.idOf(instanceId) : memberId;
   const known = members.get(knownId ?? "");
   const isNew = known === undefined && !pending.has(memberId);
-  if (isNew && members.size + pending.size >= limits.groupMembersMax) return true;
+  const count = members.size + pending.size + 1;
+  if (isNew && !quota.admitsSize(group, count, limits.groupMembersMax)) return true;
   const bytes = memberBytes(event) - (known === undefined ? 0 : memberBytes(known));
-  if (bytes > 0 && members.bytes + bytes > limits.groupEntryBytesMax) return true;
-  return !host.quota.admits(group, "members", bytes);
+  const allBytes = members.bytes + bytes;
+  if (bytes > 0 && !quota.admitsSize(group, allBytes, limits.groupEntryBytesMax)) return true;
+  return !quota.admits(group, "members", bytes);
 }
 
 function joinWithoutId(group: GroupContext, event: JoinEvent): void {

@@ -31,7 +31,10 @@ export function commit(group: GroupContext, event: CommitEvent): void {
   const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
   const { table, quota } = group.host;
   const growth = table.growthBy(group.id, changes);
-  if (!quota.admits(group, "offsets", growth) || sizeOf(changes) > limits.groupEntryBytesMax) {
+  if (
+    !quota.admits(group, "offsets", growth) ||
+    !quota.admitsSize(group, sizeOf(changes), limits.groupEntryBytesMax)
+  ) {
     refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
   } else if (event.isTransactional === true && changes.length > 0) {
     group.reply(event.request, { kind: "commit", errorCodes, entry: entryOf(group, changes) });

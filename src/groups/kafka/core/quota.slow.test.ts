@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { GROUP_ERROR } from "./error-codes.ts";
+import { Groups } from "./groups.ts";
 import * as limits from "./limits.ts";
 import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
@@ -48,6 +49,26 @@ function assign(lab: Lab, group: string, memberId: string | number, bytes: numbe
   const assignments = [{ memberId: String(memberId), assignment: new Uint8Array(bytes) }];
   return lab.sync(String(memberId), 1, { group, assignments });
 }
+
+test("each refusal by the size of one group is reported", () => {
+  const lab = new Lab();
+  const refused: string[] = [];
+  lab.groups = new Groups({
+    initialDelayMs: 0,
+    onRefused: (...given) => refused.push(given.join(" ")),
+  });
+  lab.groups.elected(lab.table, 0);
+  assert.equal(join(lab, "joins", "a", limits.groupEntryBytesMax), GROUP_ERROR.groupFull);
+  assign(lab, "b", join(lab, "assigns", "b"), limits.groupEntryBytesMax);
+  commit(lab, "commits", "c", Math.ceil(limits.groupEntryBytesMax / LONG.length));
+  lab.subject = "crowds";
+  for (let count = 0; count <= limits.groupMembersMax; count++) lab.join();
+  assert.equal(lab.reply("join").errorCode, GROUP_ERROR.groupFull);
+  assert.deepEqual(
+    refused,
+    ["joins", "assigns", "commits", "crowds"].map((subject) => `group_size ${subject}`),
+  );
+});
 
 describe("shares of the table of groups", () => {
   test("a subject alone gets 3 MiB for offsets, and can still update them and add members", () => {

@@ -5,8 +5,11 @@ import type { GroupTable } from "./table.ts";
 /** What the bytes in the table are for. */
 export type Growth = "offsets" | "members" | "assignments";
 
-/** Hears of each request that finds no room in the share of a subject. */
-export type OnRefused = (limit: "group_offsets" | "group_members", subject: string) => void;
+/** Hears of each request that finds no room in the share of a subject, or in its group. */
+export type OnRefused = (
+  limit: "group_offsets" | "group_members" | "group_size",
+  subject: string,
+) => void;
 
 /** The owner of a group, and the subject of the present request. */
 interface Asking {
@@ -62,6 +65,12 @@ export class GroupQuota {
     if (this.fits(asking, growth, bytes)) return true;
     this.#onRefused?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
     return false;
+  }
+
+  /** Whether a size is within a limit for one group, for a request that is refused otherwise. */
+  admitsSize({ owner }: Asking, size: number, sizeMax: number): boolean {
+    if (size > sizeMax) this.#onRefused?.("group_size", owner);
+    return size <= sizeMax;
   }
 
   /** Whether the group may grow by these bytes. A change that needs no further bytes always fits. */

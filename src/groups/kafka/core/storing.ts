@@ -23,7 +23,8 @@ export function storeGroup(
   let payload = encodeGroupEntry(group.id, stored);
   const growth = table.growthTo(group.id, payload.length);
   const fits =
-    payload.length <= limits.groupEntryBytesMax && quota.admits(group, "assignments", growth);
+    quota.admitsSize(group, payload.length, limits.groupEntryBytesMax) &&
+    quota.admits(group, "assignments", growth);
   if (!fits && members.length > 0) return undefined;
   // The end of the last member must be stored, and only the protocol type can be long then.
   if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });

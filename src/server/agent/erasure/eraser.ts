@@ -12,6 +12,7 @@ import {
   DEFAULT_TOPIC_ID,
   hasCompactPolicy,
   isInternalName,
+  limitError,
   ProglogError,
   Semaphore,
   sourcesOf,
@@ -330,7 +331,7 @@ export class Eraser {
     const waiting = this.#turns.get(topic) ?? { turn: new Semaphore(1), count: 0 };
     if (waiting.count > limits.waitingErasuresMax) {
       const message = `${limits.waitingErasuresMax} erasures of "${topic}" are waiting: try again later`;
-      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+      throw limitError("erasures", message, { notAppended: true });
     }
     this.#turns.set(topic, waiting);
     waiting.count += 1;

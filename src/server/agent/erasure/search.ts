@@ -3,7 +3,7 @@
  * keep them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time
  * would then lack the records of other keys.
  */
-import { CONSUMERS_LEVEL, isCompressed, membersOf, ProglogError } from "#base";
+import { CONSUMERS_LEVEL, isCompressed, limitError, membersOf, ProglogError } from "#base";
 import type { ConfigurationMember, Observer } from "#base";
 import { isUnreadable } from "#storage/compression";
 import { eraseRecords, Erasures, isErasable, offsetsOf, topicWithId } from "#storage/log";
@@ -222,7 +222,7 @@ export class Search {
     }
     if (!this.#isFull) return;
     const message = `the records are in more than ${limits.erasedRangesMax} ranges of offsets, and a log cannot remember so many: erase wider ranges by their offsets`;
-    throw new ProglogError("RESOURCE_EXHAUSTED", message, { details: { retryable: "false" } });
+    throw limitError("erased_ranges", message, { details: { retryable: "false" } });
   }
 
   get #isFull(): boolean {
