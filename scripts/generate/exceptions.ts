@@ -22,12 +22,16 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
 /** Answers that programs get as their only field. */
 export const UNWRAPPED: readonly string[] = ["SetRetentionResponse"];
 
+/** Messages that occur only within requests, and follow their rules. */
+export const REQUEST_PARTS: readonly string[] = ["GroupRecord"];
+
 /** What an unspecified value of an enum means, and one of a later version. Without an entry, that is an error. */
 export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
   // A state of a later version must not look healthy.
   ArchiveState: "stopped",
   CompactionState: "disabled",
   GroupKind: "kafka",
+  GroupLaneState: "failing",
   MemberRole: "voter",
 };
 
@@ -42,7 +46,17 @@ export const FIELDS: Readonly<Record<string, Partial<Field>>> = {
   "GetStatusResponse.archive": { absent: "omitted" },
   "GetStatusResponse.storage": { absent: "omitted" },
   "GetStatusResponse.warnings": { absent: "omitted" },
+  "GroupLane.running_ms": { absent: "omitted" },
+  "GroupLane.state": { absent: "omitted" },
+  "GroupRange.from": { isRequired: true },
+  "GroupRange.to": { isRequired: true },
+  "GroupSummary.paused": { absent: "omitted" },
+  "GroupSummary.postponed_lanes": { absent: "omitted" },
   "GroupTopic.dead_kept_ms": { absent: "omitted" },
+  "GroupTopic.paused": { absent: "omitted" },
+  "GroupTopic.postponed_lanes": { absent: "omitted" },
+  "GroupTopic.settled": { absent: "omitted" },
+  "GroupTopic.waits": { absent: "omitted" },
   "ListGroupsRequest.after_value": { absent: "omitted" },
   "ListGroupsRequest.contains": { absent: "omitted" },
   "ListGroupsRequest.descending": { absent: "omitted" },

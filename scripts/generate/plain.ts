@@ -9,7 +9,7 @@
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescEnum, DescField, DescMessage, DescOneof, DescService } from "@bufbuild/protobuf";
 import type { Field } from "../../src/protocols/methods/shape.ts";
-import { ENUM_FALLBACKS, FIELDS, TYPE_NAMES, UNWRAPPED } from "./exceptions.ts";
+import { ENUM_FALLBACKS, FIELDS, REQUEST_PARTS, TYPE_NAMES, UNWRAPPED } from "./exceptions.ts";
 
 const HEADER =
   "// Generated from proto/cluster/v1/cluster.proto by `npm run generate`. Do not edit.\n";
@@ -58,7 +58,7 @@ export function plainFiles(service: DescService, source: string): Map<string, st
   });
   const shapes: string[] = [];
   for (const message of messages) {
-    const isRequest = requests.has(message);
+    const isRequest = requests.has(message) || REQUEST_PARTS.includes(message.name);
     const fields = message.members.map((member) => {
       const name = `${message.name}.${member.name}`;
       const field = { ...fieldOf(member, isRequest, comments.get(name)), ...FIELDS[name] };

@@ -40,8 +40,11 @@ export const TRANSACTIONS_LEVEL = 3;
 /** The level of a log in which a round of compaction has begun. */
 export const COMPACTION_LEVEL = 4;
 
-/** A leader that supports this level checks `partitionCount` of forwarded appends. No log is raised to it. */
+/** A leader that supports this level checks `partitionCount` of forwarded appends. */
 export const PLACEMENT_LEVEL = 5;
+
+/** The level of a log in which groups can be paused, and can have chosen dead letters. */
+export const CONTROLS_LEVEL = 5;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

@@ -171,7 +171,9 @@ export const backoffMsMax: number = 5 * 60_000;
 /** The longest wait of a lane. */
 export const laneDelayMsMax: number = 7 * 24 * 60 * 60_000;
 /** The part of a handler's error that is stored with its lane. */
-export const laneErrorBytesMax = 256;
+export const laneErrorBytesMax = 1_024;
+/** The ranges in a list of dead letters: in a request, and in the state of a group. */
+export const letterRangesMax = 1_000;
 
 /** The handlers of a consumer that run at once, unless the program states another number. */
 export const concurrencyDefault = 10;

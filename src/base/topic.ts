@@ -27,6 +27,13 @@ const STATE_SETTING = "proglog.state";
 /** The server creates `CONSUMERS_TOPIC` with these. Users of 0.2.0 could create a topic with its name. */
 export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers" };
 
+/** Giving `CONSUMERS_TOPIC` these settings raises the log to `CONTROLS_LEVEL`. */
+export const CONTROLS_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers-with-controls" };
+
+export function allowsControls(settings: TopicSettings): boolean {
+  return settings[STATE_SETTING] === CONTROLS_SETTINGS[STATE_SETTING];
+}
+
 /** Finds the existing topics. */
 export interface TopicLookup {
   named(name: string): { readonly settings: TopicSettings } | undefined;

@@ -47,7 +47,12 @@ test("a client sees and changes only the topics of a name that it may consume", 
   assert.doesNotMatch((await carol.http("GET /v1/groups")).text, /index/);
   assert.doesNotMatch((await carol.http("GET /v1/groups/describe?group=indes")).text, /index/);
 
-  const changes = { reset: { to: "end" }, redrive: {}, skip: { offset: 0 } };
+  const changes = {
+    reset: { to: "end" },
+    redrive: {},
+    skip: { offset: 0 },
+    change: { paused: true },
+  };
   for (const [verb, fields] of Object.entries(changes)) {
     const statusFor = async (client: GuardedClient, topic?: string): Promise<number> =>
       (await client.http(`POST /v1/groups/${verb}`, { group, topic, ...fields })).status;
@@ -60,6 +65,15 @@ test("a client sees and changes only the topics of a name that it may consume", 
     (await client.http("POST /v1/groups/redrive", { group, topic })).status;
   const redrives = [redrive(alice, "news"), redrive(root, "news"), redrive(bob, "salaries")];
   assert.deepEqual(await Promise.all(redrives), [403, 200, 200]);
+  const change = async (client: GuardedClient, fields: object): Promise<number> =>
+    (await client.http("POST /v1/groups/change", { group, ...fields })).status;
+  const letters = [{ from: 0, to: 1 }];
+  for (const fields of [{ redrive: letters }, { discard: letters }]) {
+    assert.deepEqual([await change(alice, fields), await change(bob, fields)], [403, 200]);
+  }
+  assert.equal(await change(alice, { paused: true }), 200);
+  assert.match((await alice.http("GET /v1/groups")).text, /"paused":true/);
+  assert.doesNotMatch((await bob.http("GET /v1/groups")).text, /paused/);
 
   const codeFor = async ({ kafka: client }: GuardedClient) =>
     (await client.ask(kafka.OFFSET_FETCH, 5, { groupId: group, topics: null })).errorCode;

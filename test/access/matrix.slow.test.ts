@@ -42,7 +42,10 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
   [/^\/cluster\.v1\.Cluster\/(ListGroups|ListReaders|DescribeGroup)$/, "see groups"],
-  [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup|RedriveGroup|SkipRecord)$/, "change groups"],
+  [
+    /^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup|RedriveGroup|SkipRecord|ChangeGroup)$/,
+    "change groups",
+  ],
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
   [/^POST \/v1\/(work|search)$/, "consume"],
@@ -144,6 +147,7 @@ describe("permissions", () => {
     DeleteGroup,
     RedriveGroup,
     SkipRecord,
+    ChangeGroup,
   } = CLUSTER_METHODS;
   const methods = [
     ...new GrpcServer({ tails: new Tails(new MemoryCommitLog()) }).methods,
@@ -155,6 +159,7 @@ describe("permissions", () => {
       DeleteGroup,
       RedriveGroup,
       SkipRecord,
+      ChangeGroup,
     ].map(({ path }) => path),
   ];
   const routes = [...ROUTES].flatMap(([path, route]) =>

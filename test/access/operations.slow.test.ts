@@ -387,6 +387,8 @@ const ROWS: Record<
       http("POST /v1/groups/redrive", { group: "billing" }),
       control("SkipRecord", { group: "billing", offset: 0 }),
       http("POST /v1/groups/skip", { group: "billing", offset: 0 }),
+      control("ChangeGroup", { group: "billing", paused: false }),
+      http("POST /v1/groups/change", { group: "billing", paused: false }),
       control("DeleteGroup", { group: "billing" }),
       http("POST /v1/groups/delete", { group: "billing" }),
       asking(kafka.DELETE_GROUPS, 1, { groupsNames: ["billing"] }),

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import { connect } from "../../src/clients/node/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
@@ -33,6 +33,8 @@ async function metricsOfUsedServer(t: Parameters<typeof startServer>[0]): Promis
   await commitOffsets(kafkaAddress, "readers", { topic: "orders", committed: [0] }, tls.ca);
   const consumer = client.topic("orders").consumer("search");
   await consumer.run(() => void consumer.close());
+  await using operator = new ClusterClient(agent.rpcAddress, { tls });
+  await operator.ask("ChangeGroup", { group: "search", paused: true });
   await client.read(0);
   await assert.rejects(client.produce({ value: Buffer.from("x") }, { expectedOffset: 9 }));
   const response = await fetch(`http://${agent.healthAddress}/metrics`);

@@ -7,6 +7,7 @@
  * for a time.
  */
 import type { ProglogError } from "../errors.ts";
+import type { GroupWait } from "../gen/messages.ts";
 import type { HeldRange } from "../held-back.ts";
 import type { RecordInput } from "../records/append.ts";
 import type { RecordHeader } from "../records/batch.ts";
@@ -17,7 +18,10 @@ export type ConsumerOrder = "key" | "partition" | "none";
 /** Where a new group begins. A list has one offset for each partition. */
 export type ConsumerStart = "start" | "end" | Date | readonly number[];
 
-/** `from` and `order` are stored with a new group. The others apply to the leases and results of the call. */
+/**
+ * `from` and `order` are stored with a new group. The others apply to the leases and results of the call.
+ * Attempts and delays that the call with a result does not state are those of its lease.
+ */
 export interface WorkSettings {
   /** Default: `start`. */
   readonly from?: ConsumerStart | undefined;
@@ -119,6 +123,8 @@ export interface WorkResponse {
   readonly lagRecords: number;
   /** Without a lag: what the group gets after the end of open transactions. 0.3.0 does not tell. */
   readonly heldBack?: readonly HeldRange[] | undefined;
+  /** Why records of the group are not delivered. 0.3.0 does not tell. */
+  readonly waits?: readonly GroupWait[] | undefined;
   /** Undefined for `default`. */
   readonly topicEpoch?: number | undefined;
 }

@@ -15,6 +15,8 @@ export type GroupSort = "name" | "members" | "lag" | "stuck" | "dead";
 /** The clients that use the name of a group. */
 export type GroupKind = "kafka" | "consumer";
 
+export type GroupLaneState = "running" | "postponed" | "failing";
+
 /** Which records wait for each other: those of one key, those of one partition, or none. */
 export type GroupOrder = "key" | "partition" | "none";
 
@@ -389,6 +391,9 @@ export interface GroupSummary {
   /** As in GroupTopic; 0 for Kafka clients. */
   readonly waitingLanes: number;
   readonly deadRecords: number;
+  readonly postponedLanes?: number;
+  /** It is paused in at least one topic. */
+  readonly paused?: boolean;
 }
 
 export interface GroupPage {
@@ -453,6 +458,25 @@ export interface GroupLane {
   readonly ageMs: number;
   /** The beginning of the last error, as the worker reported it. */
   readonly error: string;
+  /** Servers up to release 0.3.0 omit it. */
+  readonly state?: GroupLaneState;
+  /** The time for which the worker has had the record. It begins again with a new leader. */
+  readonly runningMs?: number;
+}
+
+/** Why records of a group are not delivered. */
+export interface GroupWait {
+  /** `paused`, `keys-full`, `slow-handler`, `open-transaction` or `redrive-behind`. Later versions can have more. */
+  readonly reason: string;
+  /** A sentence with the details and the remedy. */
+  readonly message: string;
+}
+
+/** Offsets of dead letters. */
+export interface GroupRange {
+  readonly from: number;
+  /** The offset after the last one. */
+  readonly to: number;
 }
 
 /** The state of consumers in one topic. A lane is the unfinished records that must keep their order. */
@@ -466,14 +490,21 @@ export interface GroupTopic {
   /** Lanes whose first record waits for its next attempt. */
   readonly waitingLanes: number;
   readonly deadTopic: string;
-  /** Dead letters that no redrive has covered. */
+  /** Dead letters that are neither redriven nor discarded. */
   readonly deadRecords: number;
   /** How long `dead_topic` is kept after a deletion of the group. Absent if that leaves it as it is. */
   readonly deadKeptMs?: number;
   /** Records that were erased, or removed by retention, before the group had finished them. */
   readonly skippedRecords: number;
-  /** Those that are leased or wait, the oldest first. */
+  /** Those that are leased or wait: first those of slow handlers, then the oldest. */
   readonly lanes: readonly GroupLane[];
+  /** Workers get no new leases. */
+  readonly paused?: boolean;
+  /** Those of `waiting_lanes` that a handler has postponed. The others are failing. */
+  readonly postponedLanes?: number;
+  readonly waits?: readonly GroupWait[];
+  /** The offsets in `dead_topic` that are redriven or discarded, in ascending order. */
+  readonly settled?: readonly GroupRange[];
 }
 
 export interface GroupPartition {
@@ -571,6 +602,42 @@ export interface SkipRecordResponse {
   readonly deadTopic: string;
 }
 
+/** Names a record as GroupLane does. */
+export interface GroupRecord {
+  /** Can be absent if there is only one. */
+  readonly partition?: number | undefined;
+  /** Required. */
+  readonly offset: number;
+  readonly redriven?: boolean | undefined;
+}
+
+/** If one of its changes is refused, none is made. */
+export interface ChangeGroupRequest {
+  /** Required. */
+  readonly group: string;
+  /** Can be empty if the name has only one topic. */
+  readonly topic?: string | undefined;
+  /** True stops new leases, and false resumes them. Handlers that run can finish. */
+  readonly paused?: boolean | undefined;
+  /** Ends the wait of this failing or postponed record. */
+  readonly retry?: GroupRecord | undefined;
+  /** Ends the waits of all failing and postponed records. */
+  readonly retryAll?: boolean | undefined;
+  /** Dead letters to handle again; at most 1,000 ranges. Those that are already redriven or discarded are ignored. */
+  readonly redrive?: readonly GroupRange[] | undefined;
+  /** Dead letters that no redrive is to deliver, likewise. They stay in their topic. */
+  readonly discard?: readonly GroupRange[] | undefined;
+}
+
+export interface ChangeGroupResponse {
+  readonly topic: string;
+  readonly paused: boolean;
+  /** The numbers of records that this call has affected. */
+  readonly retried: number;
+  readonly redriven: number;
+  readonly discarded: number;
+}
+
 export interface ListTransactionsRequest {
   /** Only transactions with records in this topic, and only its partitions. Empty: all. */
   readonly inTopic?: string | undefined;
@@ -666,6 +733,8 @@ export interface ControlMethods {
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
   /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
   SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
+  /** Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. After the first call, servers of release 0.3.0 cannot read the log. */
+  ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Lists the open transactions of Kafka's producers, the oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
   /** Aborts an open transaction and fences its producer, as the timeout would. */

@@ -34,6 +34,7 @@ const REMEDIES = {
   group_size: "Split the group, or give it fewer members, fewer topics or less metadata.",
   consumer_groups: DELETE_GROUPS as string,
   consumer_partitions: DELETE_GROUPS as string,
+  consumer_letters: "Redrive or discard the dead letters between those that were chosen.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
 } as const;

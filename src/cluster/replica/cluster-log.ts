@@ -411,9 +411,9 @@ export class ReplicaPartition {
     return this.#deps.replica.topicTable.erasures.lastIndexIn(this) || undefined;
   }
 
-  erasedFrom(offset: number): number {
+  erasedIn(range: { readonly from: number; readonly to: number }): number {
     const { erasures } = this.#deps.replica.topicTable;
-    const ranges = erasures.within(this, { from: offset, to: Infinity });
+    const ranges = erasures.within(this, range);
     return ranges.reduce((sum, { from, to }) => sum + to - from, 0);
   }
 

@@ -73,7 +73,7 @@ test("both kinds are in one list, and gRPC and HTTP describe a group alike", asy
           deadTopic: "orders.billing.dead",
           deadRecords: 1,
           skippedRecords: 0,
-          lanes: [{ failures: 1, expiries: 0, error: ERROR, ...lane }],
+          lanes: [{ state: "failing", failures: 1, expiries: 0, error: ERROR, ...lane }],
         },
       ],
       partitions: [

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { GroupSummary, GroupTopic, TopicState } from "#base";
+import type { GroupRecord, GroupSummary, GroupTopic, TopicState } from "#base";
 import { byText, CONSUMER } from "#groups/kafka/core";
 import type {
   ConsumerDescription,
@@ -7,6 +7,7 @@ import type {
   ConsumerSummary,
   ConsumerTable,
   GroupClaims,
+  LanePlace,
 } from "#server/service";
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
 import { AnswerBudget } from "./group-source.ts";
@@ -50,6 +51,7 @@ export class ConsumerSource implements GroupSource {
     }
     const owner = groups[0]?.owner;
     if (owner === undefined) return undefined;
+    const postponedLanes = sum(groups, (group) => group.postponedLanes ?? 0);
     return {
       name,
       kind: "consumer",
@@ -60,6 +62,8 @@ export class ConsumerSource implements GroupSource {
       sizeBytes: sum(groups, ({ sizeBytes }) => sizeBytes),
       waitingLanes: sum(groups, ({ waitingLanes }) => waitingLanes),
       deadRecords: sum(groups, ({ deadRecords }) => deadRecords),
+      ...(postponedLanes > 0 && { postponedLanes }),
+      ...(groups.some(({ paused }) => paused) && { paused: true }),
     };
   }
 
@@ -87,7 +91,11 @@ export class ConsumerSource implements GroupSource {
     const partitions = new AnswerBudget().take(first, ({ topic, problem }) => [topic, problem]);
     const budget = new AnswerBudget();
     const topics = budget
-      .take(groups, ({ topic, deadTopic }) => [topic, deadTopic])
+      .take(groups, ({ topic, deadTopic, waits = [] }) => [
+        topic,
+        deadTopic,
+        ...waits.map(({ message }) => message),
+      ])
       .map((group) => topicOf(group, budget));
     const omittedLanes = sum(groups, (group) => group.omittedLanes);
     return {
@@ -160,12 +168,21 @@ export class ConsumerSource implements GroupSource {
 
   async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
     const key = this.#keyOf(request);
-    const { offset, redriven = false } = request;
     const deadTopic = this.#deadTopicOf(key);
-    const topic = redriven ? deadTopic : key.topic;
-    const partition = request.partition ?? this.#partitionOfLane(key, topic, offset);
-    await this.#table.skip(key, { topic, partition, offset });
+    await this.#table.skip(key, this.#placeOf(key, request));
     return { deadTopic };
+  }
+
+  async change(request: Asked<"change">): Promise<Answered<"change">> {
+    const key = this.#keyOf(request);
+    const { retry, redrive = [], discard = [] } = request;
+    if (redrive.length + discard.length > 0) this.#command.access?.check(this.#deadTopicOf(key));
+    return this.#table.change({ ...request, ...key, retry: retry && this.#placeOf(key, retry) });
+  }
+
+  #placeOf(key: ConsumerKey, { partition, offset, redriven = false }: GroupRecord): LanePlace {
+    const topic = redriven ? this.#deadTopicOf(key) : key.topic;
+    return { topic, partition: partition ?? this.#partitionOfLane(key, topic, offset), offset };
   }
 
   /** Throws unless only one partition can be meant. */
@@ -236,6 +253,8 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
 }
 
 function topicOf(group: ConsumerDescription, budget: AnswerBudget): GroupTopic {
+  const { paused, postponedLanes, waits } = group;
+  const settled = budget.take(group.settled, () => []);
   // Lanes get room before workers, because they show what is wrong.
   const lanes = budget.take(group.lanes, ({ worker, error }) => [worker, error]);
   return {
@@ -250,5 +269,9 @@ function topicOf(group: ConsumerDescription, budget: AnswerBudget): GroupTopic {
     ...(group.deadKeptMs !== undefined && { deadKeptMs: group.deadKeptMs }),
     skippedRecords: group.skippedRecords,
     lanes,
+    ...(paused !== undefined && { paused }),
+    ...(postponedLanes !== undefined && { postponedLanes }),
+    ...(waits !== undefined && { waits }),
+    ...(settled.length > 0 && { settled }),
   };
 }

@@ -12,6 +12,7 @@ interface Methods {
   delete: ControlMethods["DeleteGroup"];
   redrive: ControlMethods["RedriveGroup"];
   skip: ControlMethods["SkipRecord"];
+  change: ControlMethods["ChangeGroup"];
 }
 
 export type Asked<Name extends keyof Methods> = Methods[Name]["request"];

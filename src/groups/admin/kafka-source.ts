@@ -179,6 +179,11 @@ export class KafkaSource implements GroupSource {
     throw onlyConsumers(group, "dead letters");
   }
 
+  async change({ group }: Asked<"change">): Promise<never> {
+    await this.#permitted(group);
+    throw onlyConsumers(group, "pauses, retries and dead letters");
+  }
+
   skip(request: Asked<"skip">): Promise<never> {
     return this.redrive(request);
   }

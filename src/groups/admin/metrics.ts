@@ -22,16 +22,20 @@ const GAUGES = {
   consumer_group_lag_records: ({ lagRecords }) => lagRecords,
   consumer_group_leased_records: ({ leasedRecords }) => leasedRecords,
   consumer_group_waiting_lanes: ({ waitingLanes }) => waitingLanes,
+  consumer_group_postponed_lanes: ({ postponedLanes = 0 }) => postponedLanes,
   consumer_group_dead_records: ({ deadRecords }) => deadRecords,
   consumer_group_oldest_age_seconds: ({ oldestAgeMs }) => oldestAgeMs / 1_000,
 } satisfies Record<string, (group: ConsumerSummary) => number>;
 
-type Gauge = keyof typeof GAUGES;
-const NAMES = Object.keys(GAUGES) as readonly Gauge[];
+const NUMBERS = Object.keys(GAUGES) as readonly (keyof typeof GAUGES)[];
+/** The last one has a series for each reason that applies. */
+const NAMES = [...NUMBERS, "consumer_group_waits"] as const;
+type Gauge = (typeof NAMES)[number];
 
 interface Sample {
   readonly group: string;
   readonly topic: string;
+  readonly reason?: string;
   readonly value: number;
 }
 
@@ -87,9 +91,9 @@ export class GroupMetrics {
     const before = this.#shown.get(name);
     const shown = new Map<string, Labels>();
     const values = new Map<Labels, number>();
-    for (const { group, topic, value } of samples) {
-      const key = `${topic}/${group}`;
-      const labels = shown.get(key) ?? before?.get(key) ?? { group, topic };
+    for (const { value, ...own } of samples) {
+      const key = `${own.reason ?? ""}/${own.topic}/${own.group}`;
+      const labels = shown.get(key) ?? before?.get(key) ?? own;
       shown.set(key, labels);
       values.set(labels, (values.get(labels) ?? 0) + value);
     }
@@ -109,7 +113,10 @@ async function addConsumers(table: ConsumerTable, largest: Largest): Promise<voi
       if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
       const summary = table.summary({ group, topic });
       if (summary === undefined) continue;
-      for (const name of NAMES) largest[name].add({ group, topic, value: GAUGES[name](summary) });
+      for (const name of NUMBERS) largest[name].add({ group, topic, value: GAUGES[name](summary) });
+      for (const { reason } of summary.waits ?? []) {
+        largest.consumer_group_waits.add({ group, topic, reason, value: 1 });
+      }
     }
   }
 }

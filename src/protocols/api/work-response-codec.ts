@@ -1,6 +1,6 @@
 /** The codec of `log.v1.WorkResponse`. The bytes of records are views of the message. */
 import { invalid, ProglogError } from "#base";
-import type { HeldRange, Lease, LeasedRecord, WorkRefusal, WorkResponse } from "#base";
+import type { GroupWait, HeldRange, Lease, LeasedRecord, WorkRefusal, WorkResponse } from "#base";
 import { messageOf } from "./error-details.ts";
 import * as limits from "./limits.ts";
 import { decode, encode } from "./messages.ts";
@@ -13,7 +13,7 @@ import {
 } from "./protobuf.ts";
 import { emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
 import type { RecordSizes } from "./record-codec.ts";
-import { HeldBackSchema, WorkRefusalSchema } from "./schemas.ts";
+import { HeldBackSchema, WorkRefusalSchema, WorkWaitSchema } from "./schemas.ts";
 import { isErrorCode } from "./status.ts";
 import { TOPIC_EPOCH_FIELD } from "./target-fields.ts";
 
@@ -28,15 +28,18 @@ export function encodeWorkResponse(response: WorkResponse): Buffer {
   const leases = response.leases.map(measureLease);
   const refused = response.refused.map(encodeRefusal);
   const heldBack = response.heldBack && encode(HeldBackSchema, { ranges: response.heldBack });
+  const waits = response.waits?.map((wait) => encode(WorkWaitSchema, wait)) ?? [];
   let size = varintFieldSize(3, lagRecords) + varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch);
   for (const lease of leases) size += lengthDelimitedSize(1, lease.size);
   for (const refusal of refused) size += lengthDelimitedSize(2, refusal.length);
   if (heldBack !== undefined) size += lengthDelimitedSize(4, heldBack.length);
+  for (const wait of waits) size += lengthDelimitedSize(5, wait.length);
   const writer = new ProtoWriter(size);
   for (const lease of leases) writeLease(writer, lease);
   for (const refusal of refused) writer.bytesField(2, refusal);
   writer.varintField(3, lagRecords);
   if (heldBack !== undefined) writer.bytesField(4, heldBack);
+  for (const wait of waits) writer.bytesField(5, wait);
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
   return writer.finish();
 }
@@ -76,6 +79,7 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
   const refused: WorkRefusal[] = [];
   let lagRecords = 0;
   let heldBack: HeldRange[] | undefined;
+  let waits: GroupWait[] | undefined;
   let topicEpoch: number | undefined;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
@@ -88,11 +92,19 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
       refused.push(decodeRefusal(reader.bytes()));
     } else if (field === 3) lagRecords = reader.safeUint64("lag_records");
     else if (field === 4) heldBack = decode(HeldBackSchema, reader.bytes()).ranges;
+    else if (field === 5) (waits ??= []).push(decode(WorkWaitSchema, reader.bytes()));
     else if (field === TOPIC_EPOCH_FIELD)
       topicEpoch = reader.safeUint64("topic_epoch") || undefined;
     else reader.skip();
   }
-  return { leases, refused, lagRecords, topicEpoch, ...(heldBack && { heldBack }) };
+  return {
+    leases,
+    refused,
+    lagRecords,
+    topicEpoch,
+    ...(heldBack && { heldBack }),
+    ...(waits && { waits }),
+  };
 }
 
 function checkRoom(list: readonly unknown[], max: number, what: string): void {

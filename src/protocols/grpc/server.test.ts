@@ -303,6 +303,7 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   DescribeGroup: { group: "readers" },
   ResetGroup: { group: "readers", topic: "orders", to: "end" },
   DeleteGroup: { group: "readers" },
+  ChangeGroup: { group: "readers", paused: true },
   RedriveGroup: { group: "readers" },
   SkipRecord: { group: "readers", offset: 0 },
   ListTransactions: { inTopic: "", limit: 0 },

@@ -14,6 +14,7 @@ import type { JsonObject } from "#protocols/api";
 import { assert, checkTopicName, invalid, UINT32_MAX } from "#base";
 import {
   checkedRequest,
+  fieldsOf,
   httpFieldsOf,
   METHODS,
   responseToJson,
@@ -142,8 +143,16 @@ function readValue(field: Field, value: unknown): unknown {
   if (type === "enum") return wordOf(field, value);
   if (type === "bytes") return bytesOf(field, value);
   if (type === "position") return value === "none" ? value : readPosition(value, json);
+  if (type === "message") return readMessage(field, value);
   assert(type === "bool", "requests over HTTP have fields of no other type");
   return flagOf(value, json);
+}
+
+function readMessage({ json, message }: Field, value: unknown): Plain {
+  const fields = fieldsOf(message);
+  const given = asObject(value, `"${json}"`);
+  refuseUnknownFields(given, new Set(fields.map((field) => field.json)), `"${json}"`);
+  return Object.fromEntries(fields.flatMap((field) => Object.entries(readField(field, given))));
 }
 
 /** Bytes are text in the field itself, or base64 in a second field. */

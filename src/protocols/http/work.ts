@@ -199,11 +199,12 @@ function readOutput(json: unknown, place: string): WorkOutput {
 }
 
 function responseToJson(response: WorkResponse): string {
-  const { leases, refused, lagRecords, heldBack, topicEpoch } = response;
+  const { leases, refused, lagRecords, heldBack, waits, topicEpoch } = response;
   const held = heldBack?.length ? `,"held_back":${JSON.stringify(heldBack)}` : "";
+  const why = waits?.length ? `,"waits":${JSON.stringify(waits)}` : "";
   const lists = `"leases":[${leases.map(leaseToJson).join()}],"refused":[${refused.map(refusalToJson).join()}]`;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
-  return `{${lists},"lag_records":${lagRecords}${held}${epoch}}\n`;
+  return `{${lists},"lag_records":${lagRecords}${held}${why}${epoch}}\n`;
 }
 
 function leaseToJson({ lease, topic, partition, attempt, records }: Lease): string {

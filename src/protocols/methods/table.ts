@@ -1,6 +1,7 @@
 /** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
 import { checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
+import { letterRangesMax } from "./limits.ts";
 
 export type ControlMethodName = keyof ControlMethods;
 
@@ -129,6 +130,12 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     anyOrigin: true,
   },
   SkipRecord: { ...OF_GROUP, http: "POST /v1/groups/skip", errors: [404, 429], anyOrigin: true },
+  ChangeGroup: {
+    ...OF_GROUP,
+    checked: withValidChanges,
+    http: "POST /v1/groups/change",
+    errors: [404, 409, 429],
+  },
 
   ListTransactions: {
     scope: "cluster",
@@ -180,4 +187,22 @@ function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequ
   const text =
     '"to" must be start, end, an offset or a time such as 2026-01-31T12:00:00Z, not absent';
   throw invalid(text);
+}
+
+function withValidChanges(request: ControlRequest<"ChangeGroup">): ControlRequest<"ChangeGroup"> {
+  const { paused, retry, retryAll = false, redrive = [], discard = [] } = request;
+  const ranges = [...redrive, ...discard];
+  if (paused === undefined && retry === undefined && !retryAll && ranges.length === 0) {
+    throw invalid("the request has no change: state paused, retry, retry_all, redrive or discard");
+  }
+  if (Math.max(redrive.length, discard.length) > letterRangesMax) {
+    throw invalid(
+      `a list of dead letters has more than ${letterRangesMax} ranges: use several calls`,
+    );
+  }
+  const empty = ranges.find(({ from, to }) => to <= from);
+  if (empty === undefined) return request;
+  throw invalid(
+    `the range from ${empty.from} to ${empty.to} is empty: "to" is the offset after the last dead letter`,
+  );
 }

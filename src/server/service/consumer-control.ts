@@ -1,7 +1,10 @@
 import type {
+  ChangeGroupRequest,
+  ChangeGroupResponse,
   ConsumerOrder,
   GroupLane,
   GroupPartition,
+  GroupRange,
   GroupTopic,
   ProglogError,
   TopicPartition,
@@ -31,7 +34,7 @@ export interface ConsumerKey {
   readonly topic: string;
 }
 
-export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes"> {
+export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes" | "settled"> {
   /** The subject in whose share of the tables the group is. */
   readonly owner: string;
   readonly sizeBytes: number;
@@ -42,9 +45,10 @@ export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes"> 
 export interface ConsumerDescription extends ConsumerSummary {
   /** `committed` is the lowest unfinished offset. */
   readonly partitions: readonly (GroupPartition & { readonly committed: number })[];
-  /** The oldest first. */
+  /** Those of slow handlers first, then the oldest. */
   readonly lanes: readonly GroupLane[];
   readonly omittedLanes: number;
+  readonly settled: readonly GroupRange[];
 }
 
 export interface ConsumerReset extends ConsumerKey {
@@ -52,6 +56,15 @@ export interface ConsumerReset extends ConsumerKey {
   readonly offsets: readonly { readonly partition: number; readonly offset: number }[];
   /** With another order, the other partitions continue at their lowest unfinished offset. */
   readonly order?: ConsumerOrder | undefined;
+}
+
+/** The first record of a lane. The topic of a redriven one is `deadTopic`. */
+export interface LanePlace extends TopicPartition {
+  readonly offset: number;
+}
+
+export interface ConsumerChange extends ConsumerKey, Omit<ChangeGroupRequest, "topic" | "retry"> {
+  readonly retry?: LanePlace | undefined;
 }
 
 /**
@@ -72,8 +85,10 @@ export interface ConsumerTable {
   delete(key: ConsumerKey): Promise<void>;
   /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
   redrive(key: ConsumerKey): Promise<number>;
-  /** Makes the first record of a lane a dead letter now. The topic of a redriven one is `deadTopic`. */
-  skip(key: ConsumerKey, lane: TopicPartition & { readonly offset: number }): Promise<void>;
+  /** Makes the first record of a lane a dead letter now. */
+  skip(key: ConsumerKey, lane: LanePlace): Promise<void>;
+  /** Raises the log to `CONTROLS_LEVEL` first, and rejects if a server does not support that. */
+  change(request: ConsumerChange): Promise<ChangeGroupResponse>;
 }
 
 /** The stored groups of consumers, for the coordinator of Kafka's groups and for operators. */

@@ -30,12 +30,14 @@ export { appendRecord, appendRecords, type RecordAppend } from "./append-record.
 export type { BackupControl } from "./backup-control.ts";
 export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {
+  ConsumerChange,
   ConsumerControl,
   ConsumerDescription,
   ConsumerKey,
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
+  LanePlace,
   WorkCaller,
   WorkControl,
 } from "./consumer-control.ts";

@@ -213,8 +213,8 @@ export interface PartitionReader extends TopicPartition {
   /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
   isErased(offset: number): boolean;
 
-  /** The number of erased offsets from this one on. */
-  erasedFrom?(offset: number): number;
+  /** The number of erased offsets in a range. */
+  erasedIn?(range: { readonly from: number; readonly to: number }): number;
 
   /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
   readonly lastErasure?: number | undefined;

@@ -209,8 +209,8 @@ function shownTo(
   const others = response.refused
     .filter(({ lease }) => !ended.has(lease))
     .map(({ lease, error }) => ({ lease, error: access?.shown(error) ?? error }));
-  const { leases, lagRecords, heldBack, topicEpoch } = response;
-  return { leases, refused: [...denied, ...others], lagRecords, heldBack, topicEpoch };
+  const { leases, lagRecords, heldBack, waits, topicEpoch } = response;
+  return { leases, refused: [...denied, ...others], lagRecords, heldBack, waits, topicEpoch };
 }
 
 /**

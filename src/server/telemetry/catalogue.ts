@@ -136,8 +136,18 @@ export const DEFINITIONS: readonly Definition[] = [
     GROUP,
   ),
   gauge(
+    "consumer_group_postponed_lanes",
+    "On the leader: those of the waiting lanes that a handler has postponed.",
+    GROUP,
+  ),
+  gauge(
+    "consumer_group_waits",
+    "On the leader: 1 for each reason why records of a group are not delivered.",
+    [...GROUP, "reason"],
+  ),
+  gauge(
     "consumer_group_dead_records",
-    "On the leader: dead letters that no redrive has covered.",
+    "On the leader: dead letters that are neither redriven nor discarded.",
     GROUP,
   ),
   gauge(

@@ -322,7 +322,7 @@ export class Decider {
 
   #appendTopic(change: TopicChange, round: DecisionRound): void {
     this.#closeParts(round);
-    this.#raiseLevel(levelOf(change), round);
+    this.#raiseLevel(levelOf(change, this.#log), round);
     this.#append(ENTRY_TYPE.topic, round, 0, encodeTopicChange(change));
     this.#hasTopicChange = true;
   }

@@ -1,8 +1,10 @@
 import {
+  allowsControls,
   COMPACTION_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
+  CONTROLS_LEVEL,
   isInternalName,
   otherPartitionCount,
   ProglogError,
@@ -160,7 +162,7 @@ export class TopicRules {
   #allowed(change: TopicChange): TopicChange {
     // Deleting must always be possible, because it makes room.
     if (change.kind === "delete") return change;
-    this.checkAllowed(levelOf(change));
+    this.checkAllowed(levelOf(change, this.#deps.log));
     if (change.kind !== "create" || change.name !== CONSUMERS_TOPIC) return change;
     return { kind: "create", name: change.name, partitions: 1, settings: CONSUMERS_TOPIC_SETTINGS };
   }
@@ -218,7 +220,10 @@ export function misplacement(
 }
 
 /** The feature level that a log needs for a change. */
-export function levelOf(change: TopicChange): number {
+export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): number {
+  const isOfState =
+    change.kind === "change" && change.topicId === topics.named(CONSUMERS_TOPIC)?.id;
+  if (isOfState && allowsControls(change.settings)) return CONTROLS_LEVEL;
   const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }
@@ -248,6 +253,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
+  [CONTROLS_LEVEL]: "pause, retry and chosen dead letters",
 };
 
 function featureOf(level: number): string {

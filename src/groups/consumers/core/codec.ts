@@ -9,11 +9,19 @@
  * 3 source   group id · partition · cursor · skipped · redrive topic id · redrive to · cleared u8
  * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease]
  * 5 closed   key
+ * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
+ * ranges   count · (from · length)…
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
  * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
  * ```
  *
  * Lanes belong to the source before them. A lease without a worker has that of the lease before it.
+ *
+ * Controls belong to the group before them. A group without them is not paused and has no choice, so a log
+ * below `CONTROLS_LEVEL` never has this item.
+ *
+ * The retry policies of leases are beside the record, where 0.3.0 ignores them. For each lease with a worker,
+ * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
  *
  * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
  * a further record repeats the lane with the text. Without that record, only the text is missing.
@@ -21,12 +29,17 @@
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
 import * as limits from "./limits.ts";
+import { rangesIn } from "./ranges.ts";
+import { shifted } from "./values.ts";
 import type {
   GrantValue,
   GroupValue,
   LaneValue,
   LeaseValue,
+  Ranges,
+  RetryPolicy,
   SourceValue,
+  StoredGroup,
   StoredGroups,
   StoredSource,
 } from "./values.ts";
@@ -34,9 +47,12 @@ import type {
 const VERSION = 1;
 /** Leaders of 0.3.0 show this text. */
 export const ERROR_APART = "the text of the error is not available";
-const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5 } as const;
+const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5, controls: 6 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32 } as const;
 const FLAGS_KNOWN = 63;
+const POLICY_FIELDS = ["attempts", "delayMsMin", "delayMsMax"] as const;
+const NOT_STATED = -1;
+const NO_LIMIT = -2;
 const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
 
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
@@ -45,13 +61,13 @@ export const DELETED_BYTES_MAX = 9;
 /** The version, the key and the framing of the record with an error. */
 const ERROR_RECORD_BYTES_MAX = 64;
 
-export function groupBytesMax({ name, topic, owner }: GroupValue): number {
-  return 34 + name.length + topic.length + 3 * owner.length;
+export function groupBytesMax({ name, topic, owner, choice }: GroupValue): number {
+  return 41 + name.length + topic.length + 3 * owner.length + 16 * rangesIn(choice);
 }
 
 export function laneBytesMax({ error, lease }: LaneValue): number {
   const { worker = "", requestId = "" } = lease?.grant ?? {};
-  const bytes = 92 + (lease === undefined ? 0 : 37 + 3 * (worker.length + requestId.length));
+  const bytes = 92 + (lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length));
   if (error === "") return bytes;
   const textBytes = ERROR_APART.length + Math.min(3 * error.length, limits.laneErrorBytesMax);
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
@@ -61,6 +77,7 @@ export function laneBytesMax({ error, lease }: LaneValue): number {
 export class StateWriter {
   readonly #fields: FieldWriter;
   #grant: GrantValue | undefined;
+  readonly #policies: GrantValue["policy"][] = [];
 
   constructor(bytesExpected?: number) {
     this.#fields = new FieldWriter(bytesExpected);
@@ -77,6 +94,18 @@ export class StateWriter {
     fields.text(group.owner);
     fields.u8(ORDERS.indexOf(group.order));
     fields.varint(group.epoch);
+    const { isPaused = false, choice } = group;
+    if (!isPaused && choice === undefined) return;
+    fields.u8(ITEM.controls);
+    fields.u8(isPaused ? 1 : 0);
+    fields.u8(choice === undefined ? 0 : 1);
+    for (const ranges of choice === undefined ? [] : [choice.settled, choice.redriven]) {
+      fields.varint(ranges.length);
+      for (const { from, to } of ranges) {
+        fields.varint(from);
+        fields.varint(to - from);
+      }
+    }
   }
 
   deleted(groupId: number): void {
@@ -127,6 +156,19 @@ export class StateWriter {
     return this.#fields.finishAsView();
   }
 
+  /** Undefined if no lease has a policy. */
+  policies(): Uint8Array | undefined {
+    if (this.#policies.every((policy) => policy === undefined)) return undefined;
+    const fields = new FieldWriter();
+    for (const policy of this.#policies) {
+      for (const name of POLICY_FIELDS) {
+        const value = policy?.[name] ?? NOT_STATED;
+        fields.varint(value === Infinity ? NO_LIMIT : value);
+      }
+    }
+    return fields.finishAsView();
+  }
+
   #trouble(lane: LaneValue, error: string): void {
     const fields = this.#fields;
     fields.varint(lane.suspectTo);
@@ -145,6 +187,7 @@ export class StateWriter {
     fields.varint(to - laneFrom);
     if (grant === this.#grant) return;
     this.#grant = grant;
+    this.#policies.push(grant.policy);
     fields.shortText(grant.worker);
     fields.shortText(grant.requestId);
     fields.varint(grant.leaseMs);
@@ -157,14 +200,29 @@ function isTroubled(lane: LaneValue): boolean {
   return sum > 0 || lane.notBeforeMs !== 0 || lane.error !== "";
 }
 
+export interface ReplayOptions {
+  readonly policies?: Uint8Array | null | undefined;
+  /** Is added to the times in the record. */
+  readonly shiftMs?: number;
+}
+
 /**
  * Applies the record at `offset`. Throws `UNSUPPORTED_FORMAT` for a record that this version does not
  * understand: without it, finished records could be delivered again, or unfinished ones never.
  */
-export function replay(groups: StoredGroups, record: Uint8Array, offset: number): void {
-  const fields = new FieldReader(record, (why) => unsupported(offset, why));
+export function replay(
+  groups: StoredGroups,
+  record: Uint8Array,
+  offset: number,
+  options: ReplayOptions = {},
+): void {
+  const readerOf = (bytes: Uint8Array): FieldReader =>
+    new FieldReader(bytes, (why) => unsupported(offset, why));
+  const fields = readerOf(record);
+  const policies = options.policies ? readerOf(options.policies) : undefined;
   const version = fields.u8();
   if (version !== VERSION) throw fields.malformed(`has the version ${version}`);
+  let group: StoredGroup | undefined;
   let source: StoredSource | undefined;
   let grant: GrantValue | undefined;
   while (!fields.isAtEnd) {
@@ -172,13 +230,16 @@ export function replay(groups: StoredGroups, record: Uint8Array, offset: number)
     if (item === ITEM.group) {
       const value = readGroup(fields);
       const sources = groups.get(value.id)?.sources ?? new Map<number, StoredSource>();
-      groups.set(value.id, { value, sources });
+      group = { value, sources };
+      groups.set(value.id, group);
+    } else if (item === ITEM.controls && group !== undefined) {
+      group.value = { ...group.value, ...readControls(fields) };
     } else if (item === ITEM.deleted) {
       groups.delete(fields.varint());
     } else if (item === ITEM.source) {
       source = replaySource(groups, fields);
     } else if (item === ITEM.lane && source !== undefined) {
-      const lane = readLane(fields, grant);
+      const lane = readLane(fields, grant, policies, options.shiftMs ?? 0);
       grant = lane.lease?.grant ?? grant;
       const former = source.lanes.get(lane.key);
       const isSame =
@@ -203,6 +264,21 @@ function readGroup(fields: FieldReader): GroupValue {
   return { id, name, topic, topicId, owner, order, epoch: fields.varint() };
 }
 
+function readControls(fields: FieldReader): Pick<GroupValue, "isPaused" | "choice"> {
+  const isPaused = fields.u8() !== 0;
+  if (fields.u8() === 0) return { isPaused };
+  return { isPaused, choice: { settled: readRanges(fields), redriven: readRanges(fields) } };
+}
+
+function readRanges(fields: FieldReader): Ranges {
+  const ranges = [];
+  for (let count = fields.varint(); count > 0; count--) {
+    const from = fields.varint();
+    ranges.push({ from, to: from + fields.varint() });
+  }
+  return ranges;
+}
+
 function replaySource(groups: StoredGroups, fields: FieldReader): StoredSource {
   // If the group is unknown, its record was deleted after a rewrite, which has all its values again.
   const sources = groups.get(fields.varint())?.sources;
@@ -219,7 +295,12 @@ function replaySource(groups: StoredGroups, fields: FieldReader): StoredSource {
   return source;
 }
 
-function readLane(fields: FieldReader, previous: GrantValue | undefined): LaneValue {
+function readLane(
+  fields: FieldReader,
+  previous: GrantValue | undefined,
+  policies: FieldReader | undefined,
+  shiftMs: number,
+): LaneValue {
   const key = fields.varint();
   const flags = fields.u8();
   if (flags > FLAGS_KNOWN) throw fields.malformed("has a lane with unknown flags");
@@ -232,15 +313,16 @@ function readLane(fields: FieldReader, previous: GrantValue | undefined): LaneVa
     isDoomed: (flags & FLAG.doomed) !== 0,
     count: fields.varint(),
     leasedTo: from + fields.varint(),
-    sinceMs: fields.varint(),
+    sinceMs: shifted(fields.varint(), shiftMs),
     suspectTo: hasTrouble ? fields.varint() : 0,
     endedSerial: hasTrouble ? fields.varint() : 0,
     failures: hasTrouble ? fields.varint() : 0,
     expiries: hasTrouble ? fields.varint() : 0,
     expiredProbes: hasTrouble ? fields.varint() : 0,
-    notBeforeMs: hasTrouble ? fields.varint() : 0,
+    notBeforeMs: hasTrouble ? shifted(fields.varint(), shiftMs) : 0,
     error: hasTrouble ? fields.shortText() : "",
-    lease: (flags & FLAG.lease) === 0 ? undefined : readLease(fields, flags, from, previous),
+    lease:
+      (flags & FLAG.lease) === 0 ? undefined : readLease(fields, flags, from, previous, policies),
   };
 }
 
@@ -249,22 +331,33 @@ function readLease(
   flags: number,
   laneFrom: number,
   previous: GrantValue | undefined,
+  policies: FieldReader | undefined,
 ): LeaseValue {
   const serial = fields.varint();
   const from = laneFrom + fields.varint();
   const to = laneFrom + fields.varint();
-  const grant = (flags & FLAG.grant) === 0 ? previous : readGrant(fields);
+  const grant = (flags & FLAG.grant) === 0 ? previous : readGrant(fields, policies);
   if (grant === undefined) throw fields.malformed("has a lease without a worker");
   return { serial, from, to, isProbe: (flags & FLAG.probe) !== 0, grant };
 }
 
-function readGrant(fields: FieldReader): GrantValue {
+function readGrant(fields: FieldReader, policies: FieldReader | undefined): GrantValue {
   return {
     worker: fields.shortText(),
     requestId: fields.shortText(),
     leaseMs: fields.varint(),
     isEndless: fields.u8() !== 0,
+    ...(policies && { policy: readPolicy(policies) }),
   };
+}
+
+function readPolicy(fields: FieldReader): GrantValue["policy"] {
+  let policy: Partial<RetryPolicy> | undefined;
+  for (const name of POLICY_FIELDS) {
+    const value = fields.varint();
+    if (value !== NOT_STATED) policy = { ...policy, [name]: value === NO_LIMIT ? Infinity : value };
+  }
+  return policy;
 }
 
 function unsupported(offset: number, why: string): ProglogError {

@@ -1,8 +1,10 @@
 /** The cursor of a source passes each record once, and gives it to the lane of its key. */
 import { addRecord, countSkipped, hasRoomForLane, laneKeyOf, openLane } from "./lanes.ts";
 import * as limits from "./limits.ts";
+import { sizeOf } from "./ranges.ts";
 import { indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
+import { wantedBelow } from "./redrive.ts";
 import type { Lane, Source } from "./state.ts";
 
 /** The work that a group may still do in this turn of the event loop. */
@@ -36,7 +38,8 @@ export function advance(
       if (offset > source.cursor) skipTo(source, offset, range);
       const key = laneKeyOf(group, offset, keys[at] as number);
       const known = lanes.get(key);
-      if (known === undefined && !hasRoomForLane(group)) {
+      if (known === undefined) group.lacksLane = !hasRoomForLane(group);
+      if (known === undefined && group.lacksLane) {
         // Other groups do not wake this one when they make room.
         group.wakeAt(nowMs + limits.laneRoomCheckMs);
         return "end";
@@ -58,7 +61,10 @@ export function advance(
 /** Passes offsets without a record. Only those that have lost one count as skipped. */
 function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
-  const gaps = range === undefined ? 0 : range.gapsBelow(offset) - range.gapsBelow(source.cursor);
+  const gaps =
+    range === undefined
+      ? offset - source.cursor - sizeOf(wantedBelow(source, offset))
+      : range.gapsBelow(offset) - range.gapsBelow(source.cursor);
   if (gaps > 0) source.group.context.changes.source(source);
   countSkipped(source, offset - source.cursor - gaps);
   source.cursor = offset;

@@ -94,20 +94,21 @@ test("with endless attempts, expiries make no dead letter", () => {
   }
 });
 
-test("a dead letter and a newer record of its key take turns", () => {
+test("dead letters follow the records of their key from before the redrive, and take turns with later ones", () => {
   const fixture = new Fixture("key");
   fixture.records.keys = [7, 7];
   fixture.letters.keys = [7, 7];
   let lease = only(fixture.lease());
   assert.equal(fixture.core.redrive(fixture.group, 9, 0, 2), 2);
   assert.deepEqual(fixture.lease(), []);
+  fixture.records.keys.push(7, 7);
   const partitions = [lease.source.partition];
-  for (let turn = 0; turn < 3; turn++) {
+  for (let turn = 0; turn < 5; turn++) {
     fixture.report(lease);
     lease = only(fixture.lease());
     partitions.push(lease.source.partition);
   }
-  assert.deepEqual(partitions, [0, -1, 0, -1]);
+  assert.deepEqual(partitions, [0, 0, -1, 0, -1, 0]);
 });
 
 test("partitions take turns", () => {

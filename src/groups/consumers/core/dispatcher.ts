@@ -5,10 +5,13 @@ import { countSkipped, dropLane, isOpen, openLane, place } from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
+import { endDrain } from "./probes.ts";
+import { sizeOf } from "./ranges.ts";
+import { chooseLetters, setChoice, wantedBelow } from "./redrive.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
 import type { Lane, LaneLimits, Report } from "./state.ts";
-import { DEAD_LETTERS } from "./values.ts";
+import { DEAD_LETTERS, shifted } from "./values.ts";
 import type { GroupValue, LaneValue, StoredGroups } from "./values.ts";
 
 /** The present: a monotonic time, the time since 1970, and the offset of the next record of the state. */
@@ -18,16 +21,20 @@ export interface Moment {
   readonly offset: number;
 }
 
+export interface StateRecord {
+  readonly record: Uint8Array;
+  /** The retry policies of its leases, to be stored with it. */
+  readonly policies: Uint8Array | undefined;
+}
+
 /** A record of the state with the error of the record at `offset`. The state is valid without it. */
-export interface StoredError {
+export interface StoredError extends StateRecord {
   readonly source: Source;
   readonly offset: number;
-  readonly record: Uint8Array;
 }
 
 /** What the driver must commit before it answers. */
-export interface StateEntry {
-  readonly record: Uint8Array;
+export interface StateEntry extends StateRecord {
   /** They follow `record`. */
   readonly errors: readonly StoredError[];
   readonly reports: ReadonlyMap<Group, Report>;
@@ -79,13 +86,28 @@ export class Dispatcher {
   }
 
   begin({ nowMs, wallMs, offset }: Moment): void {
+    const stepMs = Math.round(wallMs - this.context.wallMs - (nowMs - this.context.nowMs));
+    if (Math.abs(stepMs) > limits.clockStepMsMin) this.#followClock(stepMs);
     this.context.nowMs = nowMs;
     this.context.wallMs = Math.floor(wallMs);
     this.context.serial = offset + 1;
   }
 
-  /** Takes over stored groups. The time of their leases begins again. Yields between steps. */
-  *restore(stored: StoredGroups): Generator<void, void> {
+  /** Waits and ages keep their lengths when the clock is set. */
+  #followClock(stepMs: number): void {
+    for (const group of this.all()) {
+      for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
+        lane.sinceMs = shifted(lane.sinceMs, stepMs);
+        lane.notBeforeMs = shifted(lane.notBeforeMs, stepMs);
+      }
+    }
+  }
+
+  /**
+   * Takes over stored groups, and adds `shiftMs` to their times. The time of their leases begins again.
+   * Yields between steps.
+   */
+  *restore(stored: StoredGroups, shiftMs = 0): Generator<void, void> {
     let count = 0;
     for (const { value, sources } of stored.values()) {
       const group = this.#add(value);
@@ -97,7 +119,7 @@ export class Dispatcher {
         Object.assign(source, values);
         if (++count % limits.restoredLanesPerTurn === 0) yield;
         for (const lane of lanes.values()) {
-          restoreLane(source, lane);
+          restoreLane(source, lane, shiftMs);
           if (++count % limits.restoredLanesPerTurn === 0) yield;
         }
       }
@@ -111,7 +133,7 @@ export class Dispatcher {
     if (!this.partitionQuota.admits(value.owner, cursors.length)) throw noRoom(value, "partitions");
     const group = this.#add({ ...value, id: this.#lastId + 1 });
     this.#addSources(group, cursors);
-    this.#changeWhole(group);
+    this.context.changes.group(group);
     return group;
   }
 
@@ -121,8 +143,7 @@ export class Dispatcher {
     if (more <= 0) return;
     if (!this.partitionQuota.admits(group.owner, more)) throw noRoom(group, "partitions");
     this.#addSources(group, new Array<number>(more).fill(0));
-    // All of them, because the records before a rewrite can be missing.
-    this.#changeWhole(group);
+    this.context.changes.group(group);
     group.wake();
   }
 
@@ -136,6 +157,8 @@ export class Dispatcher {
     readers?.delete(group);
     if (readers?.size === 0) this.#readers.delete(group.topic);
     group.isDeleted = true;
+    setChoice(group, undefined);
+    endDrain(group);
     this.groupQuota.add(group.owner, -1);
     this.partitionQuota.add(group.owner, -group.partitions.length);
     context.timers.delete(group);
@@ -159,13 +182,17 @@ export class Dispatcher {
     }
     group.order = order;
     group.epoch = epoch;
-    this.#changeWhole(group);
+    this.context.changes.group(group);
   }
 
   /** Lets the group read the dead letters from `lowest` up to `end`. Returns how many of them are new. */
   redrive(group: Group, topicId: number, lowest: number, end: number): number {
     const { dead } = group;
     if (dead.redriveTopicId !== topicId) this.forgetRedrive(group);
+    if (group.choice !== undefined) {
+      const all = { redrive: [{ from: 0, to: end }], discard: [] };
+      return sizeOf(chooseLetters(group, { topicId, lowest, end }, all).redrive);
+    }
     // Letters that were removed before any redrive are not the group's loss.
     if (dead.cursor === dead.redriveTo) dead.cursor = Math.max(dead.cursor, lowest);
     const count = end - Math.max(dead.redriveTo, lowest);
@@ -177,10 +204,21 @@ export class Dispatcher {
   }
 
   /** For a topic of dead letters that was deleted. */
-  forgetRedrive({ dead }: Group): void {
-    countSkipped(dead, dead.pending + dead.redriveTo - dead.cursor);
+  forgetRedrive(group: Group): void {
+    const { dead } = group;
+    countSkipped(dead, dead.pending + sizeOf(wantedBelow(dead, dead.redriveTo)));
     this.#clear(dead, 0);
     dead.redriveTopicId = dead.redriveTo = 0;
+    if (group.choice === undefined) return;
+    setChoice(group, undefined);
+    this.context.changes.group(group);
+  }
+
+  setPaused(group: Group, isPaused: boolean): void {
+    group.isPaused = isPaused;
+    endDrain(group);
+    this.context.changes.group(group);
+    group.wake();
   }
 
   /**
@@ -218,7 +256,7 @@ export class Dispatcher {
     for (const group of [...this.all()]) {
       if (isFull()) yield;
       if (group.isDeleted) continue;
-      this.#changeWhole(group);
+      this.context.changes.group(group);
       for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
         if (isFull()) yield;
         this.#storedErrors.delete(lane);
@@ -245,7 +283,12 @@ export class Dispatcher {
         if (isOpen(lane) && this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
       }
     }
-    return { record: writer.finish(), errors, reports: changes.reports };
+    return {
+      record: writer.finish(),
+      policies: writer.policies(),
+      errors,
+      reports: changes.reports,
+    };
   }
 
   #hasNewError(lane: Lane): boolean {
@@ -262,6 +305,7 @@ export class Dispatcher {
     this.#groups.set(group.name, byTopic.set(group.topic, group));
     this.#readers.set(group.topic, (this.#readers.get(group.topic) ?? new Set<Group>()).add(group));
     this.groupQuota.add(group.owner, 1);
+    setChoice(group, value.choice);
     this.#lastId = Math.max(this.#lastId, group.id);
     return group;
   }
@@ -270,12 +314,6 @@ export class Dispatcher {
     const { partitions } = group;
     for (const cursor of cursors) partitions.push(new Source(group, partitions.length, cursor));
     this.partitionQuota.add(group.owner, cursors.length);
-  }
-
-  #changeWhole(group: Group): void {
-    const { changes } = this.context;
-    changes.group(group);
-    for (const source of group.sources) changes.source(source);
   }
 
   #clear(source: Source, cursor: number): void {
@@ -299,7 +337,7 @@ function storedErrorOf(lane: Lane): StoredError {
   const writer = new StateWriter();
   writer.source(source.group.id, source, false);
   writer.lane(lane);
-  return { source, offset, record: writer.finish() };
+  return { source, offset, record: writer.finish(), policies: writer.policies() };
 }
 
 function dropLanes(source: Source): void {
@@ -309,7 +347,7 @@ function dropLanes(source: Source): void {
   }
 }
 
-function restoreLane(source: Source, value: LaneValue): void {
+function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   const { group } = source;
   const lane = openLane(source, value.key, value.from);
   source.pending += value.count - lane.count;
@@ -318,11 +356,11 @@ function restoreLane(source: Source, value: LaneValue): void {
   lane.leasedTo = value.leasedTo;
   lane.suspectTo = value.suspectTo;
   lane.endedSerial = value.endedSerial;
-  lane.sinceMs = value.sinceMs;
+  lane.sinceMs = shifted(value.sinceMs, shiftMs);
   lane.failures = value.failures;
   lane.expiries = value.expiries;
   lane.expiredProbes = value.expiredProbes;
-  lane.notBeforeMs = value.notBeforeMs;
+  lane.notBeforeMs = shifted(value.notBeforeMs, shiftMs);
   lane.error = value.error;
   lane.isDoomed = value.isDoomed;
   if (group.order === "key" && lane.known < lane.count) {

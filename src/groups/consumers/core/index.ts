@@ -19,8 +19,18 @@
  * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
  */
 export { replay } from "./codec.ts";
-export { Dispatcher, lowestOf, type StoredError } from "./dispatcher.ts";
-export { finish, forgetError, isOpen, isWaiting, place, skipFront } from "./lanes.ts";
+export { Dispatcher, lowestOf, type StateRecord, type StoredError } from "./dispatcher.ts";
+export {
+  finish,
+  forgetError,
+  hasRoomForLane,
+  isOpen,
+  isPostponed,
+  isWaiting,
+  place,
+  retryNow,
+  skipFront,
+} from "./lanes.ts";
 export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
 export {
   type Found,
@@ -31,6 +41,8 @@ export {
   type Purpose,
   type SourceRecords,
 } from "./records.ts";
+export { within, without } from "./ranges.ts";
+export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";
 export { applyResult, doom, type Verdict } from "./results.ts";
 export {
   type Changes,
@@ -43,4 +55,4 @@ export {
   requestKey,
   type Source,
 } from "./state.ts";
-export { DEAD_LETTERS, type StoredGroups } from "./values.ts";
+export { DEAD_LETTERS, type Ranges, type StoredGroups } from "./values.ts";

@@ -22,6 +22,9 @@ export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
+  // The cursor may have gone back, so the lane can span offsets of earlier leases.
+  if (source === group.dead && group.choice !== undefined)
+    lane.endedSerial = group.context.serial - 1;
   source.lanes.set(key, lane);
   source.pending += 1;
   group.laneCount += 1;
@@ -35,6 +38,7 @@ export function dropLane(lane: Lane): void {
   const { group } = source;
   const { context } = group;
   unlink(lane);
+  unpark(lane);
   context.timers.delete(lane);
   context.offsetsKept -= lane.later?.length ?? 0;
   context.lanes.add(group.owner, -1);
@@ -104,6 +108,8 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   lane.failures = lane.expiries = lane.expiredProbes = lane.notBeforeMs = 0;
   lane.error = "";
   lane.isDoomed = false;
+  lane.runsSinceMs = context.nowMs;
+  group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
   if (outcome === "skipped") countSkipped(source, count);
@@ -152,6 +158,27 @@ export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): 
   return failures + expiries + notBeforeMs > 0 || isDoomed;
 }
 
+/** Whether the first record waits because its handler has asked for that. */
+export function isPostponed({
+  failures,
+  expiredProbes,
+  notBeforeMs,
+  wasPostponed,
+  isDoomed,
+}: Lane): boolean {
+  return notBeforeMs > 0 && !isDoomed && (wasPostponed || failures + expiredProbes === 0);
+}
+
+/** Ends the wait for the next attempt. Returns false if the lane has none. */
+export function retryNow(lane: Lane): boolean {
+  const { wallMs, changes } = lane.source.group.context;
+  if (!isOpen(lane) || lane.notBeforeMs <= wallMs) return false;
+  lane.notBeforeMs = 0;
+  changes.lane(lane);
+  place(lane);
+  return true;
+}
+
 export function countSkipped(source: Source, count: number): void {
   if (count === 0) return;
   const { changes } = source.group.context;
@@ -172,6 +199,7 @@ export function place(lane: Lane): void {
     return;
   }
   unlink(lane);
+  unpark(lane);
   context.timers.delete(lane);
   const waitMs = Math.min(lane.notBeforeMs - context.wallMs, limits.laneDelayMsMax);
   if (!lane.hasFront) group.starved.push(lane);
@@ -183,4 +211,12 @@ export function place(lane: Lane): void {
 export function makeReady(lane: Lane): void {
   const { group } = lane.source;
   (lane.isSuspect ? group.probes : group.ready).push(lane);
+}
+
+/** The lanes that `parkIfTwinned` has set aside for this one look again. */
+export function unpark({ key, source: { group } }: Lane): void {
+  const parked = group.parked.get(key);
+  if (parked === undefined) return;
+  group.parked.delete(key);
+  while (parked.first !== undefined) makeReady(parked.first);
 }

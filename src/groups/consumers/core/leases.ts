@@ -1,17 +1,25 @@
 /** The beginning and the end of a lease. */
-import { makeReady } from "./lanes.ts";
+import { unpark } from "./lanes.ts";
+import * as limits from "./limits.ts";
 import { List, unlink } from "./list.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, LaneLease } from "./state.ts";
 import type { GrantValue } from "./values.ts";
 
+/** Identifies the process of a worker. Names that are equal up to their last "#" share one, also across groups. */
+export function processOf({ id, owner }: Group, worker: string): string {
+  const end = worker.lastIndexOf("#");
+  return end > 0 ? `#${end} ${worker.slice(0, end)}${owner}` : `${id} ${worker}`;
+}
+
 /** The grant of a call, which is created if the call has no leases yet. */
 export function grantFor(group: Group, value: GrantValue): Grant {
-  const { worker, requestId, leaseMs, isEndless } = value;
+  const { worker, requestId, leaseMs, isEndless, policy } = value;
   const key = requestId === "" ? undefined : requestKey(value);
   const known = key === undefined ? undefined : group.grants.get(key);
   if (known !== undefined) return known;
-  const grant = { worker, requestId, leaseMs, isEndless, lanes: new Set<Lane>() };
+  const process = processOf(group, worker);
+  const grant = { worker, requestId, leaseMs, isEndless, policy, process, lanes: new Set<Lane>() };
   if (key !== undefined) group.grants.set(key, grant);
   return grant;
 }
@@ -23,12 +31,15 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
   lane.lease = lease;
   grant.lanes.add(lane);
   group.leaseCount += 1;
+  lane.runsSinceMs = group.context.nowMs;
   extendLease(lane, lease);
   if (grant.worker === "") return;
-  let holder = group.holders.get(grant.worker);
+  countLease(group, grant.worker, 1);
+  const { holders } = group.context;
+  let holder = holders.get(grant.process);
   if (holder === undefined) {
     holder = { leases: 0, probe: undefined, aloneUntilMs: 0 };
-    group.holders.set(grant.worker, holder);
+    holders.set(grant.process, holder);
   }
   holder.leases += 1;
   if (!lease.isProbe) return;
@@ -38,8 +49,10 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
 
 /** This is not stored, because the next leader begins the time of each lease again. */
 export function extendLease(lane: Lane, { grant }: LaneLease): void {
-  const { context } = lane.source.group;
+  const { context, slow } = lane.source.group;
   context.timers.set(lane, context.nowMs + grant.leaseMs);
+  const slowMs = Math.max(limits.slowHandlerLeases * grant.leaseMs, limits.slowHandlerMsMin);
+  if (context.nowMs - lane.runsSinceMs >= slowMs) slow.add(lane);
 }
 
 /** Call `place` afterwards. */
@@ -51,18 +64,26 @@ export function endLease(lane: Lane): void {
   group.leaseCount -= 1;
   grant.lanes.delete(lane);
   if (grant.lanes.size === 0) group.grants.delete(requestKey(grant));
-  const holder = group.holders.get(grant.worker);
-  if (holder?.probe === lane) holder.probe = undefined;
-  if (holder !== undefined && --holder.leases === 0) group.holders.delete(grant.worker);
-  const parked = group.parked.get(lane.key);
-  if (parked === undefined) return;
-  group.parked.delete(lane.key);
-  while (parked.first !== undefined) makeReady(parked.first);
+  group.slow.delete(lane);
+  unpark(lane);
+  const { holders } = group.context;
+  const holder = holders.get(grant.process);
+  if (holder === undefined) return;
+  countLease(group, grant.worker, -1);
+  if (holder.probe === lane) holder.probe = undefined;
+  if (--holder.leases === 0) holders.delete(grant.process);
+}
+
+function countLease({ holders }: Group, worker: string, more: number): void {
+  const count = (holders.get(worker) ?? 0) + more;
+  if (count === 0) holders.delete(worker);
+  else holders.set(worker, count);
 }
 
 /**
- * Sets a lane aside while a dead letter and another record of its key would otherwise be handled at the
- * same time. A dead letter that waits goes first, or busy partitions would never let it begin.
+ * Sets a lane aside while its key has both a dead letter and other records, and it is not its turn. The
+ * letter follows the records from before the redrive. It precedes later ones, or a busy key would never
+ * let it begin.
  */
 export function parkIfTwinned(lane: Lane): boolean {
   const { key, source } = lane;
@@ -70,10 +91,12 @@ export function parkIfTwinned(lane: Lane): boolean {
   const letter = key < 0 ? undefined : group.dead.lanes.get(key);
   if (letter === undefined) return false;
   const parked = group.parked.get(key) ?? new List<Lane>();
+  const twins = group.partitions.flatMap(({ lanes }) => lanes.get(key) ?? []);
+  const isEarly = twins.some((twin) => twin.from < (twin.source.endAtRedrive ?? 0));
   const mustWait =
     letter === lane
-      ? group.partitions.some(({ lanes }) => lanes.get(key)?.lease !== undefined)
-      : letter.lease !== undefined || letter.list === parked;
+      ? isEarly || twins.some(({ lease }) => lease !== undefined)
+      : letter.lease !== undefined || (letter.list === parked && !isEarly);
   if (!mustWait) return false;
   group.parked.set(key, parked);
   parked.push(lane);

@@ -17,6 +17,20 @@ export const laneRoomCheckMs = 1_000;
 export const laneOffsetsMax = 1_024;
 export const lanesOffsetsMax = 2_000_000;
 
+/** A subject with more lanes stores shorter errors, so that an outage does not fill the memory with them. */
+export const longErrorLanesMax = 2_000;
+export const shortErrorBytesMax = 256;
+/** The ranges of chosen dead letters in all groups. */
+export const allLetterRangesMax = 200_000;
+
+/** A handler is slow if it has run for this many leases, and for this time. */
+export const slowHandlerLeases = 2;
+export const slowHandlerMsMin = 30_000;
+/** If the time of day and the monotonic time move apart by more than this, the clock was set. */
+export const clockStepMsMin = 250;
+
+/** The interval at which a worker looks again while it waits for another group in its process. */
+export const sharedProcessCheckMs = 100;
 /** After so many expired leases, a record is leased alone, as a probe. */
 export const expiriesBeforeProbe = 2;
 /** After so many expired probes, it becomes a dead letter. */

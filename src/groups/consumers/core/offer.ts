@@ -6,15 +6,16 @@ import { makeReady, skipFront } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
+import { endDrain, roleOf } from "./probes.ts";
 import { holeAt } from "./records.ts";
 import type { Found, SourceRecords } from "./records.ts";
+import { isRedriveDue } from "./redrive.ts";
 import { refuseFront } from "./results.ts";
-import type { RetryPolicy } from "./results.ts";
 import { scanFor } from "./scanner.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, Source } from "./state.ts";
 import { tokenOf } from "./token.ts";
-import type { GrantValue } from "./values.ts";
+import type { GrantValue, RetryPolicy } from "./values.ts";
 
 /** The lanes that a cursor opens before the next partition has its turn. */
 const LANES_PER_TURN = 32;
@@ -55,11 +56,17 @@ export class Offer implements Budget {
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
   #isPassReading = false;
+  /** The dead letters are not among them, because other records go first. */
+  #defersLetters = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
     this.#group = group;
     this.#recordsOf = recordsOf;
     this.#beginPass();
+    const { dead } = group;
+    if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
+      for (const source of group.partitions) source.endAtRedrive ??= recordsOf(source).end;
+    }
     // Also while cursors find enough work, or a lane that is behind would wait for the end of the topic.
     this.#scan();
   }
@@ -169,6 +176,10 @@ export class Offer implements Budget {
   #advance(): boolean {
     const group = this.#group;
     const sources = (this.#sources ??= this.#unfinishedSources());
+    if (sources.length === 0 && this.#defersLetters && isRedriveDue(group)) {
+      this.#defersLetters = false;
+      sources.push(group.dead);
+    }
     const source = sources.at(-1);
     if (source === undefined) return false;
     if (source.partition !== group.turn) group.turnLanes = 0;
@@ -191,7 +202,9 @@ export class Offer implements Budget {
 
   #unfinishedSources(): Source[] {
     const { partitions, dead, turn } = this.#group;
-    const all = dead.cursor < dead.redriveTo ? [dead, ...partitions] : partitions;
+    const hasLetters = dead.cursor < dead.redriveTo;
+    this.#defersLetters = hasLetters && !isRedriveDue(this.#group);
+    const all = hasLetters && !this.#defersLetters ? [dead, ...partitions] : partitions;
     const sources = all.filter((source) => source.cursor < this.#recordsOf(source).end);
     const passed = sources.filter(({ partition }) => partition < turn);
     return [...sources.slice(passed.length), ...passed].reverse();
@@ -226,7 +239,8 @@ export class Offer implements Budget {
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
     const records = this.#recordsOf(source);
-    const { end } = records;
+    const isDeferred = source === this.#group.dead && !isRedriveDue(this.#group);
+    const end = isDeferred ? source.cursor : records.end;
     let bytes = 0;
     let passed = 0;
     for (let offset = from + 1; offset < end && run.length < recordsMax;) {
@@ -250,33 +264,6 @@ export class Offer implements Budget {
   }
 }
 
-/**
- * A record whose leases keep expiring may end the process of its worker. To tell it from the records
- * that only shared that process, a worker handles it alone. Each wait for that ends after the time of a
- * lease, because a handler can run for any time.
- */
-function roleOf(group: Group, { worker, leaseMs }: Poll): "usual" | "probes" | "waits" {
-  const { nowMs } = group.context;
-  const holder = group.holders.get(worker);
-  if (holder?.probe !== undefined && nowMs < holder.aloneUntilMs) {
-    group.wakeAt(holder.aloneUntilMs);
-    return "waits";
-  }
-  if (group.probes.first === undefined) {
-    group.drain = undefined;
-    return "usual";
-  }
-  if (holder === undefined) return "probes";
-  // The drained worker may have stopped.
-  if (group.drain === undefined || nowMs >= group.drain.untilMs + leaseMs) {
-    group.drain = { worker, untilMs: nowMs + leaseMs };
-  }
-  if (group.drain.worker !== worker) return "usual";
-  if (nowMs >= group.drain.untilMs) return "probes";
-  group.wakeAt(group.drain.untilMs);
-  return "waits";
-}
-
 function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offered {
   const { source, from, isSuspect: isProbe } = lane;
   const { group } = source;
@@ -287,8 +274,9 @@ function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offe
   lane.leasedTo = Math.max(lane.leasedTo, to);
   lane.sinceMs ||= wallMs;
   lane.notBeforeMs = 0;
+  lane.wasPostponed = false;
   changes.lane(lane);
-  if (isProbe && group.drain?.worker === grant.worker) group.drain = undefined;
+  if (isProbe && group.drain?.process === grant.process) endDrain(group);
   return { token: tokenOf(lane, given), source, attempt: attemptOf(lane), from, to, records };
 }
 

@@ -7,13 +7,7 @@ import * as limits from "./limits.ts";
 import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
 import type { Token } from "./token.ts";
-
-/** How a worker wants failures to be treated. */
-export interface RetryPolicy {
-  readonly attempts: number;
-  readonly delayMsMin: number;
-  readonly delayMsMax: number;
-}
+import type { RetryPolicy } from "./values.ts";
 
 export interface Verdict {
   /** This result has finished the record at its offset. Its outputs belong into the same entry. */
@@ -28,7 +22,7 @@ const ENDED: Verdict = { isFirstDone: false, refusal: "ended" };
 const BAD_OUTPUTS: Verdict = { isFirstDone: false, refusal: "outputs" };
 
 const DEFAULT_POLICY: RetryPolicy = {
-  attempts: Infinity,
+  attempts: limits.attemptsDefault,
   delayMsMin: limits.backoffMsMin,
   delayMsMax: limits.backoffMsMax,
 };
@@ -37,7 +31,7 @@ const DEFAULT_POLICY: RetryPolicy = {
 export function applyResult(
   group: Group,
   result: WorkResult,
-  policy: RetryPolicy,
+  stated: Partial<RetryPolicy> | undefined,
   outputsError?: string,
 ): Verdict {
   const token = readToken(group, result.lease);
@@ -62,6 +56,8 @@ export function applyResult(
   else {
     endLease(lane);
     lane.endedSerial = lease.serial;
+    const { isEndless, policy: kept = isEndless ? { attempts: Infinity } : {} } = lease.grant;
+    const policy = { ...DEFAULT_POLICY, ...kept, ...stated };
     if (isUnfinished) giveBack(lane, result, policy, outputsError);
     group.context.changes.lane(lane);
     place(lane);
@@ -124,11 +120,12 @@ function giveBack(
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {
     lane.notBeforeMs = delayMs === undefined ? 0 : wallMs + delayMs;
+    lane.wasPostponed = true;
     changes.reportOf(group).released += 1;
     return;
   }
   lane.failures += 1;
-  lane.error = shortened(outputsError ?? error);
+  lane.error = shortened(lane, outputsError ?? error);
   changes.reportOf(group).failed += 1;
   if (outcome === "reject" || lane.failures >= policy.attempts) lane.isDoomed = true;
   else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
@@ -159,7 +156,7 @@ export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): vo
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
   lane.failures += 1;
-  lane.error = shortened(reason);
+  lane.error = shortened(lane, reason);
   lane.sinceMs ||= wallMs;
   if (policy.attempts === Infinity) {
     lane.notBeforeMs = wallMs + limits.backoffMsMax;
@@ -177,7 +174,10 @@ export function doom(lane: Lane, reason: string): void {
   endLease(lane);
   lane.endedSerial = context.serial - 1;
   lane.isDoomed = true;
-  lane.error = shortened(lane.error === "" ? reason : `${reason}; before that: ${lane.error}`);
+  lane.error = shortened(
+    lane,
+    lane.error === "" ? reason : `${reason}; before that: ${lane.error}`,
+  );
   context.changes.lane(lane);
   place(lane);
 }
@@ -199,7 +199,9 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** A copy of whole characters, so that the lane does not keep a long text in memory. */
-function shortened(text: string): string {
-  const bytes = new Uint8Array(limits.laneErrorBytesMax);
+function shortened(lane: Lane, text: string): string {
+  const { context, owner } = lane.source.group;
+  const hasMany = context.lanes.of(owner) > limits.longErrorLanesMax;
+  const bytes = new Uint8Array(hasMany ? limits.shortErrorBytesMax : limits.laneErrorBytesMax);
   return decoder.decode(bytes.subarray(0, encoder.encodeInto(text, bytes).written));
 }

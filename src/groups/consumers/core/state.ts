@@ -5,9 +5,18 @@ import { groupBytesMax, laneBytesMax, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
 import { DEAD_LETTERS } from "./values.ts";
-import type { GrantValue, GroupValue, LaneValue, LeaseValue, SourceValue } from "./values.ts";
+import type {
+  Choice,
+  GrantValue,
+  GroupValue,
+  LaneValue,
+  LeaseValue,
+  SourceValue,
+} from "./values.ts";
 
 export interface Grant extends GrantValue {
+  /** See `processOf`. */
+  readonly process: string;
   /** The lanes that still have its leases. */
   readonly lanes: Set<Lane>;
 }
@@ -16,7 +25,7 @@ export interface LaneLease extends LeaseValue {
   readonly grant: Grant;
 }
 
-/** A worker that has leases. */
+/** A process that has leases. */
 export interface Holder {
   leases: number;
   /** While it has this probe, but not beyond `aloneUntilMs`, it gets no other leases. */
@@ -57,6 +66,10 @@ export class Lane implements LaneValue {
 
   /** The offsets of the next records after the front. Not used in the order `partition`. */
   later: Deque<number> | undefined = undefined;
+  /** The monotonic time since which a worker has had the first record. */
+  runsSinceMs = 0;
+  /** The latest result has postponed the first record. The next leader knows only whether that has ever failed. */
+  wasPostponed = false;
   /** While the lane is behind: it knows all its records below this offset. */
   scanFrom = 0;
   list: List<Lane> | undefined = undefined;
@@ -95,6 +108,11 @@ export class Source implements SourceValue {
   readonly behind: Set<Lane> = new Set();
   /** The sum of the lanes' `count`. */
   pending = 0;
+  /**
+   * Records below this offset go before the redriven letters of their keys. It is not stored: the next
+   * leader takes the end that it finds.
+   */
+  endAtRedrive: number | undefined = undefined;
 
   constructor(group: Group, partition: number, cursor: number) {
     this.group = group;
@@ -112,12 +130,18 @@ export class Group implements GroupValue {
   readonly owner: string;
   order: ConsumerOrder;
   epoch: number;
+  isPaused: boolean;
+  choice: Choice | undefined = undefined;
 
   readonly partitions: Source[] = [];
   readonly dead: Source = new Source(this, DEAD_LETTERS, 0);
   laneCount = 0;
   leaseCount = 0;
   isDeleted = false;
+  /** A cursor has stopped at a record for which there was no lane left. */
+  lacksLane = false;
+  /** The leased lanes whose handlers are slow. */
+  readonly slow: Set<Lane> = new Set();
 
   /** Lanes that can be leased, in the usual way and as probes. */
   readonly ready: List<Lane> = new List();
@@ -134,9 +158,10 @@ export class Group implements GroupValue {
 
   /** By `requestKey`. */
   readonly grants: Map<string, Grant> = new Map();
-  readonly holders: Map<string, Holder> = new Map();
-  /** The worker that gets no further leases, so that it can take a probe. */
-  drain: { readonly worker: string; readonly untilMs: number } | undefined = undefined;
+  /** The number of leases of each worker that has some. */
+  readonly holders: Map<string, number> = new Map();
+  /** The process that gets no further leases, so that it can take a probe. */
+  drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
   /** The source whose cursor advances next, and for how many more lanes. */
   turn = 0;
   turnLanes = 0;
@@ -153,6 +178,7 @@ export class Group implements GroupValue {
     this.owner = value.owner;
     this.order = value.order;
     this.epoch = value.epoch;
+    this.isPaused = value.isPaused ?? false;
   }
 
   get sources(): Source[] {
@@ -196,9 +222,11 @@ export class Changes {
     return this.bytes + this.attachedBytes < limits.stateEntryBytes;
   }
 
+  /** With all its sources, because the records before a rewrite can be missing. */
   group(group: Group): void {
     this.groups.add(group);
     this.bytes += groupBytesMax(group);
+    for (const source of group.sources) this.source(source);
   }
 
   source(source: Source): SourceChange {
@@ -263,6 +291,10 @@ export class Context {
   /** Groups that may have work for their polls, or dead letters to write. The longest waiting first. */
   readonly awake: Set<Group> = new Set();
   readonly lanes: Quota = new Quota(limits.lanesMax);
+  readonly letterRanges: Quota = new Quota(limits.allLetterRangesMax);
+  /** Both by `processOf`. */
+  readonly holders: Map<string, Holder> = new Map();
+  readonly draining: Map<string, Group> = new Map();
   /** The offsets in `later` of all lanes. */
   offsetsKept = 0;
 

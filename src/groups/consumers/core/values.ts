@@ -1,5 +1,5 @@
 /** What is stored of a group. The rest of its state follows from these values and from the records. */
-import type { ConsumerOrder } from "#base";
+import type { ConsumerOrder, GroupRange } from "#base";
 
 /** In place of a partition: the dead letters of the group, which it reads after a redrive. */
 export const DEAD_LETTERS = -1;
@@ -14,6 +14,28 @@ export interface GroupValue {
   readonly order: ConsumerOrder;
   /** Random, and another one after a reset. It signs the tokens of leases. */
   readonly epoch: number;
+  /** This and `choice` need `CONTROLS_LEVEL`. */
+  readonly isPaused?: boolean;
+  /** Without it, the dead letters below `redriveTo` are redriven, and no others. */
+  readonly choice?: Choice | undefined;
+}
+
+/** In ascending order. They are not empty, and do not touch. */
+export type Ranges = readonly GroupRange[];
+
+/** Offsets of dead letters. */
+export interface Choice {
+  /** Redriven or discarded: no later redrive includes them. */
+  readonly settled: Ranges;
+  /** Those of the latest redrive. All other offsets are gaps for it. */
+  readonly redriven: Ranges;
+}
+
+/** How a worker wants failures to be treated. */
+export interface RetryPolicy {
+  readonly attempts: number;
+  readonly delayMsMin: number;
+  readonly delayMsMax: number;
 }
 
 /** A partition that a group reads. */
@@ -35,6 +57,8 @@ export interface GrantValue {
   readonly leaseMs: number;
   /** The worker allows any number of attempts, so expiries make no dead letter. */
   readonly isEndless: boolean;
+  /** What the call has stated, if anything. */
+  readonly policy?: Partial<RetryPolicy> | undefined;
 }
 
 export interface LeaseValue {
@@ -88,3 +112,8 @@ export interface StoredGroup {
 
 /** The groups by their ids, as the records of the state describe them. */
 export type StoredGroups = Map<number, StoredGroup>;
+
+/** A time of a lane by a clock that was set. 0 is no time. */
+export function shifted(atMs: number, byMs: number): number {
+  return atMs === 0 ? 0 : Math.max(1, atMs + byMs);
+}

@@ -9,6 +9,7 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { Polls } from "./polls.ts";
 import { RecordCache } from "./record-cache.ts";
+import { Waits } from "./waits.ts";
 
 /** What the driver has of a group that is in use. */
 export interface ActiveGroup {
@@ -26,6 +27,7 @@ export interface ActiveGroup {
 export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
+  readonly waits: Waits = new Waits();
   readonly cache: RecordCache;
   readonly deadTopics: DeadTopics;
   readonly deps: Dependencies;

@@ -5,6 +5,7 @@
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Source, StoredError } from "#groups/consumers/core";
 import type { RecordInput } from "#base";
+import { recordOfState } from "./state-log.ts";
 
 export interface RecordPlace {
   readonly topicId: number;
@@ -23,9 +24,9 @@ export function placeIn({ group, partition, redriveTopicId }: Source, offset: nu
     : { topicId: group.topicId, partition, offset };
 }
 
-export function recordOfError({ source, offset, record }: StoredError): RecordInput {
-  const { topicId, partition } = placeIn(source, offset);
-  return { key: encoder.encode(`${topicId}/${partition}/${offset}`), value: record };
+export function recordOfError(error: StoredError): RecordInput {
+  const { topicId, partition, offset } = placeIn(error.source, error.offset);
+  return { key: encoder.encode(`${topicId}/${partition}/${offset}`), ...recordOfState(error) };
 }
 
 /** Undefined for the key of any other record of the state. */

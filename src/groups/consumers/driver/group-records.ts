@@ -1,6 +1,6 @@
 import { deadTopicOf, ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt } from "#groups/consumers/core";
+import { DEAD_LETTERS, holeAt, onlyChosen } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
@@ -44,12 +44,14 @@ export class GroupRecords implements RecordsOwner {
   readonly of = (source: Source): SourceRecords => {
     if (source.partition !== DEAD_LETTERS) return this.#partition(source.partition);
     const letters = this.#lettersOf(source);
-    return {
+    const all: SourceRecords = {
       lowest: letters.lowest,
       end: source.redriveTo,
       keysAt: (offset, purpose) => letters.keysAt(offset, purpose),
       recordAt: (offset, purpose) => this.#letterAt(letters, offset, purpose),
     };
+    const { choice } = source.group;
+    return choice === undefined ? all : onlyChosen(all, choice.redriven);
   };
 
   problemOf(partition: number): string | undefined {

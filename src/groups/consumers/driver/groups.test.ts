@@ -123,8 +123,8 @@ test("a rewrite over several entries deletes the older records, and keeps all la
     const next = rig.topics.partition(STATE)?.highWatermark ?? 0;
     assert.equal(await rig.consumers.rewrite(), true);
     const { lowestOffset, highWatermark } = rig.topics.partition(STATE) ?? assert.fail();
-    // Five entries, and a record for each error.
-    assert.deepEqual([lowestOffset, highWatermark], [next, next + 5 + 1_000]);
+    // Ten entries, and a record for each error.
+    assert.deepEqual([lowestOffset, highWatermark], [next, next + 10 + 1_000]);
     await rig.failOver();
     assert.equal(before?.length, 1_000);
     assert.deepEqual(rig.consumers.table?.describe(KEY, 1_000)?.lanes, before);

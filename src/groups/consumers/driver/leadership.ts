@@ -173,7 +173,7 @@ export class Leadership {
     // The entry is committed after the change of the topic, so the next round sees that.
     const { awaitsChange } = round.attachments;
     if (changes.bytes > 0 || mustFence || awaitsChange || this.#rewriter.isRunning) {
-      const { record, errors, reports } = core.takeEntry();
+      const { errors, reports, ...record } = core.takeEntry();
       // A handler can fail after the erasure of its record.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));
@@ -216,7 +216,7 @@ export class Leadership {
   ): () => void {
     let progress: WorkerProgress = { lagRecords: 0 };
     if (group !== undefined) {
-      progress = lags.get(group) ?? workerProgressOf(this.#options.deps.topics, group);
+      progress = lags.get(group) ?? workerProgressOf(this.groups, group);
       lags.set(group, progress);
     }
     const topicEpoch = topicEpochOf(call.topicId);

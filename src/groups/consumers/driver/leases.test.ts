@@ -98,12 +98,12 @@ test("an extension is answered only after a barrier", (t) =>
 test("a failure waits for its backoff, and a postponed record uses no attempt", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "a"]);
-    await rig.report(resultOf(await rig.leaseOne(), "fail", { error: "é".repeat(200) }));
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { error: "é".repeat(600) }));
     await rig.failOver();
     await rig.pass(799);
     assert.deepEqual(await rig.lease(), []);
     const [lane] = rig.consumers.table?.describe(KEY, 10)?.lanes ?? [];
-    assert.deepEqual([lane?.offset, lane?.failures, lane?.error], [0, 1, "é".repeat(128)]);
+    assert.deepEqual([lane?.offset, lane?.failures, lane?.error], [0, 1, "é".repeat(512)]);
     await rig.pass(402);
     await rig.report(resultOf(await rig.leaseOne(), "release", { delayMs: 60_000 }));
     await rig.pass(59_999);

@@ -20,6 +20,8 @@ export const turnEntryBytes: number = 16 * KiB;
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups looks for deleted and grown topics. */
 export const consumerSweepMs = 1_000;
+/** Workers hear of an open transaction when their group has waited for it this long. Most end much sooner. */
+export const transactionWaitMsMin = 10_000;
 /** A worker without leases is listed for this time after a call, if there is room for its name. */
 export const workerListedMs = 60_000;
 export const workersListedMax = 20_000;

@@ -26,7 +26,7 @@ export interface ConsumersOptions {
   readonly topics: Topics;
   /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
-  /** For the topics of dead letters. Resolves when the change is committed. */
+  /** For the topics of dead letters and of the state. Resolves when the change is committed. */
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
   /** Whether the access list lets a subject produce to a topic. */
   readonly mayProduce: (subject: string, topic: string) => boolean;

@@ -1,8 +1,17 @@
 /** How far a group is, for its workers and for operators. The group's topic must exist. */
 import { deadTopicOf, heldRange, partitionEnds } from "#base";
 import type { GroupLane, WorkResponse } from "#base";
-import { DEAD_LETTERS, isWaiting, lowestOf } from "#groups/consumers/core";
-import type { Group, Lane, Source } from "#groups/consumers/core";
+import {
+  DEAD_LETTERS,
+  isPostponed,
+  isWaiting,
+  lowestOf,
+  settledOf,
+  wantedBelow,
+  within,
+  without,
+} from "#groups/consumers/core";
+import type { Group, Lane, Ranges, Source } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type {
   ConsumerDescription,
@@ -14,19 +23,23 @@ import type { ActiveGroups } from "./active-groups.ts";
 import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
 
-export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack">;
+export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack" | "waits">;
 
-export function workerProgressOf(topics: Topics, group: Group): WorkerProgress {
+export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProgress {
+  const { topics } = groups.deps;
+  const logs = partitionsOf(topics, group);
+  const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
+  const why = waits.length > 0 && { waits };
   // A worker can end at a lag of 0. Before an open transaction, the count can be too low, so the lag is
   // at least 1 until the cursors have got there.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
-  const lagRecords = lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));
-  if (lagRecords > 0) return { lagRecords };
-  const held = partitionsOf(topics, group).flatMap((log, partition) =>
+  const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
+  if (lagRecords > 0) return { lagRecords, ...why };
+  const held = logs.flatMap((log, partition) =>
     heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
   );
-  return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax) };
+  return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax), ...why };
 }
 
 /** The unfinished records, with those of a redrive. */
@@ -38,7 +51,11 @@ function lagOf(topics: Topics, group: Group): number {
   const { dead } = group;
   const letters = dead.redriveTo === 0 ? undefined : lettersOf(topics, group);
   if (letters?.topicId !== dead.redriveTopicId) return lag;
-  return lag + lagIn(topics, dead, letters, dead.redriveTo);
+  const { lowestOffset } = letters;
+  for (const { from, to } of within(wantedBelow(dead, dead.redriveTo), lowestOffset, Infinity)) {
+    lag += topics.countRecords(letters, from, to);
+  }
+  return lag + Math.min(dead.pending, Math.max(0, dead.cursor - lowestOffset));
 }
 
 export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
@@ -48,9 +65,11 @@ export function lettersOf(topics: Topics, group: Group): PartitionReader | undef
 export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   const { deadTopics } = groups;
   const { topics, clock } = groups.deps;
-  const wallMs = clock.now();
+  const nowMs = clock.monotonic();
+  const wallMs = wallMsOf(group, nowMs);
   let leasedRecords = 0;
   let waitingLanes = 0;
+  let postponedLanes = 0;
   let oldestAgeMs = 0;
   let skippedRecords = 0;
   for (const source of group.sources) {
@@ -58,6 +77,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     for (const lane of source.lanes.values()) {
       if (lane.lease !== undefined) leasedRecords += leasedIn(lane, lane.lease.to);
       else if (isWaiting(lane)) waitingLanes += 1;
+      if (isPostponed(lane)) postponedLanes += 1;
       oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
     }
   }
@@ -65,6 +85,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }
+  const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
   const deadKeptMs = deadTopics.keptMsOf(group);
   return {
     group: group.name,
@@ -81,6 +102,9 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     deadRecords: deadTopics.refusal(group) === undefined ? deadRecordsOf(topics, group) : 0,
     ...(deadKeptMs !== undefined && { deadKeptMs }),
     skippedRecords,
+    ...(group.isPaused && { paused: true }),
+    ...(postponedLanes > 0 && { postponedLanes }),
+    ...(waits.length > 0 && { waits }),
   };
 }
 
@@ -106,11 +130,17 @@ export function descriptionOf(
   const shown = group.sources
     .flatMap(({ lanes }) => [...lanes.values()])
     .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
-    .sort((one, other) => (one.sinceMs || Infinity) - (other.sinceMs || Infinity) || 0);
-  const wallMs = clock.now();
-  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, wallMs));
+    .sort(
+      (one, other) =>
+        Number(group.slow.has(other)) - Number(group.slow.has(one)) ||
+        (one.sinceMs || Infinity) - (other.sinceMs || Infinity) ||
+        0,
+    );
+  const nowMs = clock.monotonic();
+  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
-  return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes });
+  const settled = settledIn(lettersOf(topics, group), group);
+  return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes, settled });
 }
 
 /** The name of the topic that a source reads. */
@@ -124,25 +154,37 @@ function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReade
 }
 
 /** `source` is undefined for a partition that is newer than the group's latest poll. */
-function lagIn(
-  topics: Topics,
-  source: Source | undefined,
-  log: PartitionReader,
-  end?: number,
-): number {
+function lagIn(topics: Topics, source: Source | undefined, log: PartitionReader): number {
   const { lowestOffset } = log;
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
   const pending = Math.min(source?.pending ?? 0, cursor - lowestOffset);
-  return topics.countRecords(log, cursor, end) + pending;
+  return topics.countRecords(log, cursor) + pending;
 }
 
 function deadRecordsOf(topics: Topics, group: Group): number {
   const letters = lettersOf(topics, group);
   if (letters === undefined) return 0;
-  const covered = letters.topicId === group.dead.redriveTopicId ? group.dead.redriveTo : 0;
-  const from = Math.max(covered, letters.lowestOffset);
-  // A redrive skips erased letters.
-  return Math.max(0, topics.countRecords(letters, from) - (letters.erasedFrom?.(from) ?? 0));
+  const all = within([{ from: 0, to: Infinity }], letters.lowestOffset, letters.stableOffset);
+  return countLetters(topics, letters, without(all, settledIn(letters, group)));
+}
+
+function settledIn(letters: PartitionReader | undefined, group: Group): Ranges {
+  return letters?.topicId === group.dead.redriveTopicId ? settledOf(group) : [];
+}
+
+/** Without erased letters, which a redrive skips. */
+export function countLetters(topics: Topics, letters: PartitionReader, ranges: Ranges): number {
+  let count = 0;
+  for (const { from, to } of ranges) {
+    const erased = letters.erasedIn?.({ from, to }) ?? 0;
+    count += Math.max(0, topics.countRecords(letters, from, to) - erased);
+  }
+  return count;
+}
+
+/** The time of day by the clock of the latest round, to which the times of lanes refer. */
+function wallMsOf({ context }: Group, nowMs: number): number {
+  return context.wallMs + nowMs - context.nowMs;
 }
 
 function workersOf(groups: ActiveGroups, group: Group): string[] {
@@ -162,8 +204,10 @@ function ageOf({ sinceMs }: Lane, wallMs: number): number {
   return sinceMs === 0 ? 0 : Math.max(0, Math.floor(wallMs - sinceMs));
 }
 
-function laneOf(topics: Topics, lane: Lane, wallMs: number): GroupLane {
+function laneOf(topics: Topics, lane: Lane, nowMs: number): GroupLane {
   const { source, lease } = lane;
+  const wallMs = wallMsOf(source.group, nowMs);
+  const runningMs = lease === undefined ? 0 : Math.floor(nowMs - lane.runsSinceMs);
   return {
     partition: Math.max(0, source.partition),
     offset: lane.from,
@@ -174,5 +218,7 @@ function laneOf(topics: Topics, lane: Lane, wallMs: number): GroupLane {
     waitMs: lease === undefined ? Math.max(0, Math.ceil(lane.notBeforeMs - wallMs)) : 0,
     ageMs: ageOf(lane, wallMs),
     error: isErasedIn(topics, source, lane.from) ? "" : lane.error,
+    state: lease !== undefined ? "running" : isPostponed(lane) ? "postponed" : "failing",
+    ...(runningMs > 0 && { runningMs }),
   };
 }

@@ -47,6 +47,8 @@ export function pollOf({ worker, requestId, maxLeases, runRecords, settings }: W
     settings.delayMsMin ?? Math.min(limits.backoffMsMin, settings.delayMsMax ?? Infinity);
   const delayMsMax = settings.delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin);
   const isEndless = attempts === Infinity;
+  const hasDelays = (settings.delayMsMin ?? settings.delayMsMax) !== undefined;
+  const delays = hasDelays ? { delayMsMin, delayMsMax } : undefined;
   return {
     worker,
     requestId,
@@ -57,6 +59,7 @@ export function pollOf({ worker, requestId, maxLeases, runRecords, settings }: W
     isEndless,
     delayMsMin,
     delayMsMax,
+    policy: settings.attempts === undefined ? delays : { attempts, ...delays },
   };
 }
 

@@ -200,7 +200,7 @@ export class Round {
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;
-    const { isFirstDone, refusal } = applyResult(group, result, call.poll, error?.message);
+    const { isFirstDone, refusal } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
     if (refusal === undefined) return true;
     // An error with its stack costs as much as many results.
@@ -235,6 +235,10 @@ export class Round {
     this.#steps -= writeDeadLetters(groups, group, this.attachments);
     const calls = groups.polls.of(group);
     if (calls.size === 0 || !this.#coversTopic(group)) return;
+    if (group.isPaused) {
+      this.#idle.add(group);
+      return;
+    }
     groups.watch(group);
     const offer = new Offer(group, groups.use(group).records.of);
     for (const call of calls) {

@@ -8,11 +8,12 @@ import {
 } from "#base";
 import type { RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
-import type { StoredGroups } from "#groups/consumers/core";
+import type { StateRecord, StoredGroups } from "#groups/consumers/core";
 import { scanTopic } from "#server/service";
 import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
 
+const POLICIES_HEADER = "policies";
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
@@ -27,6 +28,12 @@ export class StateLog {
   next = 0;
   /** The size of the records since the end of the latest rewrite, or of all that were read. */
   grownBytes = 0;
+  /**
+   * While the state is read: the time of the latest record, and the sum of all steps back between records.
+   * Such a step comes from a wrong clock, and must not prolong the waits that began before it.
+   */
+  #latestMs = 0;
+  #setBackMs = 0;
 
   constructor(deps: Dependencies) {
     this.#deps = deps;
@@ -40,7 +47,7 @@ export class StateLog {
       throw isDamage(caught) ? damaged(caught) : caught;
     });
     const dispatcher = new Dispatcher(this.#deps.laneLimits);
-    const steps = dispatcher.restore(stored);
+    const steps = dispatcher.restore(stored, -this.#setBackUntil(Math.floor(clock.now())));
     for (;;) {
       signal.throwIfAborted();
       dispatcher.begin({ nowMs: clock.monotonic(), wallMs: clock.now(), offset: this.next });
@@ -51,14 +58,16 @@ export class StateLog {
 
   /** Commits a record and its errors together with other batches. After a failure, load the state again. */
   async append(
-    record: Uint8Array,
+    record: StateRecord,
     errors: readonly RecordInput[],
     attached: readonly TargetedBatch[],
   ): Promise<void> {
     const { topics, clock } = this.#deps;
     // If the topic was deleted, a new one must not continue with a part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
-    const batch = encodeBatch([{ value: record }, ...errors], { nowMs: Math.floor(clock.now()) });
+    const batch = encodeBatch([recordOfState(record), ...errors], {
+      nowMs: Math.floor(clock.now()),
+    });
     await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], {});
     this.exists = true;
     this.next += 1 + errors.length;
@@ -73,15 +82,31 @@ export class StateLog {
     this.exists = true;
     const turn = (): Promise<void> => nextTurn(this.#deps);
     this.next = await scanTopic(log, signal, turn, (batch, from) => {
-      for (const { offset, value } of decodeBatch(batch)) {
+      for (const { offset, value, headers, timestampMs } of decodeBatch(batch)) {
         // After a restore to an earlier time, the state can have errors that are erased.
         const isErasedError = value === null && offset > batchBaseOffset(batch);
-        if (offset >= from && !isErasedError) replay(stored, value ?? new Uint8Array(0), offset);
+        if (offset < from || isErasedError) continue;
+        replay(stored, value ?? new Uint8Array(0), offset, {
+          policies: headers.find(({ key }) => key === POLICIES_HEADER)?.value,
+          shiftMs: this.#setBackUntil(timestampMs),
+        });
       }
       this.grownBytes += batch.length;
     });
     return stored;
   }
+
+  #setBackUntil(atMs: number): number {
+    this.#setBackMs += Math.max(0, this.#latestMs - atMs);
+    this.#latestMs = atMs;
+    return this.#setBackMs;
+  }
+}
+
+export function recordOfState({ record: value, policies }: StateRecord): RecordInput {
+  return policies === undefined
+    ? { value }
+    : { value, headers: [{ key: POLICIES_HEADER, value: policies }] };
 }
 
 /** Whether reading the state again does not help, until it is repaired or deleted. */

@@ -1,27 +1,34 @@
 import {
+  allowsControls,
+  CONSUMERS_TOPIC,
+  CONTROLS_SETTINGS,
   deadTopicOf,
   offsetOutOfRange,
   ProglogError,
   randomId,
   rejected,
+  reported,
   unknownPartition,
 } from "#base";
-import { doom } from "#groups/consumers/core";
+import type { ChangeGroupResponse } from "#base";
+import { chooseLetters, doom, retryNow } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import { failureOf, findPartition, inPartition } from "#server/service";
 import type {
+  ConsumerChange,
   ConsumerDescription,
   ConsumerKey,
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
+  LanePlace,
+  PartitionReader,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { Leadership } from "./leadership.ts";
-import { descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
+import { countLetters, descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
 import { checkOrder, checkRange } from "./request.ts";
-
-type Place = Parameters<ConsumerTable["skip"]>[1];
+import { attempt } from "./round.ts";
 
 /** The groups as operators see and change them. */
 export class Table implements ConsumerTable {
@@ -113,17 +120,87 @@ export class Table implements ConsumerTable {
   }
 
   redrive(key: ConsumerKey): Promise<number> {
-    const { core, deps } = this.#groups;
+    const { core } = this.#groups;
     return this.#change(key, (group) => {
-      const refusal = this.#groups.deadTopics.refusal(group);
-      if (refusal !== undefined) throw refusal;
-      const letters = lettersOf(deps.topics, group);
+      const letters = this.#lettersOf(group);
       if (letters === undefined) return 0;
-      return core.redrive(group, letters.topicId, letters.lowestOffset, letters.stableOffset);
+      const count = core.redrive(
+        group,
+        letters.topicId,
+        letters.lowestOffset,
+        letters.stableOffset,
+      );
+      if (count > 0) this.#markEnds(group);
+      return count;
     });
   }
 
-  async skip(key: ConsumerKey, place: Place): Promise<void> {
+  async change(request: ConsumerChange): Promise<ChangeGroupResponse> {
+    const { topic, paused, retry, retryAll = false } = request;
+    // A request with a wrong name must not raise the level.
+    const named = this.#find(request);
+    if (retry !== undefined) laneAt(named, retry);
+    await this.#raiseLevel();
+    let lanes: Lane[] = [];
+    let retried = 0;
+    const retrySome = ({ context }: Group): void => {
+      while (lanes.length > 0 && context.changes.hasRoom) {
+        if (retryNow(lanes.pop() as Lane)) retried += 1;
+      }
+    };
+    const answer = await this.#change(request, (group) => {
+      if (retry !== undefined) lanes = [laneAt(group, retry)];
+      if (retryAll) lanes = group.sources.flatMap((source) => [...source.lanes.values()]).reverse();
+      const counts = this.#choose(group, request);
+      if (paused !== undefined) this.#groups.core.setPaused(group, paused);
+      retrySome(group);
+      return { topic, paused: group.isPaused, ...counts };
+    });
+    while (lanes.length > 0) await this.#change(request, retrySome);
+    return { ...answer, retried };
+  }
+
+  async #raiseLevel(): Promise<void> {
+    const { topics, changeTopic } = this.#groups.deps;
+    if (allowsControls(topics.named(CONSUMERS_TOPIC)?.settings ?? {})) return;
+    // The entry of the first group creates the topic.
+    await this.#leadership.command(() => undefined);
+    await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });
+  }
+
+  #choose(
+    group: Group,
+    { redrive = [], discard = [] }: ConsumerChange,
+  ): Pick<ChangeGroupResponse, "redriven" | "discarded"> {
+    const letters = redrive.length + discard.length === 0 ? undefined : this.#lettersOf(group);
+    if (letters === undefined) return { redriven: 0, discarded: 0 };
+    const { topics, observer } = this.#groups.deps;
+    const { topicId, lowestOffset: lowest, stableOffset: end } = letters;
+    const chosen = attempt(() =>
+      chooseLetters(group, { topicId, lowest, end }, { redrive, discard }),
+    );
+    if (chosen instanceof ProglogError) throw reported(observer, chosen, group.owner);
+    if (chosen.redrive.length > 0) this.#markEnds(group);
+    return {
+      redriven: countLetters(topics, letters, chosen.redrive),
+      discarded: countLetters(topics, letters, chosen.discard),
+    };
+  }
+
+  #lettersOf(group: Group): PartitionReader | undefined {
+    const refusal = this.#groups.deadTopics.refusal(group);
+    if (refusal !== undefined) throw refusal;
+    return lettersOf(this.#groups.deps.topics, group);
+  }
+
+  #markEnds({ topic, partitions }: Group): void {
+    const { topics } = this.#groups.deps;
+    for (const [partition, source] of partitions.entries()) {
+      source.endAtRedrive = findPartition(topics, { topic, partition }).stableOffset;
+    }
+  }
+
+  async skip(key: ConsumerKey, place: LanePlace): Promise<void> {
     const group = this.#find(key);
     const { source } = laneAt(group, place);
     // With its topic and its record at hand, the letter is in the entry of the change.
@@ -164,7 +241,7 @@ export class Table implements ConsumerTable {
   }
 }
 
-function laneAt(group: Group, { topic, partition, offset }: Place): Lane {
+function laneAt(group: Group, { topic, partition, offset }: LanePlace): Lane {
   const source = group.sources.find(
     (each) => Math.max(0, each.partition) === partition && topicOf(each) === topic,
   );

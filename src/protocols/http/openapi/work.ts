@@ -145,6 +145,16 @@ const response = {
     },
     lag_records: { description: "The unfinished records of the group.", ...WHOLE },
     held_back: ref("HeldBack"),
+    waits: {
+      type: "array",
+      description:
+        "Why records of the group are not delivered: `paused`, `keys-full`, `slow-handler` or `open-transaction`.",
+      items: {
+        type: "object",
+        required: ["reason", "message"],
+        properties: { reason: { type: "string" }, message: { type: "string" } },
+      },
+    },
     topic_epoch: { description: "Absent for `default`.", ...WHOLE },
   },
 };

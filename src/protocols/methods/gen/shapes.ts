@@ -26,6 +26,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   DeleteGroup: {"request":"DeleteGroupRequest","response":"DeleteGroupResponse"},
   RedriveGroup: {"request":"RedriveGroupRequest","response":"RedriveGroupResponse"},
   SkipRecord: {"request":"SkipRecordRequest","response":"SkipRecordResponse"},
+  ChangeGroup: {"request":"ChangeGroupRequest","response":"ChangeGroupResponse"},
   ListTransactions: {"request":"ListTransactionsRequest","response":"ListTransactionsResponse"},
   AbortTransaction: {"request":"AbortTransactionRequest","response":"AbortTransactionResponse"},
 };
@@ -278,6 +279,8 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"sizeBytes","wire":"sizeBytes","json":"size_bytes","type":"uint32"},
     {"name":"waitingLanes","wire":"waitingLanes","json":"waiting_lanes","type":"uint32"},
     {"name":"deadRecords","wire":"deadRecords","json":"dead_records","type":"uint64"},
+    {"name":"postponedLanes","wire":"postponedLanes","json":"postponed_lanes","type":"uint32","absent":"omitted"},
+    {"name":"paused","wire":"paused","json":"paused","type":"bool","absent":"omitted"},
   ],
   ListGroupsResponse: [
     {"name":"groups","wire":"groups","json":"groups","isList":true,"type":"message","message":"GroupSummary"},
@@ -320,6 +323,16 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"waitMs","wire":"waitMs","json":"wait_ms","type":"uint64","isMeasured":true},
     {"name":"ageMs","wire":"ageMs","json":"age_ms","type":"uint64","isMeasured":true},
     {"name":"error","wire":"error","json":"error","type":"string"},
+    {"name":"state","wire":"state","json":"state","type":"enum","words":["running","postponed","failing"],"fallback":"failing","absent":"omitted"},
+    {"name":"runningMs","wire":"runningMs","json":"running_ms","type":"uint64","isMeasured":true,"absent":"omitted"},
+  ],
+  GroupWait: [
+    {"name":"reason","wire":"reason","json":"reason","type":"string"},
+    {"name":"message","wire":"message","json":"message","type":"string"},
+  ],
+  GroupRange: [
+    {"name":"from","wire":"from","json":"from","type":"uint64","isRequired":true},
+    {"name":"to","wire":"to","json":"to","type":"uint64","isRequired":true},
   ],
   GroupTopic: [
     {"name":"topic","wire":"topic","json":"topic","type":"string"},
@@ -333,6 +346,10 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"deadKeptMs","wire":"deadKeptMs","json":"dead_kept_ms","isOptional":true,"absent":"omitted","type":"uint64","isMeasured":true},
     {"name":"skippedRecords","wire":"skippedRecords","json":"skipped_records","type":"uint64"},
     {"name":"lanes","wire":"lanes","json":"lanes","isList":true,"type":"message","message":"GroupLane"},
+    {"name":"paused","wire":"paused","json":"paused","type":"bool","absent":"omitted"},
+    {"name":"postponedLanes","wire":"postponedLanes","json":"postponed_lanes","type":"uint32","absent":"omitted"},
+    {"name":"waits","wire":"waits","json":"waits","isList":true,"type":"message","message":"GroupWait","absent":"omitted"},
+    {"name":"settled","wire":"settled","json":"settled","isList":true,"type":"message","message":"GroupRange","absent":"omitted"},
   ],
   GroupPartition: [
     {"name":"topic","wire":"topic","json":"topic","type":"string"},
@@ -396,6 +413,28 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
   ],
   SkipRecordResponse: [
     {"name":"deadTopic","wire":"deadTopic","json":"dead_topic","type":"string"},
+  ],
+  GroupRecord: [
+    {"name":"partition","wire":"partition","json":"partition","isOptional":true,"absent":"undefined","type":"uint32"},
+    {"name":"offset","wire":"offset","json":"offset","isOptional":true,"absent":"undefined","isRequired":true,"type":"uint64"},
+    {"name":"redriven","wire":"redriven","json":"redriven","type":"bool"},
+  ],
+  ChangeGroupRequest: [
+    {"name":"group","wire":"group","json":"group","isRequired":true,"type":"string"},
+    {"name":"topic","wire":"topic","json":"topic","type":"string"},
+    {"name":"paused","wire":"paused","json":"paused","isOptional":true,"absent":"undefined","type":"bool"},
+    {"name":"retry","wire":"retry","json":"retry","isOptional":true,"absent":"undefined","type":"message","message":"GroupRecord"},
+    {"name":"retryAll","wire":"retryAll","json":"retry_all","type":"bool"},
+    {"name":"redrive","wire":"redrive","json":"redrive","isList":true,"type":"message","message":"GroupRange"},
+    {"name":"discard","wire":"discard","json":"discard","isList":true,"type":"message","message":"GroupRange"},
+    {"name":"log","wire":"log","json":"log","type":"string"},
+  ],
+  ChangeGroupResponse: [
+    {"name":"topic","wire":"topic","json":"topic","type":"string"},
+    {"name":"paused","wire":"paused","json":"paused","type":"bool"},
+    {"name":"retried","wire":"retried","json":"retried","type":"uint32"},
+    {"name":"redriven","wire":"redriven","json":"redriven","type":"uint64"},
+    {"name":"discarded","wire":"discarded","json":"discarded","type":"uint64"},
   ],
   ListTransactionsRequest: [
     {"name":"inTopic","wire":"inTopic","json":"topic","type":"string"},

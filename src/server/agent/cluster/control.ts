@@ -134,6 +134,7 @@ export class AgentControl implements ClusterControl {
     DeleteGroup: (request, access) => this.#groups.ask("delete", request, access),
     RedriveGroup: (request, access) => this.#groups.ask("redrive", request, access),
     SkipRecord: (request, access) => this.#groups.ask("skip", request, access),
+    ChangeGroup: (request, access) => this.#groups.ask("change", request, access),
     ListTransactions: (request) => {
       const { transactions, topicTable } = this.#deps.replica;
       const { inTopic: topic = "" } = request;

@@ -1,0 +1,38 @@
+/** Sets of offsets. */
+import type { GroupRange } from "#base";
+import type { Choice, Ranges } from "./values.ts";
+
+/** The given ranges can be empty, overlap, and have any order. */
+export function unionOf(...ranges: GroupRange[]): Ranges {
+  const union: { from: number; to: number }[] = [];
+  for (const { from, to } of ranges.sort((one, other) => one.from - other.from)) {
+    const last = union.at(-1);
+    if (last !== undefined && from <= last.to) last.to = Math.max(last.to, to);
+    else if (from < to) union.push({ from, to });
+  }
+  return union;
+}
+
+export function within(ranges: Ranges, from: number, to: number): Ranges {
+  return ranges
+    .map((each) => ({ from: Math.max(each.from, from), to: Math.min(each.to, to) }))
+    .filter((each) => each.from < each.to);
+}
+
+export function without(ranges: Ranges, removed: Ranges): Ranges {
+  return complementOf(unionOf(...complementOf(ranges), ...removed));
+}
+
+export function sizeOf(ranges: Ranges): number {
+  return ranges.reduce((size, { from, to }) => size + to - from, 0);
+}
+
+export function rangesIn(choice: Choice | undefined): number {
+  return choice === undefined ? 0 : choice.settled.length + choice.redriven.length;
+}
+
+function complementOf(ranges: Ranges): Ranges {
+  return [0, ...ranges.map(({ to }) => to)]
+    .map((from, at) => ({ from, to: ranges[at]?.from ?? Infinity }))
+    .filter(({ from, to }) => from < to);
+}

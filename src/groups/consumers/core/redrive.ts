@@ -1,0 +1,142 @@
+/** Which dead letters a group handles again, and when. */
+import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
+import type { GroupRange } from "#base";
+import * as limits from "./limits.ts";
+import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
+import { indexAt } from "./records.ts";
+import type { KeyRange, SourceRecords } from "./records.ts";
+import type { Group, Source } from "./state.ts";
+import type { Choice, Ranges } from "./values.ts";
+
+/** The topic of a group's dead letters. */
+export interface Letters {
+  readonly topicId: number;
+  readonly lowest: number;
+  readonly end: number;
+}
+
+export interface LetterChange {
+  readonly redrive: readonly GroupRange[];
+  readonly discard: readonly GroupRange[];
+}
+
+export function settledOf({ choice, dead }: Group): Ranges {
+  return choice?.settled ?? unionOf({ from: 0, to: dead.redriveTo });
+}
+
+/** The offsets from the cursor up to `to` that a source is to read. */
+export function wantedBelow(source: Source, to: number): Ranges {
+  const { choice, dead } = source.group;
+  const chosen = source === dead ? choice?.redriven : undefined;
+  return within(chosen ?? [{ from: 0, to }], source.cursor, to);
+}
+
+/** Redrives and discards letters, and returns those that were not settled before. Throws before any change. */
+export function chooseLetters(
+  group: Group,
+  { topicId, lowest, end }: Letters,
+  asked: LetterChange,
+): LetterChange {
+  const { dead, context } = group;
+  const openIn = (ranges: readonly GroupRange[]): Ranges =>
+    without(within(unionOf(...ranges), lowest, end), settledOf(group));
+  const redrive = openIn(asked.redrive);
+  const discard = openIn(asked.discard);
+  if (redrive.length + discard.length === 0) return { redrive, discard };
+  if (sizeOf(without(redrive, discard)) < sizeOf(redrive)) {
+    throw rejected("a dead letter cannot be both redriven and discarded");
+  }
+  const first = redrive[0]?.from;
+  // Without lanes, the cursor can go back, because the letters that it has passed are gaps afterwards.
+  if (first !== undefined && first < dead.cursor && dead.lanes.size > 0)
+    throw behindRedrive(group, first);
+  let unfinishedFrom = dead.cursor;
+  for (const { from } of dead.lanes.values()) unfinishedFrom = Math.min(unfinishedFrom, from);
+  const running = within(group.choice?.redriven ?? settledOf(group), unfinishedFrom, Infinity);
+  const choice = {
+    settled: unionOf({ from: 0, to: lowest }, ...settledOf(group), ...redrive, ...discard),
+    redriven: unionOf(...running, ...redrive),
+  };
+  checkRoom(group, choice);
+  setChoice(group, choice);
+  if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
+  dead.redriveTopicId = topicId;
+  dead.redriveTo = Math.max(dead.cursor, choice.redriven.at(-1)?.to ?? 0);
+  context.changes.group(group);
+  group.wake();
+  return { redrive, discard };
+}
+
+export function setChoice(group: Group, choice: Choice | undefined): void {
+  group.context.letterRanges.add(group.owner, rangesIn(choice) - rangesIn(group.choice));
+  group.choice = choice;
+}
+
+/** A change that joins the settled ranges is the remedy, so it needs no room in the share. */
+function checkRoom(group: Group, choice: Choice): void {
+  const { context, owner, name } = group;
+  const more = rangesIn(choice) - rangesIn(group.choice);
+  const isShort =
+    choice.settled.length <= limits.letterRangesMax &&
+    rangesIn(choice) <= 2 * limits.letterRangesMax + 2;
+  const hasShare =
+    more <= 0 || choice.settled.length === 1 || context.letterRanges.admits(owner, more);
+  if (isShort && hasShare) return;
+  throw limitError(
+    "consumer_letters",
+    `the group "${name}" has no room for further ranges of chosen dead letters: redrive or discard the letters between them`,
+    { details: { retryable: "false" } },
+  );
+}
+
+function behindRedrive({ name }: Group, offset: number): ProglogError {
+  return new ProglogError(
+    "GROUP_IN_USE",
+    `the group "${name}" is handling dead letters after offset ${offset}: try again when they are finished, or skip them`,
+    { details: { group: name } },
+  );
+}
+
+/** Whether the cursors have passed the records that go before the redriven letters. */
+export function isRedriveDue({ order, partitions }: Group): boolean {
+  return (
+    order === "none" || partitions.every(({ cursor, endAtRedrive = 0 }) => cursor >= endAtRedrive)
+  );
+}
+
+/** The letters with gaps in place of those that are not chosen. */
+export function onlyChosen(letters: SourceRecords, chosen: Ranges): SourceRecords {
+  const nextAt = (offset: number): GroupRange =>
+    chosen[firstIndexWhere(chosen.length, (at) => (chosen[at] as GroupRange).to > offset)] ?? {
+      from: Math.max(letters.end, offset + 1),
+      to: Infinity,
+    };
+  return {
+    lowest: letters.lowest,
+    end: letters.end,
+    recordAt: (offset, purpose) =>
+      offset < nextAt(offset).from ? { kind: "gone" } : letters.recordAt(offset, purpose),
+    keysAt: (offset, purpose) => {
+      const next = nextAt(offset);
+      if (offset < next.from) {
+        return {
+          from: offset,
+          to: next.from,
+          offsets: [],
+          keys: [],
+          gapsBelow: (end) => end - offset,
+        };
+      }
+      const range = letters.keysAt(offset, purpose);
+      return range && clipped(range, Math.max(range.from, next.from), Math.min(range.to, next.to));
+    },
+  };
+}
+
+function clipped(range: KeyRange, from: number, to: number): KeyRange {
+  if (from === range.from && to === range.to) return range;
+  const partOf = (list: readonly number[]): number[] =>
+    list.slice(indexAt(range, from), indexAt(range, to));
+  const gapsBelow = (offset: number): number => range.gapsBelow(offset);
+  return { from, to, offsets: partOf(range.offsets), keys: partOf(range.keys), gapsBelow };
+}

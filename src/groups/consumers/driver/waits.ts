@@ -1,0 +1,74 @@
+/** Why records of a group are not delivered. The messages quote nothing of a record, so erasure need not find them. */
+import type { GroupWait } from "#base";
+import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
+import type { Group, Source } from "#groups/consumers/core";
+import type { PartitionReader } from "#server/service";
+import * as limits from "./limits.ts";
+
+export class Waits {
+  /** Where an open transaction has stopped a cursor, and when that was first seen. */
+  readonly #stops = new WeakMap<Source, { readonly offset: number; readonly sinceMs: number }>();
+
+  /** Without the waits that are part of normal work. `nowMs` is monotonic. */
+  forWorkers(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
+    const stopped = logs.filter(
+      (log) => this.#stoppedMs(group, log, nowMs) >= limits.transactionWaitMsMin,
+    );
+    return waitsOf(group, stopped[0], nowMs);
+  }
+
+  forOperators(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
+    const stopped = logs.find((log) => this.#stoppedMs(group, log, nowMs) >= 0);
+    const waits = waitsOf(group, stopped, nowMs);
+    const { dead, parked, name } = group;
+    if (parked.size > 0 || (dead.cursor < dead.redriveTo && !isRedriveDue(group))) {
+      const message = `redriven dead letters of the group "${name}" wait for records that were appended before the redrive: if one of those is stuck, retry or skip it`;
+      waits.push({ reason: "redrive-behind", message });
+    }
+    return waits;
+  }
+
+  /** Negative if no transaction stops the cursor. */
+  #stoppedMs(group: Group, log: PartitionReader, nowMs: number): number {
+    const { partition, stableOffset: offset, highWatermark } = log;
+    const source = group.partitions[partition];
+    if (source === undefined || offset === highWatermark || source.cursor < offset) return -1;
+    const known = this.#stops.get(source);
+    if (known?.offset === offset) return nowMs - known.sinceMs;
+    this.#stops.set(source, { offset, sinceMs: nowMs });
+    return 0;
+  }
+}
+
+function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: number): GroupWait[] {
+  const { name, laneCount } = group;
+  const waits: GroupWait[] = [];
+  if (group.isPaused) {
+    const message = `the group "${name}" is paused: continue it with proglog group resume`;
+    waits.push({ reason: "paused", message });
+  }
+  if (group.lacksLane && !hasRoomForLane(group)) {
+    const limit =
+      laneCount < group.context.limits.groupLanesMax
+        ? "its share of the server's limit"
+        : "its limit";
+    const message = `the group "${name}" has reached ${limit} with ${laneCount} keys that are running, postponed or failing, so later records wait: repair the handler, postpone fewer records, or end their waits with proglog group retry`;
+    waits.push({ reason: "keys-full", message });
+  }
+  const [slow] = group.slow;
+  if (slow !== undefined) {
+    const { partition } = slow.source;
+    const record =
+      partition === DEAD_LETTERS
+        ? `the dead letter at offset ${slow.from}`
+        : `offset ${slow.from} of partition ${partition}`;
+    const others = group.slow.size > 1 ? ` (${group.slow.size} handlers are slow)` : "";
+    const message = `a handler of the group "${name}" has run for ${Math.floor((nowMs - slow.runsSinceMs) / 1_000)} s with ${record}${others}: if it hangs, give it a time limit, or use proglog group skip`;
+    waits.push({ reason: "slow-handler", message });
+  }
+  if (stopped !== undefined) {
+    const message = `the group "${name}" waits for an open transaction at offset ${stopped.stableOffset} of partition ${stopped.partition}: proglog transaction list shows it`;
+    waits.push({ reason: "open-transaction", message });
+  }
+  return waits;
+}
