@@ -48,6 +48,9 @@ describe("planted bugs", () => {
   test("a bug whose text does not occur exactly once is an error", async () => {
     const bug = { name: "x", file: "src/cluster/raft/members/quorum.ts", replace: "", why: "" };
     await assert.rejects(plant({ ...bug, find: "nowhere to be found" }), /0 times/);
-    await assert.rejects(plant({ ...bug, find: "voters" }), /times in src.raft.members.quorum/);
+    await assert.rejects(
+      plant({ ...bug, find: "voters" }),
+      /times in src.cluster.raft.members.quorum/,
+    );
   });
 });

@@ -10,6 +10,9 @@
  * - W5: all records finish once the faults have ended. An election alone lets no lease expire, and work
  *   continues within 2 s. A late `done` counts.
  * - W6: the stored state stays within its limits; see `state-checker.ts`.
+ * - W7: a call that is sent during a pause gets no lease, and a retried record does not wait again, also after
+ *   an election.
+ * - W8: a dead letter starts only if it was redriven and not discarded, and after the records that its lane had then.
  */
 import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/index.ts";
 
@@ -35,6 +38,8 @@ export interface Place {
 export interface Promises {
   readonly hasOnlyPoison: boolean;
   readonly hasNoExpiries: boolean;
+  /** An operator redrives single letters, so they have no order among themselves. */
+  readonly choosesLetters?: boolean;
 }
 
 /** A record or a dead letter, and what the group has done with it. */
@@ -57,6 +62,13 @@ export class Item {
   /** A worker has ended a lease for it with another outcome than `done`. */
   isGivenBack = false;
   isOvertaken = false;
+  /** For a letter: a redrive was asked for, a discard was asked for, or a discard has certainly come first. */
+  isChosen = false;
+  mayBeDiscarded = false;
+  isDiscarded = false;
+  /** For a letter: the last record of the lane of its origin, at its first redrive. */
+  follows: Item | undefined;
+  retriedAtStarts: number | undefined;
   starts = 0;
   failures = 0;
   crashes = 0;
@@ -95,7 +107,13 @@ export class LeaseChecker {
   readonly #leases = new Map<string, Held>();
   readonly #leasesOfLane = new Map<string, Held[]>();
   readonly #firstSentMs = new Map<string, number>();
+  /** By id: the key in `#lastOfLane` of the record itself. */
+  readonly #queues = new Map<number, string>();
   readonly letters: Item[] = [];
+  /** When a pause was answered; Infinity once a resume is asked for. */
+  pausedAtMs: number = Infinity;
+  /** The redrives of all letters that have no answer yet. They can include new letters. */
+  openRedrives = 0;
 
   constructor(plan: GroupPlan, promises: Promises, report: (rule: string, text: string) => void) {
     this.plan = plan;
@@ -124,9 +142,11 @@ export class LeaseChecker {
     const byKey = order === "key" ? key : undefined;
     const lane = order === "partition" ? `${place.topic}/${place.partition}` : (byKey ?? name);
     const item = new Item(name, id, lane, isLetter);
-    // Dead letters exclude the other records of their key, but have no order with them.
+    // Dead letters exclude the other records of their key. W8 checks their order with those.
     const queue = `${place.topic} ${lane}`;
-    item.previous = this.#lastOfLane.get(queue);
+    if (!isLetter) this.#queues.set(id, queue);
+    if (!isLetter || this.#promises.choosesLetters !== true)
+      item.previous = this.#lastOfLane.get(queue);
     this.#lastOfLane.set(queue, item);
     this.#items.set(name, item);
     this.#latest.set(id, item);
@@ -145,7 +165,22 @@ export class LeaseChecker {
       (error.startsWith("the lease expired") && mayExpire && this.plan.attempts < Infinity);
     if (!hasCause) this.#report("W4", `${item.name} became a dead letter without cause: ${error}`);
     item.isDead = true;
-    this.letters.push(this.produced(place, id, key, true));
+    const letter = this.produced(place, id, key, true);
+    this.letters.push(letter);
+    if (this.openRedrives > 0) this.chosen(letter);
+  }
+
+  chosen(letter: Item): void {
+    letter.isChosen = true;
+    letter.follows ??= this.#lastOfLane.get(this.#queues.get(letter.id) ?? "");
+  }
+
+  /** The leader shows a long wait for this record. */
+  asleep(place: Place): Item {
+    const item = this.at(place);
+    if (item.retriedAtStarts === item.starts)
+      this.#report("W7", `${item.name} waits after its retry`);
+    return item;
   }
 
   /** `name` is that of the item whose handler made the output. */
@@ -159,6 +194,14 @@ export class LeaseChecker {
     const item = this.at(place);
     item.starts += 1;
     if (item.id !== id) this.#report("W1", `${item.name} was delivered with the value of ${id}`);
+    if (item.isLetter && (!item.isChosen || item.isDiscarded)) {
+      this.#report(
+        "W8",
+        `${item.name} started, although it is ${item.isDiscarded ? "discarded" : "not redriven"}`,
+      );
+    }
+    if (item.follows?.isFinished === false)
+      this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
     // A skip takes the lease from a worker that does not know it.
     if (item.isOvertaken && this.plan.order === "key" && !item.isSkipped) {
       this.#report("W1", `${item.name} started after a later record of its key`);
@@ -196,7 +239,10 @@ export class LeaseChecker {
 
   /** An answer that the worker has accepted, for the attempt that it sent at `sentMs`. */
   answered(request: WorkRequest, response: WorkResponse, sentMs: number, nowMs: number): void {
-    const untilMs = (this.#firstSentMs.get(request.requestId) as number) + this.plan.leaseMs;
+    const firstSentMs = this.#firstSentMs.get(request.requestId) as number;
+    if (firstSentMs > this.pausedAtMs && response.leases.length > 0)
+      this.#report("W7", "a worker got a lease during a pause");
+    const untilMs = firstSentMs + this.plan.leaseMs;
     const refused = new Set(response.refused.map(({ lease }) => lease));
     for (const { lease, offset, outcome } of request.results) {
       const held = this.#leases.get(lease) as Held;

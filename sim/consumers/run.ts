@@ -10,6 +10,7 @@ import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Turn } from "../world/index.ts";
 import { type GroupPlan, LeaseChecker } from "./checker.ts";
 import { CommittedLog, type Partition } from "./log.ts";
+import { Operator } from "./operator.ts";
 import { failure } from "./server.ts";
 import { Servers } from "./servers.ts";
 import { NO_FAULTS, Stage } from "./stage.ts";
@@ -51,6 +52,9 @@ class ConsumerRun implements Crew {
   readonly #violations: Violation[] = [];
   readonly #turn: Turn;
   readonly #groups: LeaseChecker[] = [];
+  readonly #operators: Operator[] = [];
+  /** The other runs keep the state that servers of 0.3.0 can read. */
+  readonly #hasControls: boolean;
   readonly #state: StateChecker;
   readonly #workers: WorkerProcess[] = [];
   readonly #partitions: number;
@@ -78,6 +82,7 @@ class ConsumerRun implements Crew {
     this.servers = new Servers(stage, options.replicas);
     const hasOnlyPoison = stage.weather === "poison";
     const hasNoExpiries = stage.weather === "elections";
+    const choosesLetters = (this.#hasControls = stage.chance(0.5));
     for (const name of ["billing", "search"].slice(0, stage.pick(1, 1, 2))) {
       const plan: GroupPlan = {
         name,
@@ -85,7 +90,12 @@ class ConsumerRun implements Crew {
         attempts: hasOnlyPoison ? 3 : stage.pick(2, 3, Infinity),
         leaseMs: hasNoExpiries ? 30_000 : stage.pick(2_000, 4_000),
       };
-      const group = new LeaseChecker(plan, { hasOnlyPoison, hasNoExpiries }, report);
+      const group = new LeaseChecker(
+        plan,
+        { hasOnlyPoison, hasNoExpiries, choosesLetters },
+        report,
+      );
+      this.#operators.push(new Operator(this, group));
       this.#groups.push(group);
       for (let count = stage.pick(1, 2, 3); count > 0; count--) this.#start(group);
     }
@@ -118,7 +128,12 @@ class ConsumerRun implements Crew {
       this.#produce(1 + stage.below(batchMax), () => this.#nature());
     });
     every(stage.pick(0, 10, 30), () => void servers.leader?.consumers.rewrite());
-    every(stage.pick(0, 6), () => this.#redrive());
+    every(stage.pick(0, 6), () => this.#anyOperator().redriveAll());
+    if (this.#hasControls) {
+      every(stage.pick(0, 20), () => this.#anyOperator().setPaused(stage.chance(0.3)));
+      every(stage.pick(10, 40), () => this.#anyOperator().choose());
+      every(60, () => this.#anyOperator().retry());
+    }
     if (weather !== "poison") {
       every(stage.pick(4, 20), () => servers.elect(weather === "elections" || stage.chance(0.4)));
     }
@@ -142,12 +157,19 @@ class ConsumerRun implements Crew {
   async calm(): Promise<void> {
     const { stage, servers } = this;
     for (const stop of this.#stops) stop();
+    const stopOperators = stage.world.every(stage.random, this.#hasControls ? 120 : 0, () => {
+      for (const operator of this.#operators) {
+        operator.setPaused(false);
+        operator.retry();
+      }
+    });
     const hadLosses = stage.faults.messageChance > 0;
     stage.faults = NO_FAULTS;
     await this.#run(hadLosses ? TIMEOUTS_MS : 8_000, () => false);
     await this.#settle(CALM_MS, "after the faults");
     // Processes that the last records have ended or blocked are back by then.
     await this.#run(7_000, () => false);
+    stopOperators();
     this.#produce(8, () => "plain");
     await this.#run(stage.around(8), () => false);
     servers.elect(true);
@@ -240,6 +262,7 @@ class ConsumerRun implements Crew {
     const { stage } = this;
     if (stage.weather === "sparse") return stage.pick("slow", "slow", "plain");
     if (stage.weather === "poison") return stage.chance(0.02) ? "poison" : "plain";
+    if (this.#hasControls && stage.chance(0.1)) return stage.pick("sleeps", "rejects", "rejects");
     if (stage.chance(0.1)) return stage.pick("flaky", "flaky", "postpones", "fails", "rejects");
     return stage.isRough && stage.chance(0.03) ? stage.pick("slow", "blocks", "poison") : "plain";
   }
@@ -280,14 +303,8 @@ class ConsumerRun implements Crew {
     }
   }
 
-  #redrive(): void {
-    const group = this.#anyGroup();
-    const letters = [...group.letters];
-    const table = this.servers.leader?.consumers.table;
-    table?.redrive({ group: group.plan.name, topic: TOPIC }).then(() => {
-      this.stage.count("redrives");
-      for (const letter of letters) letter.isDue = true;
-    }, failure);
+  #anyOperator(): Operator {
+    return this.#operators[this.stage.below(this.#operators.length)] as Operator;
   }
 
   #skip(): void {

@@ -9,10 +9,12 @@ import type { Stage } from "./stage.ts";
 
 export const TOPIC = "orders";
 export const OUTPUTS = "invoices";
+/** Longer than any run. */
+export const SLEEP_MS = 86_400_000;
 
 /** What a record does to its handlers. */
 export type Nature =
-  "plain" | "slow" | "blocks" | "flaky" | "postpones" | "fails" | "rejects" | "poison";
+  "plain" | "slow" | "blocks" | "flaky" | "postpones" | "sleeps" | "fails" | "rejects" | "poison";
 
 export interface Crew {
   readonly stage: Stage;
@@ -105,6 +107,7 @@ export class WorkerProcess {
       throw new Error("the handler failed");
     }
     if (nature === "postpones") record.postpone(stage.below(1_000));
+    else if (nature === "sleeps") record.postpone(SLEEP_MS);
     else if (nature === "rejects") {
       item.isRejected = true;
       record.reject("the handler rejected it");
@@ -121,6 +124,7 @@ export class WorkerProcess {
     const isLasting = nature === "fails" || nature === "poison";
     const isEndless = this.checker.plan.attempts === Infinity;
     if (isLetter && id % 2 === 0) return "plain";
+    if (nature === "sleeps" && starts > 1) return "plain";
     const isPassing = isEndless ? isLasting || nature === "blocks" : false;
     if (isPassing || nature === "flaky" || nature === "postpones" || nature === "slow") {
       return starts > 2 ? "plain" : nature;
