@@ -27,7 +27,8 @@ export function accessTests(): void {
     await main.getByRole("link", { name: "topics" }).click();
     await main.getByRole("link", { name: "orders" }).waitFor();
     assert.deepEqual(await main.getByRole("link").allTextContents(), ["inbox", "orders"]);
-    assert.equal(await main.getByRole("button").count(), 0);
+    const sorting = ["Topic", "Partitions", "Records", "Size"];
+    assert.deepEqual(await main.getByRole("button").allTextContents(), sorting);
 
     await main.getByRole("link", { name: "inbox" }).click();
     await page.getByText("You may not read these records").waitFor();
