@@ -4,7 +4,7 @@ import {
   partitionKey,
   type RequestedTopic,
 } from "#protocols/api";
-import { ALL_PARTITIONS, checkSignal, ProglogError, Semaphore } from "#base";
+import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore } from "#base";
 import { laterEnd, type OwnEnd } from "#clients/core";
 import { timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
@@ -12,6 +12,7 @@ import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { ProduceGroups } from "./produce/produce-groups.ts";
+import { activeTraceHeaders } from "./produce/trace-headers.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
@@ -42,6 +43,7 @@ export class Calls {
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly budget: RetryBudget = new RetryBudget();
+  readonly #writesTraces: boolean;
   /** The ends of the partitions that this client has written to. */
   readonly #ownEnds = new Map<string, OwnEnd>();
   /** The last of them. */
@@ -51,7 +53,8 @@ export class Calls {
     checkTimeout(options.timeoutMs);
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
-    this.consumers = new Consumers(this.connection);
+    this.#writesTraces = options.traceHeaders !== false;
+    this.consumers = new Consumers(this.connection, this.#writesTraces);
     this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
@@ -59,6 +62,11 @@ export class Calls {
     this.slowTimeoutMs = options.timeoutMs === undefined ? limits.erasureTimeoutMs : this.timeoutMs;
     this.retry = options.retry ?? DEFAULT_RETRY;
     this.followRetry = options.retry ?? FOLLOW_RETRY;
+  }
+
+  /** The headers for records that are appended now, if any. */
+  traceHeaders(): readonly RecordHeader[] | undefined {
+    return this.#writesTraces ? activeTraceHeaders() : undefined;
   }
 
   /** A call that only reads. */

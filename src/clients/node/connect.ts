@@ -14,6 +14,7 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   log: true,
   retry: true,
   partition: true,
+  traceHeaders: true,
 };
 
 /** Like `connect()`, and `topic(name)` means all partitions of the topic. */

@@ -24,6 +24,8 @@ export interface ConnectOptions {
   readonly log?: string | undefined;
   /** Default: 7 attempts, 50 ms to 2 s apart. Reading with `follow` has 60 attempts. */
   readonly retry?: RetryPolicy | undefined;
+  /** False: records that are appended in a span of OpenTelemetry get no header `traceparent`. Default: true. */
+  readonly traceHeaders?: boolean | undefined;
 }
 
 export interface WholeTopicConnectOptions

@@ -40,6 +40,7 @@ import { type Codec, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnings } from "./warnings.ts";
 import { sendParts } from "./produce/produce-all.ts";
+import { withTrace } from "./produce/trace-headers.ts";
 
 type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
@@ -93,7 +94,7 @@ export class Topic {
     return new Promise((resolve, reject) => {
       warnings.ofOptions("produce()", options, PRODUCE_OPTIONS);
       const { expectedOffset, signal } = options;
-      const record = checkAppend(input, expectedOffset);
+      const record = withTrace(checkAppend(input, expectedOffset), this.#calls.traceHeaders());
       checkSignal(signal);
       const target = this.#target;
       this.#calls.unnamed.used(target);

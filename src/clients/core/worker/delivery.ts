@@ -63,6 +63,26 @@ export class Handling {
     return this.#controller?.signal.aborted === true;
   }
 
+  sizeOf({ topic, record }: WorkOutput): number {
+    const framing = (this.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
+    return recordSize(record) + topic.length + framing;
+  }
+
+  /** Lets the outputs continue the trace, unless they would then not fit into a call. */
+  traceOutputs(): void {
+    const { span, outputs } = this;
+    if (span === undefined || outputs === undefined) return;
+    const traced = outputs.map(({ topic, partition, record }) => ({
+      topic,
+      partition,
+      record: span.carriedBy(record),
+    }));
+    const bytes = traced.reduce((sum, output) => sum + this.sizeOf(output), 0);
+    if (bytes > limits.workOutputsBytesMax) return;
+    this.outputs = traced;
+    this.outputsBytes = bytes;
+  }
+
   abort(reason: ProglogError): void {
     this.#abortReason ??= reason;
     this.#controller?.abort(reason);
@@ -126,12 +146,11 @@ class DeliveredRecord implements Delivery {
     if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
-    const own = unshared(handling.ports.inBytes(input), input);
-    const record = handling.span?.carriedBy(own) ?? own;
+    const record = unshared(handling.ports.inBytes(input), input);
     checkRecord(record);
     const outputs = (handling.outputs ??= []);
-    const framing = (handling.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
-    const bytes = handling.outputsBytes + recordSize(record) + topic.length + framing;
+    const output = { topic, partition, record };
+    const bytes = handling.outputsBytes + handling.sizeOf(output);
     if (outputs.length >= limits.workOutputsMax || bytes > limits.workOutputsBytesMax) {
       throw new ProglogError(
         "BATCH_TOO_LARGE",
@@ -139,7 +158,7 @@ class DeliveredRecord implements Delivery {
         { notAppended: true },
       );
     }
-    outputs.push({ topic, partition, record });
+    outputs.push(output);
     handling.outputsBytes = bytes;
   }
 

@@ -74,6 +74,7 @@ export class Worker {
       try {
         const span = (handling.span = ports.trace?.(record, options.group));
         await (span === undefined ? handler(record) : span.within(() => handler(record)));
+        handling.traceOutputs();
       } catch (thrown) {
         if (this.#handlerEnded(held, handling)) this.#threw(held, handling, thrown);
         return;

@@ -37,7 +37,7 @@ export class Consumers {
   #isClosing = false;
   #afterLast: (() => void) | undefined;
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, writesTraces: boolean) {
     this.#connection = connection;
     this.#streams = new WorkStreams(connection);
     this.#ports = {
@@ -51,7 +51,7 @@ export class Consumers {
       heldBack: (topic) => heldByOldServer(connection, topic),
       inBytes,
       started: (consumer) => this.#started(consumer),
-      trace: startHandlerSpan,
+      trace: (record, group) => startHandlerSpan(record, group, writesTraces),
     };
   }
 

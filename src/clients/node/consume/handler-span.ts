@@ -10,6 +10,7 @@ import {
 } from "@opentelemetry/api";
 import type { RecordHeader } from "#base";
 import type { Delivery, HandlerSpan } from "#clients/core";
+import { withHeadersIfRoom } from "../produce/trace-headers.ts";
 
 const getter: TextMapGetter<readonly RecordHeader[]> = {
   keys: (headers) => headers.map(({ key }) => key),
@@ -27,7 +28,11 @@ const setter: TextMapSetter<RecordHeader[]> = {
  * The span of a handler, which continues the trace in the record's headers. Undefined unless the program
  * uses OpenTelemetry with a propagator. Names follow OpenTelemetry's conventions for messaging.
  */
-export function startHandlerSpan(record: Delivery, group: string): HandlerSpan | undefined {
+export function startHandlerSpan(
+  record: Delivery,
+  group: string,
+  writesTraces: boolean,
+): HandlerSpan | undefined {
   if (propagation.fields().length === 0) return undefined;
   const parent = propagation.extract(ROOT_CONTEXT, record.headers, getter);
   const attributes = {
@@ -46,12 +51,14 @@ export function startHandlerSpan(record: Delivery, group: string): HandlerSpan |
   const own = trace.setSpan(parent, span);
   return {
     within: (call) => context.with(own, call),
-    carriedBy: ({ value, key, headers = [], timestampMs }) => {
+    carriedBy: (output) => {
+      if (!writesTraces) return output;
+      const { headers = [] } = output;
       const added: RecordHeader[] = [];
       propagation.inject(own, added, setter);
       // A handler that passes on the headers of its record would otherwise leave out its own span.
       const kept = headers.filter((header) => !added.some((each) => each.key === header.key));
-      return { value, key, headers: [...kept, ...added], timestampMs };
+      return withHeadersIfRoom(output, [...kept, ...added]);
     },
     end: (failure) => {
       if (failure !== undefined) span.setStatus({ code: SpanStatusCode.ERROR, message: failure });

@@ -11,10 +11,13 @@ import {
   decodeBatch,
   DEFAULT_TOPIC,
   invalid,
+  limits,
   partitionOfKey,
   type ProducerRecord,
   ProglogError,
+  type RecordHeader,
   type RecordInput,
+  recordSize,
   withFields,
 } from "#base";
 import { checkOffset, checkTarget, inBytes } from "../arguments.ts";
@@ -23,6 +26,7 @@ import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";
 import { isNotAppended } from "../retry.ts";
 import { warnings } from "../warnings.ts";
+import { withTrace } from "./trace-headers.ts";
 
 /** Records for one topic, in an append to several. */
 export interface TopicAppend {
@@ -51,6 +55,9 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
   create: true,
 };
 
+/** More than the head of a batch and that of its part in the entry. */
+const PART_OVERHEAD_BYTES = 128;
+
 interface Part extends RequestedTarget {
   readonly batch: Uint8Array;
   readonly expectedOffset: number | undefined;
@@ -61,10 +68,12 @@ export async function produceAll(
   appends: readonly TopicAppend[],
   { signal }: CallOptions,
 ): Promise<AppendResult[]> {
-  const given = appends.map((each) => partOf(calls, each));
+  const plain = appends.map((each) => partOf(calls, each));
   const isWhole = appends.map(
     ({ partition = calls.defaultPartition }) => partition === ALL_PARTITIONS,
   );
+  const headers = calls.traceHeaders();
+  const given = headers === undefined ? plain : tracedIfRoom(plain, isWhole, headers);
   const append = async (parts: readonly (readonly Part[])[]): Promise<AppendResult[]> => {
     const answers = await sendParts(calls, parts.flat(), signal);
     let next = 0;
@@ -126,6 +135,27 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   } catch (error) {
     throw notSent(error);
   }
+}
+
+/** All parts with the trace, or none if the append could become too large. */
+function tracedIfRoom(
+  parts: Part[],
+  isWhole: readonly boolean[],
+  headers: readonly RecordHeader[],
+): Part[] {
+  const traced: Part[] = [];
+  let bytes = 0;
+  for (const [at, part] of parts.entries()) {
+    const records = Array.from(decodeBatch(part.batch), (record) => withTrace(record, headers));
+    const batchesMax = isWhole[at] ? Math.min(records.length, limits.topicPartitionsMax) : 1;
+    bytes += batchesMax * (PART_OVERHEAD_BYTES + part.log.length);
+    for (const record of records) bytes += recordSize(record);
+    if (bytes > limits.batchBytesMax) return parts;
+    const builder = new BatchBuilder();
+    for (const record of records) add(builder, record, 0);
+    traced.push(withFields(part, { batch: builder.finish() }));
+  }
+  return traced;
 }
 
 function split(part: Part, count: number): Part[] {

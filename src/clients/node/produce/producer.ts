@@ -21,6 +21,7 @@ import { BatchQueue, type SendTarget } from "./batch-queue.ts";
 import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
 import { type Ack, type Sent, type TopicAck, withOutcome } from "./pending-batch.ts";
+import { withTrace } from "./trace-headers.ts";
 
 export interface ProducerOptions {
   /**
@@ -169,7 +170,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
-      if (sent === undefined) return this.#waitForRoom(inBytes(record), options);
+      if (sent === undefined) return this.#waitForRoom(this.#recordOf(record), options);
     } catch (error) {
       return Promise.reject(notSent(error));
     }
@@ -186,7 +187,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#closing !== undefined) throw notSent(closedError());
     warnings.ofOptions("send()", options, SEND_OPTIONS);
-    const bytes = inBytes(record);
+    const bytes = this.#recordOf(record);
     if (this.#waiting.length > 0) return undefined;
     try {
       return this.#put(bytes, this.#targetOf(options));
@@ -287,6 +288,10 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
     this.#watches.set(target.log, unwatch);
     return count;
+  }
+
+  #recordOf(input: ProducerRecord): RecordInput {
+    return withTrace(inBytes(input), this.#calls.traceHeaders());
   }
 
   /** Undefined: the producer's own partition, or its whole topic. */

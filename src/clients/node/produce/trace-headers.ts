@@ -1,0 +1,43 @@
+/** Writes the active span into records, as W3C Trace Context, so that their handlers continue the trace. */
+import { context, isSpanContextValid, ROOT_CONTEXT, trace } from "@opentelemetry/api";
+import { limits, recordBytes, type RecordHeader, type RecordInput } from "#base";
+
+const PARENT = "traceparent";
+const STATE = "tracestate";
+
+/** Undefined without an active span. Not by the program's propagator, which would also store its baggage. */
+export function activeTraceHeaders(): RecordHeader[] | undefined {
+  const active = context.active();
+  const span = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
+  if (span === undefined || !isSpanContextValid(span)) return undefined;
+  const flags = span.traceFlags.toString(16).padStart(2, "0");
+  const headers = [
+    { key: PARENT, value: Buffer.from(`00-${span.traceId}-${span.spanId}-${flags}`) },
+  ];
+  const state = span.traceState?.serialize();
+  if (state) headers.push({ key: STATE, value: Buffer.from(state) });
+  return headers;
+}
+
+/** The record with these headers, unless it has a trace of its own or no room. */
+export function withTrace(
+  record: RecordInput,
+  added: readonly RecordHeader[] | undefined,
+): RecordInput {
+  if (added === undefined) return record;
+  const { headers = [] } = record;
+  if (headers.some(({ key }) => key.toLowerCase() === PARENT)) return record;
+  return withHeadersIfRoom(record, [...headers, ...added]);
+}
+
+/** A trace must never make an append fail. */
+export function withHeadersIfRoom(
+  record: RecordInput,
+  headers: readonly RecordHeader[],
+): RecordInput {
+  const { value, key, timestampMs } = record;
+  const changed = { value, key, headers, timestampMs };
+  const fits =
+    headers.length <= limits.recordHeadersMax && recordBytes(changed) <= limits.recordBytesMax;
+  return fits ? changed : record;
+}
