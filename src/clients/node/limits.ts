@@ -15,6 +15,10 @@ export const produceGroupsIdleMs = 100;
 export const workStreamIdleMs = 100;
 /** While the event loop is blocked, leases are extended for at most this multiple of their duration. */
 export const blockedLeasesMax = 10;
+/** The thread for that looks at a worker so often within the duration of a lease. */
+export const leaseChecksPerLease = 12;
+/** Its call: `workLeasesMax` of the longest tokens, and the settings. */
+export const leasePlanBytesMax = 262_144;
 /** A gRPC answer: the largest record of a compressed batch, with the tags of its headers. */
 export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** A unary call of a client, including all attempts. */

@@ -1,11 +1,10 @@
-import { type MessagePort, receiveMessageOnPort } from "node:worker_threads";
 import { decodeWorkResponse, encodeWorkRequest } from "#protocols/api";
 import { ProglogError, systemClock, type WorkRequest } from "#base";
 import type { KeptLeases, LeaseKeeper } from "#clients/core";
-import type { Connection, DirectAccess } from "../connection/connection.ts";
+import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
-import { LeaseThread, type Plan, type PlanAnswer } from "./lease-thread.ts";
+import { LeaseThread, type Plan } from "./lease-thread.ts";
 
 /** The workers of all clients share one event loop, and so one thread. It starts when they have two leases. */
 const keepers = new Set<ThreadKeeper>();
@@ -24,12 +23,10 @@ export function leaseKeepersOf(connection: Connection): (() => LeaseKeeper) | un
 /** One worker's use of the `LeaseThread`. */
 class ThreadKeeper implements LeaseKeeper {
   readonly #connection: Connection;
-  #port: MessagePort | undefined;
+  #plan: Plan | undefined;
   #request: WorkRequest | undefined;
   #fromMs = 0;
-  #serial = 0;
   #postedMs = 0;
-  #postedAccess: DirectAccess | undefined;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -55,9 +52,9 @@ class ThreadKeeper implements LeaseKeeper {
   }
 
   takeKept(): KeptLeases | undefined {
-    if (this.#port === undefined || hasThreadFailed) return undefined;
+    if (this.#plan === undefined || hasThreadFailed) return undefined;
     try {
-      const answer = this.#lastAnswer(this.#port);
+      const answer = this.#plan.takeLastAnswer();
       if (answer === undefined) return undefined;
       const leases = new Set(this.#request?.results.map(({ lease }) => lease));
       for (const { lease } of decodeWorkResponse(answer.response).refused) leases.delete(lease);
@@ -71,38 +68,22 @@ class ThreadKeeper implements LeaseKeeper {
   close(): void {
     if (!keepers.delete(this)) return;
     leasesTotal -= this.#request?.results.length ?? 0;
-    this.#port?.close();
+    thread?.setLeasesTotal(leasesTotal);
+    this.#plan?.close();
     if (keepers.size > 0) return;
     thread?.end();
     thread = undefined;
     hasThreadFailed = false;
   }
 
-  /** Not by an event: after a block, the worker's timer runs first, and would abort the handlers. */
-  #lastAnswer(port: MessagePort): PlanAnswer | undefined {
-    let last: PlanAnswer | undefined;
-    for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port)) {
-      const answer = next.message as PlanAnswer;
-      if (answer.serial === this.#serial) last = answer;
-    }
-    return last;
-  }
-
   #post(to: LeaseThread): void {
     const [request, access] = [this.#request, this.#connection.directAccess];
-    if (request === undefined) return;
+    if (request === undefined || access === undefined) return;
+    to.setLeasesTotal(leasesTotal);
+    this.#plan ??= to.openPlan(request.settings.leaseMs ?? limits.leaseMsDefault, access);
     this.#postedMs = systemClock.monotonic();
-    const plan: Plan = {
-      serial: (this.#serial += 1),
-      leasesCount: request.results.length,
-      leaseMs: request.settings.leaseMs ?? limits.leaseMsDefault,
-      delayMs: Math.max(0, this.#fromMs - this.#postedMs),
-      // A message would copy the whole pool of a Buffer.
-      request: new Uint8Array(encodeWorkRequest(request)),
-      access: access === this.#postedAccess ? undefined : access,
-    };
-    this.#postedAccess = access;
-    (this.#port ??= to.open()).postMessage(plan);
+    const bytes = request.results.length > 0 ? encodeWorkRequest(request) : new Uint8Array(0);
+    this.#plan.set(bytes, Math.max(0, this.#fromMs - this.#postedMs), access);
   }
 }
 

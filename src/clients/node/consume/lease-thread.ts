@@ -2,26 +2,25 @@
  * The thread that extends leases while handlers block the event loop. It only repeats calls that the main
  * thread has encoded. It uses `node:http2`, because it could not import the client in an application's bundle.
  */
-import { MessageChannel, type MessagePort, Worker } from "node:worker_threads";
+import {
+  MessageChannel,
+  type MessagePort,
+  receiveMessageOnPort,
+  Worker,
+} from "node:worker_threads";
 import { METHODS } from "#protocols/api";
 import type { DirectAccess } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
-/** What to do for a worker until its next plan. */
-export interface Plan {
-  readonly serial: number;
-  readonly leasesCount: number;
-  readonly leaseMs: number;
-  /** The time until the first call. */
-  readonly delayMs: number;
-  readonly request: Uint8Array;
-  /** Undefined: as in the plan before. */
-  readonly access: DirectAccess | undefined;
-}
+/**
+ * A worker's *plan* is these words, and a request. It is in shared memory, because a message would wake the
+ * thread for each call of the worker. The serial is odd while the plan is written.
+ */
+const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
-export interface PlanAnswer {
+interface PlanAnswer {
   readonly serial: number;
-  /** When the call was sent, from the arrival of its plan. */
+  /** When the call was sent, from the time at which the thread saw its plan. */
   readonly afterMs: number;
   readonly response: Uint8Array;
 }
@@ -32,8 +31,7 @@ export interface PlanAnswer {
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
-    const { path, extensionsPerLease, blockedLeasesMax, answerBytesMax } = workerData;
-    let leasesTotal = 0;
+    const { path, WORDS, total, blockedLeasesMax, answerBytesMax } = workerData;
 
     async function call(address, tls, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
@@ -61,39 +59,41 @@ const SOURCE = `
       }
     }
 
-    parentPort.on("message", (port) => {
-      let plan, arrivedMs, access, timer, failures = 0;
-      function follow(next) {
-        leasesTotal += (next?.leasesCount ?? 0) - (plan?.leasesCount ?? 0);
-        [plan, arrivedMs, access] = [next, performance.now(), next?.access ?? access];
-        clearTimeout(timer);
-        if (plan?.leasesCount > 0) timer = setTimeout(extend, plan.delayMs);
-      }
-      async function extend() {
-        const { serial, leaseMs, request } = plan;
-        const afterMs = performance.now() - arrivedMs;
-        if (afterMs > leaseMs * blockedLeasesMax) return;
-        timer = setTimeout(extend, leaseMs / extensionsPerLease);
-        if (leasesTotal < 2 || afterMs > (leaseMs * leasesTotal) / 2) return;
+    parentPort.on("message", ({ port, words, bytes, leaseMs, intervalMs, access }) => {
+      let seenSerial, seenMs, turn = 0;
+      async function check() {
+        const serial = Atomics.load(words, WORDS.serial);
+        const request = bytes.slice(0, words[WORDS.requestBytes]);
+        const delayMs = words[WORDS.delayMs];
+        if (serial % 2 !== 0 || serial !== Atomics.load(words, WORDS.serial)) return;
+        if (serial !== seenSerial) [seenSerial, seenMs] = [serial, performance.now()];
+        const afterMs = performance.now() - seenMs;
+        if (request.length === 0 || afterMs + intervalMs < delayMs) return;
+        const leases = Atomics.load(total, 0);
+        if (leases < 2 || afterMs > leaseMs * Math.min(leases / 2, blockedLeasesMax)) return;
         // Counted first, so that the next call does not wait for a server that hangs.
-        const at = failures++ % access.addresses.length;
+        const at = turn++ % access.addresses.length;
         const response = await call(access.addresses[at], access.tls, request, leaseMs).catch(() => undefined);
         if (response === undefined) return;
-        failures = at;
+        turn = at;
         port.postMessage({ serial, afterMs, response });
       }
-      port.on("message", follow).on("close", () => follow(undefined));
+      const timer = setInterval(check, intervalMs);
+      port.on("message", (renewed) => (access = renewed)).on("close", () => clearInterval(timer));
+      check();
     });
   });`;
 
 export class LeaseThread {
   readonly #thread: Worker;
+  readonly #total = sharedWords(1);
 
   /** Throws if the process may not start threads. */
   constructor(onError: (error: unknown) => void) {
     const workerData = {
       path: METHODS.Work.path,
-      extensionsPerLease: limits.extensionsPerLease,
+      WORDS,
+      total: this.#total,
       blockedLeasesMax: limits.blockedLeasesMax,
       answerBytesMax: limits.grpcAnswerBytesMax,
     };
@@ -102,14 +102,64 @@ export class LeaseThread {
     this.#thread.on("error", onError).unref();
   }
 
-  /** The channel of one worker, which takes each `Plan` and returns each `PlanAnswer`. */
-  open(): MessagePort {
-    const { port1, port2 } = new MessageChannel();
-    this.#thread.postMessage(port2, [port2]);
-    return port1;
+  /** Of all workers of the process. */
+  setLeasesTotal(count: number): void {
+    Atomics.store(this.#total, 0, count);
+  }
+
+  openPlan(leaseMs: number, access: DirectAccess): Plan {
+    return new Plan(this.#thread, leaseMs, access);
   }
 
   end(): void {
     void this.#thread.terminate();
   }
+}
+
+/** The call that the thread repeats for one worker. */
+export class Plan {
+  readonly #words = sharedWords(Object.keys(WORDS).length);
+  readonly #bytes = new Uint8Array(new SharedArrayBuffer(limits.leasePlanBytesMax));
+  readonly #port: MessagePort;
+  #access: DirectAccess;
+
+  constructor(thread: Worker, leaseMs: number, access: DirectAccess) {
+    const { port1, port2: port } = new MessageChannel();
+    this.#port = port1;
+    this.#access = access;
+    const intervalMs = leaseMs / limits.leaseChecksPerLease;
+    thread.postMessage(
+      { port, words: this.#words, bytes: this.#bytes, leaseMs, intervalMs, access },
+      [port],
+    );
+  }
+
+  /** The calls begin after `delayMs`. There are none for an empty request. */
+  set(request: Uint8Array, delayMs: number, access: DirectAccess): void {
+    if (access !== this.#access) this.#port.postMessage((this.#access = access));
+    Atomics.add(this.#words, WORDS.serial, 1);
+    this.#bytes.set(request);
+    this.#words[WORDS.requestBytes] = request.length;
+    this.#words[WORDS.delayMs] = delayMs;
+    Atomics.add(this.#words, WORDS.serial, 1);
+  }
+
+  /** Not by an event: after a block, the worker's timer runs first, and would abort the handlers. */
+  takeLastAnswer(): PlanAnswer | undefined {
+    const port = this.#port;
+    let last: PlanAnswer | undefined;
+    for (let next = receiveMessageOnPort(port); next; next = receiveMessageOnPort(port)) {
+      const answer = next.message as PlanAnswer;
+      if (answer.serial === this.#words[WORDS.serial]) last = answer;
+    }
+    return last;
+  }
+
+  close(): void {
+    this.#port.close();
+  }
+}
+
+function sharedWords(count: number): Int32Array {
+  return new Int32Array(new SharedArrayBuffer(count * Int32Array.BYTES_PER_ELEMENT));
 }
