@@ -1,10 +1,12 @@
 /** The calls for administration, which must be the same over gRPC and HTTP. */
 import assert from "node:assert/strict";
+import { hostname } from "node:os";
 import { after, before, describe, test } from "node:test";
-import { limits } from "../../src/base/index.ts";
+import { limits, type ProglogError } from "../../src/base/index.ts";
 import { connect as connectPage } from "../../src/clients/browser/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
+import { until } from "../support/until.ts";
 
 const INVALID = { code: "INVALID_ARGUMENT" };
 let server: TestServer;
@@ -55,6 +57,55 @@ describe("administration", () => {
       assert.deepEqual(readers, [{ topic: kind, group: second, kind: "consumer", lagRecords: 2 }]);
       await client.deleteGroup(second, { topic: kind });
       assert.deepEqual(await namesOf(client.groups({ prefix: kind })), []);
+    });
+
+    test(`${kind}: a group is paused, tells its worker, and gets a chosen dead letter`, async () => {
+      const client = connect();
+      const name = `changed-${kind}`;
+      await client.createTopic(name);
+      const topic = client.topic(name);
+      for (const value of "ab") await topic.produce({ key: "k", value });
+      await topic
+        .consumer(name, { attempts: 1, follow: false, onError: () => undefined })
+        .run(() => new Promise(() => undefined), { timeoutMs: 1 });
+      for (const options of [
+        {},
+        { pause: true },
+        { paused: "no" },
+        { retry: true },
+        { redrive: [1] },
+        { paused: true, discard: { from: 0, to: 1 } },
+        { discard: [{ from: 0 }] },
+        undefined,
+      ]) {
+        await assert.rejects(client.changeGroup(name, options as never), INVALID);
+      }
+      const letters = { discard: [{ from: 0, to: 1 }], redrive: [{ from: 1, to: 2 }] };
+      assert.deepEqual(await client.changeGroup(name, { paused: true, ...letters }), {
+        topic: name,
+        paused: true,
+        retried: 0,
+        redriven: 1,
+        discarded: 1,
+      });
+
+      const seen: unknown[] = [];
+      const members = async () =>
+        JSON.stringify((await client.describeGroup(name)).topics[0]?.workers);
+      let whileRunning = "";
+      const onError = async (error: unknown): Promise<void> => {
+        if ((error as ProglogError).details["reason"] !== "paused") return;
+        seen.push("paused");
+        await client.changeGroup(name, { paused: false });
+      };
+      await topic.consumer(name, { follow: false, onError }).run(async (record) => {
+        seen.push(record.text());
+        whileRunning = await members();
+      });
+      assert.deepEqual(seen, ["paused", "b"]);
+      const place = kind === "node" ? `${hostname()}:${process.pid}` : kind;
+      assert.ok(whileRunning.includes(`"${place}:`), whileRunning);
+      await until(async () => (await members()) === "[]", "a closed worker is listed", 30_000);
     });
 
     test(`${kind}: the state of the server, permissions and totals`, async () => {

@@ -95,6 +95,10 @@ function responseFromJson(json: Json): WorkResponse {
     })),
     lagRecords: Number(lagRecords),
     ...heldBackIn(json),
+    waits: asObjects(json["waits"] ?? []).map(({ reason, message }) => ({
+      reason: String(reason),
+      message: String(message),
+    })),
     topicEpoch: typeof topicEpoch === "number" ? topicEpoch : undefined,
   };
 }

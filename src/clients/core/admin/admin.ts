@@ -1,4 +1,5 @@
 import {
+  type ChangeGroupResponse,
   type ClientPermissions,
   DEFAULT_TOPIC,
   type ErasedKey,
@@ -27,7 +28,9 @@ import {
 } from "#base";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
 import {
+  type ChangeGroupOptions,
   type ChangeTopicOptions,
+  checkGroupChange,
   checkName,
   checkOptions,
   type CreateTopicOptions,
@@ -215,6 +218,32 @@ export class Admin {
   async redriveGroup(name: string, options: GroupTopicOptions = {}): Promise<RedriveGroupResponse> {
     checkOptions("redriveGroup()", options, OF_GROUP);
     return this.#ports.call("RedriveGroup", { group: name, topic: options.topic }, options.signal);
+  }
+
+  /**
+   * Pauses or resumes a group of consumers, retries waiting records now, or redrives or discards chosen dead
+   * letters. After the first call, the cluster cannot go back to release 0.3.0.
+   */
+  async changeGroup(group: string, options: ChangeGroupOptions): Promise<ChangeGroupResponse> {
+    const known = {
+      ...OF_GROUP,
+      paused: true,
+      retry: true,
+      retryAll: true,
+      redrive: true,
+      discard: true,
+    } as const;
+    checkOptions("changeGroup()", options, known);
+    checkGroupChange(options);
+    const { signal, ...changes } = options;
+    try {
+      return await this.#ports.call("ChangeGroup", { ...changes, group }, signal);
+    } catch (cause) {
+      if (ProglogError.from(cause).code !== "UNKNOWN_METHOD") throw cause;
+      const message =
+        "to pause a group, retry its records or choose dead letters, the servers need a version of proglog after 0.3.0: upgrade all servers first";
+      throw new ProglogError("UNKNOWN_METHOD", message, { cause });
+    }
   }
 
   /** Makes the first record of a stuck key a dead letter now, so that the records behind it continue. */

@@ -1,5 +1,6 @@
 /** The options of `Admin`, and the checks of those that JavaScript programs can pass in any shape. */
 import {
+  type ChangeGroupRequest,
   checkPartitionCount,
   checkTopicName,
   COMPACTION_ENABLED,
@@ -85,6 +86,8 @@ export interface SkipRecordOptions extends GroupTopicOptions {
   readonly offset: number;
   readonly redriven?: boolean | undefined;
 }
+
+export interface ChangeGroupOptions extends Omit<ChangeGroupRequest, "group">, SignalOptions {}
 
 export interface PermissionsOptions extends SignalOptions {
   /** The topics to ask about. They need not exist. */
@@ -179,4 +182,21 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
 /** Pages pass the values of input fields, which the HTTP API has always accepted. */
 function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
+}
+
+/** Over gRPC, "false" would mean true, and a single range would mean none. */
+export function checkGroupChange(options: ChangeGroupOptions): void {
+  for (const name of ["paused", "retryAll"] as const) {
+    if (typeof (options[name] ?? false) !== "boolean")
+      throw rejected(`"${name}" must be true or false`);
+  }
+  for (const name of ["redrive", "discard"] as const) {
+    const ranges: unknown = options[name] ?? [];
+    if (Array.isArray(ranges) && ranges.every(isRange)) continue;
+    throw rejected(`"${name}" must be a list of ranges, such as [{ from: 7, to: 8 }] for offset 7`);
+  }
+}
+
+function isRange(range: { from?: unknown; to?: unknown } | null): boolean {
+  return typeof range?.from === "number" && typeof range.to === "number";
 }

@@ -8,7 +8,10 @@ import type {
   ValueReader,
 } from "#base";
 
-/** `record` is set for an error of a handler, and not, for example, if no server can be reached. */
+/**
+ * `record` is set for an error of a handler, and not, for example, if no server can be reached. If the group
+ * waits, the error has the `reason` of its `GroupWait` in `details`.
+ */
 export type ConsumerErrorListener = (error: unknown, record?: Delivery) => unknown;
 
 export interface ConsumerOptions extends IncompleteOptions {

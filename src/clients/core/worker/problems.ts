@@ -1,5 +1,5 @@
 /** Reports the problems after which a worker continues. */
-import { limits, printable, type ProglogError } from "#base";
+import { type GroupWait, limits, NOT_RETRYABLE, printable, ProglogError } from "#base";
 import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
 import type { WorkerPorts } from "./ports.ts";
@@ -12,6 +12,8 @@ export class Problems {
   #intervalEndMs = -Infinity;
   /** The warnings about records in this interval, including omitted ones. */
   #count = 0;
+  /** By reason: when an answer last had it. */
+  readonly #waitsSeenMs = new Map<string, number>();
 
   constructor(ports: WorkerPorts, subject: string, listener: ConsumerErrorListener | undefined) {
     this.#ports = ports;
@@ -23,6 +25,23 @@ export class Problems {
   ofWorker(error: ProglogError): void {
     if (this.#listener === undefined) this.#warn(error.message);
     else void this.#call(this.#listener, error);
+  }
+
+  /** Reports each reason once, and again after an interval without it: a group at a limit reaches it often. */
+  ofWaits(waits: readonly GroupWait[], nowMs: number): void {
+    for (const [reason, seenMs] of this.#waitsSeenMs) {
+      const isOver = nowMs - seenMs >= limits.workerWarningsIntervalMs;
+      if (isOver) this.#waitsSeenMs.delete(reason);
+    }
+    for (const { reason, message } of waits) {
+      const isNews = !this.#waitsSeenMs.has(reason);
+      this.#waitsSeenMs.set(reason, nowMs);
+      // Programs take a retryable error without a record for an outage.
+      if (isNews)
+        this.ofWorker(
+          new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),
+        );
+    }
   }
 
   /** `text` is for the warning. */

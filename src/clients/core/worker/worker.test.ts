@@ -490,6 +490,21 @@ test("after a block, only handlers whose leases the keeper has extended continue
   );
 });
 
+test("each reason why the group waits is reported once, and again after a minute without it", async () => {
+  const script = new Script();
+  void script.consumer.run(() => undefined);
+  for (const reasons of ["a", "a", "", "ab", "b", "b", "ab"]) {
+    const waits = Array.from(reasons, (reason) => ({ reason, message: reason }));
+    const poll = await script.call();
+    script.blockedMs += 25_000;
+    await poll.answer([], { waits });
+  }
+  assert.deepEqual(
+    script.warnings.map((text) => text.at(-1)),
+    ["a", "b", "a"],
+  );
+});
+
 test("a missing topic is awaited with one warning, and a deleted one ends the consumer", async () => {
   const script = new Script({ from: "end" });
   const ended = assert.rejects(script.consumer.run(gated().handler), {

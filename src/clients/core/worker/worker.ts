@@ -136,6 +136,8 @@ export class Worker {
       held.confirm(sentMs, nowMs, leaseMs);
       if (held.isStalled) this.#continue(held);
     }
+    if (response.waits !== undefined && this.#state === "running")
+      this.#problems.ofWaits(response.waits, nowMs);
     this.#instructKeeper();
     // After a late answer, a deadline can come before the timer.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
