@@ -11,6 +11,10 @@ const note = (fields) => writeSync(file, `${JSON.stringify({ atMs: Date.now(), .
 let calls = 0;
 
 async function handle(record) {
+  if (record.topic !== topic) {
+    record.produce(outputs, { value: JSON.stringify({ letter: record.offset }) });
+    return;
+  }
   const { key, number, workMs, fails } = record.json();
   const call = `${worker}/${calls++}`;
   note({ kind: "start", worker, call, key, number });

@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ClusterClient } from "../../../src/clients/node/index.ts";
 import { until } from "../../system/kafka/tools/until.ts";
+import { Controls } from "../consumers/controls.ts";
 import { judge } from "../consumers/judge.ts";
 import type { Output } from "../consumers/judge.ts";
 import { readNotes } from "../consumers/notes.ts";
@@ -32,10 +33,13 @@ export async function consumers(scene: Scene): Promise<Part> {
   await createTopic(lab, DEAD_LETTERS, 1);
   const outputs: Output[] = [];
   const deadLetters: Numbered[] = [];
+  const controls = new Controls(scene, GROUP, () => deadLetters.length);
   const tails = [
-    new Tail(scene, OUTPUTS, OUTPUT_PARTITIONS, (record) =>
-      journal.highest("outputs", outputs.push(record.json<Output>())),
-    ),
+    new Tail(scene, OUTPUTS, OUTPUT_PARTITIONS, (record) => {
+      const output = record.json<Output | { readonly letter: number }>();
+      if ("letter" in output) controls.returned(output.letter);
+      else journal.highest("outputs", outputs.push(output));
+    }),
     new Tail(scene, DEAD_LETTERS, 1, (record) =>
       journal.highest("dead letters", deadLetters.push(record.json<Numbered>())),
     ),
@@ -46,11 +50,12 @@ export async function consumers(scene: Scene): Promise<Part> {
   const workers = new Workers(lab, settings);
   const needed = ledger.addReader(GROUP);
   return {
-    faults: workers.faults,
+    faults: [...workers.faults, controls.fault],
     needs: ["outputs", "dead letters"],
     run: () =>
       Promise.all([
         ...tails.map((tail) => tail.run()),
+        controls.run(),
         watchOffsets(scene, needed),
         waits.watchProgress(OUTPUT, "all workers wait", () => outputs.length, signal),
       ]),
@@ -59,6 +64,7 @@ export async function consumers(scene: Scene): Promise<Part> {
       await until("the workers finish all records", () => isIdle(operator));
       await workers.stop();
       for (const tail of tails) await tail.finish();
+      controls.judge();
       const notes = readNotes(notesFile);
       for (const note of notes)
         if (note.kind === "start") ledger.sawTransaction(note.worker, note.key);

@@ -7,7 +7,7 @@ import { patiently, waitUnless } from "../wait.ts";
 const AFTER_FAILURE_MS = 100;
 const DELETION_PAUSE_MS = 4_000;
 /** A reader that resumes asks for its last batch again. */
-const KEPT_OFFSETS = 100;
+export const KEPT_OFFSETS = 100;
 
 /**
  * Passes each record of a topic on once, and deletes those that are no longer needed. Records that
