@@ -210,3 +210,24 @@ test("a worker that has ended its poll is no longer listed", async () => {
   assert.deepEqual(await listedAfter({ worker: "w1", max_leases: 1 }), [["Stable", 1]]);
   assert.deepEqual(await listedAfter({ worker: "w1", max_leases: 0 }), [["Empty", 0]]);
 });
+
+test("changes of a group and its reasons to wait pass through gRPC and HTTP", async () => {
+  await using server = await startTestServer();
+  await using cluster = new ClusterClient(server.address);
+  const worker = await withTrouble(server);
+  const post = async (path: string, body: object): Promise<string> =>
+    (await fetch(server.httpUrl + path, { method: "POST", body: JSON.stringify(body) })).text();
+  const group = "billing";
+  assert.deepEqual(
+    JSON.parse(await post("/v1/groups/change", { group, paused: true, retry: { offset: 1 } })),
+    { topic: "orders", paused: true, retried: 1, redriven: 0, discarded: 0 },
+  );
+  const answer = await post("/v1/work?topic=orders&group=billing", { max_leases: 1 });
+  assert.match(answer, /"leases":\[\].*"waits":\[{"reason":"paused"/);
+  const [topic] = (await cluster.ask("DescribeGroup", { group })).topics;
+  assert.deepEqual([topic?.paused, topic?.waits?.[0]?.reason], [true, "paused"]);
+  await cluster.ask("ChangeGroup", { group, paused: false });
+  assert.equal(await worker.handle("done"), 1);
+  await commitOffsets(server.kafka, "c", { topic: "orders", committed: [3] });
+  await assert.rejects(cluster.ask("ChangeGroup", { group: "c", paused: true }), /Kafka/);
+});

@@ -163,6 +163,18 @@ describe("the routes about consumer groups", () => {
       ["POST", "/v1/groups/reset", { ...reset, to: undefined }, /a time such as .*, not absent/],
       ["POST", "/v1/groups/reset", { ...reset, partition: -1 }, /"partition" must be a whole/],
       ["POST", "/v1/groups/reset", { ...reset, partitions: 1 }, /unknown field "partitions"/],
+      ["POST", "/v1/groups/change", { group: "g", retry_all: false }, /has no change/],
+      ["POST", "/v1/groups/change", { group: "g", retry: "all" }, /"retry" must be an object/],
+      ["POST", "/v1/groups/change", { group: "g", retry: {} }, /"offset" must be a whole/],
+      ["POST", "/v1/groups/change", { group: "g", discard: [{ to: 5 }] }, /"from" must be a whole/],
+      ["POST", "/v1/groups/change", { group: "g", discard: [null] }, /must be an object/],
+      [
+        "POST",
+        "/v1/groups/change",
+        { group: "g", redrive: [{ offset: 5 }] },
+        /unknown field "offset"/,
+      ],
+      ["POST", "/v1/groups/change", { group: "g", redrive: [{ from: 5, to: 5 }] }, /is empty/],
       ["POST", "/v1/groups/delete", [], /the body must be an object, not a list/],
     ];
     for (const [method, path, body, reason] of wrong) {

@@ -163,6 +163,21 @@ test("retention skips only chosen letters, and a new topic of letters has no set
     assert.equal((await change(rig, { redrive: at(0, 1) })).redriven, 2);
   }));
 
+test("an erased letter is not counted, and one that fails again loses its error when it is erased", () =>
+  withRig(async (rig) => {
+    await makeLetters(rig, keys(4));
+    const erase = (from: number) =>
+      rig.replica.eraseRecords({ topic: DEAD_TOPIC, partition: 0 }, { from, to: from + 1 });
+    await erase(1);
+    assert.equal((await change(rig, { redrive: at(1, 3) })).redriven, 1);
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { error: "secret", delayMs: HOUR_MS }));
+    await change(rig, { paused: true });
+    await erase(3);
+    await rig.consumers.settle();
+    await rig.failOver();
+    assert.deepEqual([lanesOf(rig), rig.summary.lagRecords, rig.summary.deadRecords], [[], 0, 2]);
+  }));
+
 test("a group has a limited number of ranges, and joining them makes room", () =>
   withRig(async (rig) => {
     const count = limits.letterRangesMax;
