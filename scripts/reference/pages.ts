@@ -24,16 +24,11 @@ export const PAGES: Readonly<Record<string, Record<string, () => string>>> = {
   "docs/reference/routes.md": { routes: routeList },
 };
 
-/** The manual says "stuck key" for what the code calls a lane. */
-function forUsers(text: string): string {
-  return text.replaceAll(/\blane(s?)\b/g, "stuck key$1");
-}
-
 function metricList(): string {
   return list(
     DEFINITIONS.map(({ name, kind, help, labels = [] }) => {
       const braces = labels.length === 0 ? "" : `{${labels.join()}}`;
-      return `${code(`proglog_${name}${braces}`)} (${kind}): ${forUsers(help)}`;
+      return `${code(`proglog_${name}${braces}`)} (${kind}): ${help}`;
     }),
   );
 }
@@ -45,7 +40,7 @@ function routeList(): string {
     sorted.flatMap(([path, methods]) =>
       Object.entries(methods).map(
         ([method, { summary }]) =>
-          `${code(`${method.toUpperCase()} ${path}`)}: ${forUsers(summary).replace(/\.?$/, ".")}`,
+          `${code(`${method.toUpperCase()} ${path}`)}: ${summary.replace(/\.?$/, ".")}`,
       ),
     ),
   );

@@ -723,7 +723,7 @@ export interface ControlMethods {
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
   /** Lists the groups that read some topics, with their lag in each. */
   ListReaders: { readonly request: ListReadersRequest; readonly response: TopicReaders };
-  /** Returns the members of a consumer group, its committed offsets, its lag and its lanes. */
+  /** Returns the members of a consumer group, its committed offsets, its lag and its stuck keys. */
   DescribeGroup: { readonly request: DescribeGroupRequest; readonly response: GroupDetails };
   /** Changes the committed offsets of a consumer group without members, so that its next consumers continue there. */
   ResetGroup: { readonly request: ResetGroupRequest; readonly response: ResetGroupResponse };
@@ -731,7 +731,7 @@ export interface ControlMethods {
   DeleteGroup: { readonly request: DeleteGroupRequest; readonly response: DeleteGroupResponse };
   /** Lets a group of consumers handle its dead letters again, up to their present end. */
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
-  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
+  /** Makes the first record of a stuck key a dead letter now, so that the records behind it continue. */
   SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
   /** Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. After the first call, servers of release 0.3.0 cannot read the log. */
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };

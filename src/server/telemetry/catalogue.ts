@@ -130,14 +130,10 @@ export const DEFINITIONS: readonly Definition[] = [
     GROUP,
   ),
   gauge("consumer_group_leased_records", "On the leader: records that workers handle.", GROUP),
-  gauge(
-    "consumer_group_waiting_lanes",
-    "On the leader: lanes whose first record waits for its next attempt.",
-    GROUP,
-  ),
+  gauge("consumer_group_waiting_lanes", "On the leader: stuck keys and postponed keys.", GROUP),
   gauge(
     "consumer_group_postponed_lanes",
-    "On the leader: those of the waiting lanes that a handler has postponed.",
+    "On the leader: keys whose first record a handler has postponed.",
     GROUP,
   ),
   gauge(

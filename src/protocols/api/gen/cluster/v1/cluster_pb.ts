@@ -3476,7 +3476,7 @@ export const Cluster: GenService<{
     output: typeof ListReadersResponseSchema;
   },
   /**
-   * Returns the members of a consumer group, its committed offsets, its lag and its lanes.
+   * Returns the members of a consumer group, its committed offsets, its lag and its stuck keys.
    *
    * @generated from rpc cluster.v1.Cluster.DescribeGroup
    */
@@ -3517,7 +3517,7 @@ export const Cluster: GenService<{
     output: typeof RedriveGroupResponseSchema;
   },
   /**
-   * Makes the first record of a lane a dead letter now, so that the records behind it continue.
+   * Makes the first record of a stuck key a dead letter now, so that the records behind it continue.
    *
    * @generated from rpc cluster.v1.Cluster.SkipRecord
    */
