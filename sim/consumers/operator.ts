@@ -1,7 +1,10 @@
-import type { ConsumerChange, ConsumerTable } from "../../src/server/service/index.ts";
+import type { Consumers } from "../../src/groups/consumers/driver/index.ts";
 import type { Item, LeaseChecker } from "./checker.ts";
 import { failure } from "./server.ts";
 import { type Crew, SLEEP_MS, TOPIC } from "./worker.ts";
+
+type ConsumerTable = NonNullable<Consumers["table"]>;
+type ConsumerChange = Parameters<ConsumerTable["change"]>[0];
 
 /** Controls one group, and tells its checker what must and what may follow. A call that fails may have had its effect. */
 export class Operator {
