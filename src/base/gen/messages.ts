@@ -496,7 +496,7 @@ export interface GroupTopic {
   readonly deadKeptMs?: number;
   /** Records that were erased, or removed by retention, before the group had finished them. */
   readonly skippedRecords: number;
-  /** Those that are leased or wait: first those of slow handlers, then the oldest. */
+  /** Those that are leased or wait, the oldest first. Slow handlers come before all others, and postponed records last. */
   readonly lanes: readonly GroupLane[];
   /** Workers get no new leases. */
   readonly paused?: boolean;

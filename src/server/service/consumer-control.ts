@@ -45,7 +45,7 @@ export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes" |
 export interface ConsumerDescription extends ConsumerSummary {
   /** `committed` is the lowest unfinished offset. */
   readonly partitions: readonly (GroupPartition & { readonly committed: number })[];
-  /** Those of slow handlers first, then the oldest. */
+  /** In the order of `GroupTopic.lanes`. */
   readonly lanes: readonly GroupLane[];
   readonly omittedLanes: number;
   readonly settled: readonly GroupRange[];

@@ -191,9 +191,9 @@ test("a group has a limited number of ranges, and joining them makes room", () =
 test("lanes are running, postponed or failing, and a slow handler is named until it is skipped", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "b", "c"]);
-    await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS }));
     await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: 0 }));
     await rig.report(resultOf(await rig.leaseOne(), "release", { delayMs: HOUR_MS }));
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { delayMs: HOUR_MS }));
     const results = [resultOf(await rig.leaseOne(), "extend")];
     for (const reasons of [[], [], ["slow-handler"]]) {
       await rig.pass(20_000);
@@ -203,8 +203,8 @@ test("lanes are running, postponed or failing, and a slow handler is named until
       lanesOf(rig).map(({ offset, state, runningMs }) => [offset, state, runningMs]),
       [
         [2, "running", 60_000],
-        [0, "failing", undefined],
-        [1, "postponed", undefined],
+        [1, "failing", undefined],
+        [0, "postponed", undefined],
       ],
     );
     assert.deepEqual([rig.summary.waitingLanes, rig.summary.postponedLanes], [2, 1]);

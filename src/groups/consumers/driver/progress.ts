@@ -133,6 +133,7 @@ export function descriptionOf(
     .sort(
       (one, other) =>
         Number(group.slow.has(other)) - Number(group.slow.has(one)) ||
+        Number(isPostponed(one)) - Number(isPostponed(other)) ||
         (one.sinceMs || Infinity) - (other.sinceMs || Infinity) ||
         0,
     );

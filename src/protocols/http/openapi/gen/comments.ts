@@ -150,7 +150,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "GroupTopic.dead_records": "Dead letters that are neither redriven nor discarded.",
   "GroupTopic.dead_kept_ms": "How long `dead_topic` is kept after a deletion of the group. Absent if that leaves it as it is.",
   "GroupTopic.skipped_records": "Records that were erased, or removed by retention, before the group had finished them.",
-  "GroupTopic.lanes": "Those that are leased or wait: first those of slow handlers, then the oldest.",
+  "GroupTopic.lanes": "Those that are leased or wait, the oldest first. Slow handlers come before all others, and postponed records last.",
   "GroupTopic.paused": "Workers get no new leases.",
   "GroupTopic.postponed_lanes": "Those of `waiting_lanes` that a handler has postponed. The others are failing.",
   "GroupTopic.settled": "The offsets in `dead_topic` that are redriven or discarded, in ascending order.",

@@ -1859,7 +1859,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   skippedRecords: bigint;
 
   /**
-   * Those that are leased or wait: first those of slow handlers, then the oldest.
+   * Those that are leased or wait, the oldest first. Slow handlers come before all others, and postponed records last.
    *
    * @generated from field: repeated cluster.v1.GroupLane lanes = 10;
    */
