@@ -7,7 +7,8 @@ import { COMPACTION_FLAGS } from "../support/compaction.ts";
 import { FeatureLoad } from "./upgrade-features.ts";
 import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
 import { assertIncompleteReads, readDuringTransactions } from "./upgrade-transactions.ts";
-import { installRelease, PRESENT } from "./upgrade.ts";
+import { assertControlsRefused, assertPauseHolds, assertWorkersOfBoth } from "./upgrade-workers.ts";
+import { installRelease, PRESENT, replaceAll } from "./upgrade.ts";
 
 test(
   "a cluster of 0.3.0 is upgraded and goes back, with consumers, transactions, compaction and an archive",
@@ -19,6 +20,8 @@ test(
     const flags = [...COMPACTION_FLAGS, "--archive", archive];
     await using cluster = await startReleased(folder, released, flags);
     await assertIncompleteReads(cluster);
+    await assertWorkersOfBoth(cluster, released, "before");
+    await assertControlsRefused(cluster, "before");
     await using load = new FeatureLoad(cluster);
     await load.start();
     await upgradeAndGoBack(cluster, {
@@ -26,11 +29,16 @@ test(
       upgraded: PRESENT,
       progress: () => load.step(),
       afterUpgrade: async (_, rest) => {
-        if (rest.length === 0) await readDuringTransactions(cluster, released);
+        if (rest.length > 0) return assertControlsRefused(cluster, "before");
+        await readDuringTransactions(cluster, released);
+        await assertWorkersOfBoth(cluster, released, "after");
       },
     });
     await load.finish();
     await load.assertRestored(PRESENT, archive, join(folder, "restored"));
     await load.assertRestored(released, archive, join(folder, "restored-by-release"));
+    // Last, because there is no way back from it.
+    await replaceAll(cluster, PRESENT, () => cluster.leader());
+    await assertPauseHolds(cluster, released, "before");
   },
 );
