@@ -68,7 +68,7 @@ function textOf(value: unknown): string {
     const code = codeOf(value);
     if (name === "ProglogError") return `${message} [${code}]`;
     const title = message.includes(code) ? name : `${name} [${code}]`;
-    return message === "" ? String(title) : `${title}: ${message}`;
+    return [title, message].filter((part) => part !== "").join(": ");
   }
   // oxlint-disable-next-line typescript/no-base-to-string -- it is no object
   return String(typeof value === "object" ? JSON.stringify(value) : value);
