@@ -56,6 +56,7 @@ export { TableUsage } from "./sharing/table-usage.ts";
 export { Turns } from "./sharing/turns.ts";
 export * from "./input/text.ts";
 export * from "./sorted.ts";
+export * from "./lists/group-states.ts";
 export * from "./lists/pages.ts";
 export { Firsts } from "./lists/top-n.ts";
 export * from "./topic.ts";

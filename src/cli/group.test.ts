@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { commitOffsets, ODD_NAME } from "../../test/support/consumer-groups.ts";
 import { runCli } from "../../test/support/server.ts";
 import type { CliResult } from "../../test/support/server.ts";
+import { until } from "../../test/support/until.ts";
 import { startTestServer } from "#clients/test-server";
 import type { TestServer } from "#clients/test-server";
 
@@ -92,6 +93,13 @@ test("wrong commands about groups say what to change", async () => {
     [[...reset, "--order", "key"], 1, /belongs to Kafka's clients, so it has no order/],
     [[...reset, "--order", "keys"], 2, /Allowed choices are key, partition, none/],
     [["redrive", "readers"], 1, /belongs to Kafka's clients, so it has no dead letters/],
+    [["pause", "readers"], 1, /belongs to Kafka's clients/],
+    [["retry", "readers"], 2, /give either --offset or --all/],
+    [["discard", "readers"], 2, /give either --offset or --all/],
+    [["retry", "readers", "--all", "-p", "1"], 2, /cannot be used with/],
+    [["discard", "readers", "--all", "--offset", "1"], 2, /cannot be used with/],
+    [["redrive", "readers", "--offset", ""], 2, /such as 4,7-9/],
+    [["redrive", "readers", "--offset", "9-7"], 2, /such as 4,7-9/],
     [["skip", "readers"], 2, /required option '--offset <offset>' not specified/],
   ];
   for (const [args, code, reason] of wrong) {
@@ -126,4 +134,62 @@ test("the deletion of a group says how long its dead letters are kept", async ()
   await consumer.run((record) => record.reject("no"));
   const { stdout, stderr } = await group(server, "delete", "job");
   assert.match(stdout, /dead letters in orders\.job\.dead are kept for 14 days/, stderr);
+});
+
+test("an operator sees three states, pauses, retries, and chooses dead letters", async () => {
+  await using server = await startTestServer({ topics: ["jobs"] });
+  const run = async (verb: string, ...args: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await group(server, verb, "work", ...args);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  const jobs = server.client().topic("jobs");
+  for (const key of ["hung", "later", "failing"]) await jobs.produce({ key, value: key });
+  for (const value of "01234") await jobs.produce({ key: "dead", value });
+  const hourMs = 3_600_000;
+  const backoff = { delayMsMin: hourMs, delayMsMax: hourMs };
+  await using consumer = jobs.consumer("work", { backoff, onError: () => {} });
+  const handled: string[] = [];
+  let isRepaired = false;
+  void consumer.run(
+    async (record) => {
+      if (isRepaired) handled.push(record.text());
+      else if (record.text() === "hung") await until(() => isRepaired, "the test has failed");
+      else if (record.text() === "later") record.postpone(hourMs);
+      else if (record.text() === "failing") throw new Error("no");
+      else record.reject("no");
+    },
+    { concurrency: 4 },
+  );
+  const figures = "1 running record, 1 postponed record, 1 stuck key, 5 dead letters";
+  await until(
+    async () => (await group(server, "describe", "work")).stdout.includes(figures),
+    "the figures differ",
+  );
+  assert.match(await run("pause"), /^work is paused/);
+  assert.match(await run("list"), /^work +Paused .* 1 +5$/m);
+  assert.match(await run("discard", "--offset", "1-2"), /discarded 2 dead letters/);
+  const text = await run("describe");
+  for (const part of [
+    / 0 +running for \d+s on /,
+    / 1 +postponed, next /,
+    / 2 +failing, next /,
+    /^waits: .*paused/m,
+    /proglog group resume work/,
+    /--last 5 .*\n.* discarded: 1-2\./,
+  ])
+    assert.match(text, part);
+
+  isRepaired = true;
+  assert.match(await run("retry", "--offset", "2"), /1 record of jobs when it is resumed/);
+  assert.match(await run("redrive", "--offset", "0,1", "--offset", "4"), /2 dead letters/);
+  assert.equal(
+    await run("discard", "--all", "--json"),
+    '{"group":"work","topic":"jobs","records":1}\n',
+  );
+  await run("resume");
+  await until(() => handled.length >= 3, "the records are not handled");
+  assert.deepEqual(handled.toSorted(), ["0", "4", "failing"]);
+  await run("retry", "--all");
+  await until(() => handled.includes("later"), "the postponed record is not handled");
 });

@@ -4,6 +4,9 @@
 export const statusPollMs = 1_000;
 export const pagePollMs = 2_000;
 export const permissionsPollMs = 30_000;
+/** To filter or sort, the server looks at every topic. With more topics, such a list is polled less often. */
+export const quickSearchTopicsMax = 10_000;
+export const searchPollMs = 6_000;
 /** A failed poll is repeated after at most this time. */
 export const retryPollMs = 1_000;
 /** After a slow answer, a poll waits this many times its duration, so that it spares the server. */
@@ -63,3 +66,5 @@ export const jsonOpenDepthMax = 16;
 
 /** A younger transaction is normal, and a notice for it would flicker. */
 export const transactionShownAfterMs = 10_000;
+/** The same for a running handler. */
+export const handlerShownAfterMs = 5_000;

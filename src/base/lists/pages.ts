@@ -6,6 +6,7 @@ import type {
   TopicSort,
   TopicTotals,
 } from "../gen/messages.ts";
+import { stuckKeysOf } from "./group-states.ts";
 import { Firsts } from "./top-n.ts";
 
 export type ListQuery = Omit<GetTopicTotalsRequest, "sort"> & {
@@ -26,7 +27,7 @@ export const GROUP_SORTS: Readonly<Record<GroupSort, (row: GroupSummary) => numb
   name: () => 0,
   members: (row) => row.members,
   lag: (row) => row.lagRecords,
-  stuck: (row) => row.waitingLanes,
+  stuck: stuckKeysOf,
   dead: (row) => row.deadRecords,
 };
 

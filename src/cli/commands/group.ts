@@ -1,8 +1,8 @@
-import { Option } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { CONSUMER_ORDERS } from "#protocols/api";
-import { ALL_PARTITIONS, printable, ProglogError, UINT32_MAX } from "#base";
-import type { ConsumerOrder } from "#base";
+import { ALL_PARTITIONS, printable, ProglogError, stuckKeysOf, UINT32_MAX } from "#base";
+import type { ConsumerOrder, GroupRange } from "#base";
 import type { GroupSummary, Position } from "#clients/node";
 import {
   partitionsOption,
@@ -34,12 +34,20 @@ const GROUP_HEADINGS = [
 ];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
 const ONLY_TOPIC = "topic of the group (default: its only one)";
+const NEEDS_UPGRADE =
+  "needs release 0.4 on all servers. Afterwards, they cannot return to release 0.3.";
+const ALL_LETTERS: readonly GroupRange[] = [{ from: 0, to: Number.MAX_SAFE_INTEGER }];
 
 interface GroupOptions extends ClientOptions, PartitionsChoice {
   readonly to?: Position;
   readonly order?: ConsumerOrder;
   readonly offset?: number;
   readonly redriven?: boolean;
+}
+
+interface LetterOptions extends ClientOptions {
+  readonly topic?: string;
+  readonly offset?: readonly GroupRange[];
 }
 
 export function define(command: Command, run: Run): void {
@@ -60,7 +68,7 @@ export function define(command: Command, run: Run): void {
   ).argument("[prefix]", "only groups whose names begin with this");
   addNamed(
     "describe",
-    "show the members, offsets, stuck keys and dead letters of a group",
+    "show the members, offsets, stuck keys and dead letters of a group, and why it waits",
     async (context, options, group) => {
       const details = await context.ask("DescribeGroup", { group });
       const held = await heldInGroup(context, options, details);
@@ -68,7 +76,7 @@ export function define(command: Command, run: Run): void {
     },
   ).addHelpText(
     "after",
-    "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record waits for another attempt.\nWith the order partition, a whole partition counts as one key.",
+    "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA key is stuck while its oldest unfinished record has failed and waits for another attempt.\nA postponed record waits too, because its handler has asked for that.\nWith the order partition, a whole partition counts as one key.",
   );
   addNamed("reset", "change the committed offsets or the order of a group without members", reset)
     .addOption(
@@ -99,29 +107,97 @@ export function define(command: Command, run: Run): void {
   ).addOption(
     topicOption("delete only the offsets of this topic, to which no member may subscribe"),
   );
-  addNamed("redrive", "let a group of consumers handle its dead letters again", redrive)
+  addNamed("pause", "stop giving records to the workers of a group of consumers", pausing(true))
     .addOption(topicOption(ONLY_TOPIC))
     .addHelpText(
       "after",
-      "\nThe workers can keep running. They get each dead letter after the newer records of its key.",
+      `\nRunning handlers can finish. The pause outlasts restarts, and does not stop retention.\nThe command ${NEEDS_UPGRADE}`,
     );
-  addNamed(
-    "skip",
-    "make the first record of a stuck key a dead letter now, so that later ones continue",
-    skip,
-  )
+  addNamed("resume", "end the pause of a group of consumers", pausing(false))
+    .addOption(topicOption(ONLY_TOPIC))
+    .addHelpText("after", `\nThe command ${NEEDS_UPGRADE}`);
+  const retrying = addNamed("retry", "end the wait of failing or postponed records now", retry);
+  orAll(
+    withRecord(retrying, { isRequired: false }),
+    "all failing records, and all postponed ones too",
+  ).addHelpText("after", `The command ${NEEDS_UPGRADE}`);
+  withRecord(
+    addNamed(
+      "skip",
+      "make the first unfinished record of a key a dead letter now, so that later ones continue",
+      skip,
+    ),
+    { isRequired: true },
+  );
+
+  const addForLetters = subcommandsOf<LetterOptions>(command, run);
+  withLetters(
+    addForLetters("redrive", "let a group of consumers handle its dead letters again", redrive),
+  ).addHelpText(
+    "after",
+    `\nWithout --offset, all are redriven. The workers can keep running.\nThey get each dead letter after the newer records of its key that exist at the redrive.\n--offset ${NEEDS_UPGRADE}`,
+  );
+  const discarding = addForLetters(
+    "discard",
+    "exclude dead letters from all later redrives",
+    discard,
+  );
+  orAll(withLetters(discarding), "all dead letters").addHelpText(
+    "after",
+    `\nThis cannot be undone. The letters stay readable in their topic until they are deleted or erased.\nThe command ${NEEDS_UPGRADE}`,
+  );
+}
+
+/** The options that name an unfinished record. */
+function withRecord(command: Command, { isRequired }: { isRequired: boolean }): Command {
+  return command
     .addOption(topicOption(ONLY_TOPIC))
     .option(
       "-p, --partition <number>",
       "partition of the record (default: the only one)",
       wholeNumber(0, UINT32_MAX),
     )
-    .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
+    .addOption(
+      new Option("--offset <offset>", "offset of the record")
+        .argParser(wholeNumber(0))
+        .makeOptionMandatory(isRequired),
+    )
     .option("--redriven", "the record is a dead letter that was redriven")
     .addHelpText(
       "after",
       "\nproglog group describe shows the partition and the offset of these records.",
     );
+}
+
+function withLetters(command: Command): Command {
+  return command
+    .argument("<group>", "name of the group")
+    .addOption(topicOption(ONLY_TOPIC))
+    .option(
+      "--offset <offsets>",
+      "offsets in the topic of the dead letters, such as 4,7-9; can be repeated",
+      ranges,
+    );
+}
+
+/** A forgotten `--offset` must not mean all records, because the change cannot be undone. */
+function orAll(command: Command, description: string): Command {
+  return command
+    .addOption(new Option("--all", description).conflicts(["offset", "partition", "redriven"]))
+    .hook("preAction", (self) => {
+      const { offset, all } = self.opts();
+      if (offset === undefined && all === undefined)
+        self.error("error: give either --offset or --all");
+    });
+}
+
+function ranges(text: string, earlier: readonly GroupRange[] = []): GroupRange[] {
+  const added = text.split(",").map((part) => {
+    const [, first, last = first] = /^(\d{1,15})(?:-(\d{1,15}))?$/.exec(part.trim()) ?? [];
+    if (Number(first) <= Number(last)) return { from: Number(first), to: Number(last) + 1 };
+    throw new InvalidArgumentError("Give offsets or ascending ranges, such as 4,7-9.");
+  });
+  return [...earlier, ...added];
 }
 
 /** Repeats a reset as long as its search by time is unfinished and gets further. */
@@ -155,18 +231,72 @@ async function reset(
   context.print({ group, topic, partitions, order }, table([RESET_HEADINGS, ...rows]) + newOrder);
 }
 
-async function redrive(
+function pausing(paused: boolean) {
+  return async (context: OperatorContext, options: GroupOptions, group: string): Promise<void> => {
+    const { topic } = await context.ask("ChangeGroup", { group, topic: options.topic, paused });
+    const outcome = paused
+      ? `is paused: its workers get no more records of ${topic}`
+      : `is resumed: its workers get records of ${topic}`;
+    context.print({ group, topic, paused }, `${printable(group)} ${outcome}`);
+  };
+}
+
+async function retry(
   context: OperatorContext,
   options: GroupOptions,
   group: string,
 ): Promise<void> {
-  const request = { group, topic: options.topic };
-  const { topic, records } = await context.ask("RedriveGroup", request);
+  const { offset, redriven } = options;
+  const change =
+    offset === undefined
+      ? { retryAll: true }
+      : { retry: { partition: numberOf(options), offset, redriven } };
+  const request = { group, topic: options.topic, ...change };
+  const { topic, paused, retried: records } = await context.ask("ChangeGroup", request);
   const outcome =
     records === 0
-      ? `has no dead letters of ${topic}`
+      ? `has no ${offset === undefined ? "" : "such "}record of ${topic} that waits`
+      : `will retry ${counted(records, "record")} of ${topic} ${paused ? "when it is resumed" : "now"}`;
+  context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
+}
+
+async function redrive(
+  context: OperatorContext,
+  options: LetterOptions,
+  group: string,
+): Promise<void> {
+  const request = { group, topic: options.topic };
+  const answer =
+    options.offset === undefined
+      ? await context.ask("RedriveGroup", request)
+      : await context.ask("ChangeGroup", { ...request, redrive: options.offset });
+  const { topic } = answer;
+  const records = "records" in answer ? answer.records : answer.redriven;
+  const outcome =
+    records === 0
+      ? noLetters(topic, options)
       : `will handle ${counted(records, "dead letter")} of ${topic} again`;
   context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
+}
+
+async function discard(
+  context: OperatorContext,
+  options: LetterOptions,
+  group: string,
+): Promise<void> {
+  const request = { group, topic: options.topic, discard: options.offset ?? ALL_LETTERS };
+  const { topic, discarded: records } = await context.ask("ChangeGroup", request);
+  const outcome =
+    records === 0
+      ? noLetters(topic, options)
+      : `has discarded ${counted(records, "dead letter")} of ${topic}`;
+  context.print({ group, topic, records }, `${printable(group)} ${outcome}`);
+}
+
+function noLetters(topic: string, { offset }: LetterOptions): string {
+  const reason =
+    " at these offsets: they are redriven, discarded, or not in the topic of the dead letters";
+  return `has no dead letters of ${topic}${offset === undefined ? "" : reason}`;
 }
 
 async function skip(context: OperatorContext, options: GroupOptions, group: string): Promise<void> {
@@ -235,9 +365,10 @@ async function list(context: OperatorContext, _options: GroupOptions, prefix = "
 }
 
 function rowOf(group: GroupSummary): string[] {
-  const { name, kind, state, members, lagRecords, sizeBytes, owner } = group;
+  const { name, kind, members, lagRecords, sizeBytes, owner } = group;
+  const state = group.paused === true ? "Paused" : group.state;
   return [
     ...[name, state, String(members), String(lagRecords), String(sizeBytes), owner || NONE],
-    ...[kind, String(group.waitingLanes), String(group.deadRecords)],
+    ...[kind, String(stuckKeysOf(group)), String(group.deadRecords)],
   ];
 }

@@ -1,5 +1,5 @@
 /** A consumer group as text: its state, what is wrong with it, and the commands that help. */
-import { printable, printableLines } from "#base";
+import { laneStateOf, printable, printableLines, runningMsOf, stuckKeysOf } from "#base";
 import type { GroupDetails, GroupLane, GroupTopic } from "#base";
 import { table } from "./table.ts";
 import { counted, namesInWords } from "./words.ts";
@@ -9,14 +9,15 @@ const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag"];
 const LANE_HEADINGS = ["partition", "offset", "state", "failed", "expired", "age", "last error"];
 /** The lanes of a topic in the table. `--json` has more. */
 const LANES_SHOWN_MAX = 20;
-/** A record that is leased for longer gets advice, also if it has not failed. */
-const SLOW_HANDLER_MS = 60_000;
+/** A record that runs for longer gets advice, also if it has not failed. */
+const SLOW_HANDLER_MS = 30_000;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
 
 /** `address`: that of the command, which the suggested ones need too. */
 export function groupText(details: GroupDetails, address?: string): string {
-  const { name, kind, state, lagRecords, members, topics, partitions, omitted } = details;
+  const { name, kind, lagRecords, members, topics, partitions, omitted } = details;
+  const state = topics.some(({ paused }) => paused) ? "Paused" : details.state;
   const parts = [`${printable(name)}: state ${state}, lag ${counted(lagRecords, "record")}`];
   if (members.length > 0) {
     const rows = members.map(({ id, clientId, clientHost }) => [id, clientId, clientHost]);
@@ -56,10 +57,19 @@ export function shown(offset: number | null): string {
 }
 
 function figuresOf(group: GroupTopic): string {
-  const { topic, order, workers, leasedRecords, waitingLanes, deadRecords, skippedRecords } = group;
+  const {
+    topic,
+    order,
+    workers,
+    leasedRecords,
+    postponedLanes = 0,
+    deadRecords,
+    skippedRecords,
+  } = group;
   const figures = [
-    counted(leasedRecords, "leased record"),
-    counted(waitingLanes, "stuck key"),
+    counted(leasedRecords, "running record"),
+    counted(postponedLanes, "postponed record"),
+    counted(stuckKeysOf(group), "stuck key"),
     counted(deadRecords, "dead letter"),
   ];
   const lines = [
@@ -71,6 +81,7 @@ function figuresOf(group: GroupTopic): string {
       `skipped: ${counted(skippedRecords, "record")}, erased or deleted before the group had finished`,
     );
   }
+  for (const { message } of group.waits ?? []) lines.push(`waits: ${message}`);
   return lines.map(printable).join("\n");
 }
 
@@ -83,13 +94,15 @@ function lanesOf({ lanes }: GroupTopic): string[] {
       ...[String(lane.failures), String(lane.expiries), duration(lane.ageMs), lane.error || NONE],
     ]);
   const more = lanes.length - rows.length;
-  const rest = more > 0 ? `\n--json shows ${counted(more, "newer record")} too` : "";
+  const rest = more > 0 ? `\n--json shows ${counted(more, "further record")} too` : "";
   return [table([LANE_HEADINGS, ...rows]) + rest];
 }
 
-function stateOf({ worker, waitMs, redriven }: GroupLane): string {
-  const wait = waitMs > 0 ? `next attempt in ${duration(waitMs)}` : "waits for a worker";
-  return `${redriven ? "redriven, " : ""}${worker === null ? wait : `leased to ${worker}`}`;
+function stateOf(lane: GroupLane): string {
+  const { worker, waitMs, redriven } = lane;
+  const state = `${redriven ? "redriven, " : ""}${laneStateOf(lane)}`;
+  if (worker !== null) return `${state} for ${duration(runningMsOf(lane))} on ${worker}`;
+  return `${state}, ${waitMs > 0 ? `next attempt in ${duration(waitMs)}` : "due"}`;
 }
 
 type CommandLine = (verb: string, options: string, argument?: string) => string;
@@ -97,11 +110,16 @@ type CommandLine = (verb: string, options: string, argument?: string) => string;
 function adviceFor(name: string, group: GroupTopic, command: CommandLine): string[] {
   const { topic, order, workers, lagRecords, deadTopic, deadRecords, lanes } = group;
   const advice: string[][] = [];
+  if (group.paused === true) {
+    advice.push(["End the pause:", command("group resume", `--topic ${topic}`, name)]);
+  }
   if (workers.length === 0 && lagRecords > 0) {
     advice.push([`No worker has asked for records of ${topic} recently. Start one.`]);
   }
   const stuck = lanes.find(
-    (lane) => lane.failures + lane.expiries > 0 || lane.ageMs >= SLOW_HANDLER_MS,
+    (lane) =>
+      laneStateOf(lane) !== "postponed" &&
+      (lane.failures + lane.expiries > 0 || runningMsOf(lane) >= SLOW_HANDLER_MS),
   );
   if (stuck !== undefined) {
     const { partition, offset, redriven } = stuck;
@@ -117,27 +135,42 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
       ),
       "Correct the handler, or make the record a dead letter now:",
       command("group skip", `--topic ${topic} ${lane}`, name),
+      ...(stuck.waitMs > 0
+        ? [
+            "If the cause is corrected, end the wait:",
+            command("group retry", `--topic ${topic} ${lane}`, name),
+          ]
+        : []),
     ]);
   }
   if (deadRecords > 0) {
+    const between = group.settled?.filter(({ from }) => from > 0) ?? [];
+    const last = between.reduce((sum, { from, to }) => sum + to - from, deadRecords);
+    const offsets = between.map(({ from, to }) =>
+      to - from > 1 ? `${from}-${to - 1}` : `${from}`,
+    );
     advice.push([
       `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The headers have the errors:`,
-      command("consume", `--topic ${deadTopic} --last ${deadRecords} --json`),
-      "When the cause is corrected, redrive the dead letters:",
+      command("consume", `--topic ${deadTopic} --last ${last} --json`),
+      ...(offsets.length > 0
+        ? [`These offsets are already redriven or discarded: ${namesInWords(offsets)}.`]
+        : []),
+      "When the cause is corrected, redrive the dead letters, or some of them with --offset:",
       command("group redrive", `--topic ${topic}`, name),
     ]);
   }
   return advice.map((lines) => printableLines(lines.join("\n")));
 }
 
-function causeOf({ failures, expiries, worker }: GroupLane): string {
+function causeOf(lane: GroupLane): string {
+  const { failures, expiries } = lane;
   const causes = [];
   if (failures > 0) causes.push(`its handler has failed ${counted(failures, "time")}`);
   if (expiries > 0) {
     causes.push(`its worker has died or was blocked ${counted(expiries, "time")}`);
   }
-  if (causes.length > 0) return causes.join(", and ");
-  return worker === null ? "its handler has postponed it" : "its handler has not returned";
+  if (runningMsOf(lane) >= SLOW_HANDLER_MS) causes.push("its handler has not returned");
+  return causes.join(", and ");
 }
 
 /** Names of consumers and topics need no quotes in a shell, but can look like an option. */

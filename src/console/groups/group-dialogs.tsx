@@ -1,5 +1,5 @@
-/** Resets and deletes a group. */
-import type { VNode } from "preact";
+/** The dialogs that change a group. */
+import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable } from "#base";
 import type { GroupDetails, GroupPosition } from "#clients/browser";
@@ -21,6 +21,44 @@ import { memberCount } from "./group-tables.tsx";
 interface GroupDialogProps {
   readonly group: GroupDetails;
   readonly onClose: () => void;
+}
+
+/** A change that needs only a confirmation. */
+export interface Control {
+  readonly title: string;
+  readonly action: string;
+  readonly text: ComponentChildren;
+  readonly isDangerous?: boolean;
+  /** Its first use raises the feature level of the cluster. */
+  readonly raisesLevel?: boolean;
+  /** Resolves with the message that reports the change. */
+  readonly run: (signal: AbortSignal) => Promise<string>;
+}
+
+export function ControlDialog(props: Control & { readonly onClose: () => void }): VNode {
+  const { text, raisesLevel, run, ...form } = props;
+  return (
+    <FormDialog {...form} onSubmit={async (signal) => toast(await run(signal))}>
+      <p>{text}</p>
+      {raisesLevel && <p class="hint">Afterwards, the servers cannot return to release 0.3.</p>}
+    </FormDialog>
+  );
+}
+
+export function pausing(group: string, topics: readonly string[], paused: boolean): Control {
+  const action = paused ? "Pause" : "Resume";
+  return {
+    title: `${action} this group?`,
+    action,
+    raisesLevel: paused,
+    text: paused
+      ? `Its workers get no more records of ${topics.join(", ")} until you resume it. Running handlers can finish. Retention continues to delete old records.`
+      : `Its workers get records of ${topics.join(", ")} again.`,
+    run: async (signal) => {
+      for (const topic of topics) await log.changeGroup(group, { topic, paused, signal });
+      return `The group is ${paused ? "paused" : "resumed"}.`;
+    },
+  };
 }
 
 const TARGETS = { start: "Start", end: "End", offset: "Offset", time: "Time" } as const;

@@ -1,7 +1,7 @@
 import "./groups.css";
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
-import { printable } from "#base";
+import { printable, stuckKeysOf } from "#base";
 import type { GroupDetails, GroupTopic } from "#clients/browser";
 import {
   Badge,
@@ -23,10 +23,17 @@ import { hrefOf } from "../state/router.ts";
 import { type Point, withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
 import { usePermissions } from "../state/session.ts";
-import { DeadLetters, StuckKeys } from "./failures.tsx";
-import { DeleteGroupDialog, ResetDialog } from "./group-dialogs.tsx";
+import { DeadLetters } from "./dead-letters.tsx";
+import {
+  type Control,
+  ControlDialog,
+  DeleteGroupDialog,
+  pausing,
+  ResetDialog,
+} from "./group-dialogs.tsx";
 import { Members, memberCount, Offsets } from "./group-tables.tsx";
 import { GroupState, KIND_NAMES } from "./names.tsx";
+import { Unfinished } from "./unfinished.tsx";
 
 const PARENT = { title: "Groups", href: hrefOf("/groups") };
 
@@ -49,7 +56,7 @@ async function load(
 
 export function GroupPage({ name }: { readonly name: string }): VNode {
   const { data, error } = usePoll<Loaded>(name, (signal, before) => load(name, signal, before));
-  const [dialog, open] = useState<"reset" | "delete">();
+  const [dialog, open] = useState<"reset" | "delete" | Control>();
   const group = data?.group;
   const { topics: consumed = [], partitions = [] } = group ?? {};
   const topics = [...new Set([...consumed, ...partitions].map(({ topic }) => topic))];
@@ -70,14 +77,28 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   const mayReset = group?.kind === "consumer" ? changeable.length > 0 : mayChangeAll;
   const badges = group && (
     <>
-      <GroupState state={group.state} isBadge />
+      <GroupState state={consumed.some(({ paused }) => paused) ? "Paused" : group.state} isBadge />
       {group.kind === "kafka" && <Badge>{KIND_NAMES.kafka}</Badge>}
     </>
   );
+  const pauseButton = (pauses: boolean): VNode | false => {
+    const names = consumed
+      .filter(({ topic, paused = false }) => paused !== pauses && changeable.includes(topic))
+      .map(({ topic }) => topic);
+    return (
+      names.length > 0 && (
+        <Button icon={pauses ? "pause" : "play"} onClick={() => open(pausing(name, names, pauses))}>
+          {pauses ? "Pause" : "Resume"}
+        </Button>
+      )
+    );
+  };
   const close = (): void => open(undefined);
   return (
     <>
       <PageHeader title={title} parent={PARENT} badges={badges}>
+        {pauseButton(false)}
+        {pauseButton(true)}
         {mayReset && (
           <Button icon="rewind" onClick={() => open("reset")}>
             Reset offsets
@@ -104,12 +125,15 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
             group: name,
             topic,
             may,
+            confirm: open,
             suffix: consumed.length > 1 ? ` of ${topic.topic}` : "",
           };
           return (
             <Fragment key={topic.topic}>
-              <StuckKeys {...props} />
+              <Unfinished {...props} list="running" />
+              <Unfinished {...props} list="failing" />
               <DeadLetters {...props} />
+              <Unfinished {...props} list="postponed" />
             </Fragment>
           );
         })}
@@ -119,6 +143,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
           <Offsets group={group} />
         </>
       )}
+      {typeof dialog === "object" && <ControlDialog {...dialog} onClose={close} />}
       {group && dialog === "reset" && (
         <ResetDialog group={group} topics={changeable} onClose={close} />
       )}
@@ -150,13 +175,14 @@ function Figures({
       </dl>
     );
   }
-  const stuck = total(group, ({ waitingLanes }) => waitingLanes);
+  const stuck = total(group, stuckKeysOf);
   const dead = total(group, ({ deadRecords }) => deadRecords);
   return (
     <dl class="stats">
       <Stat label="Workers">{formatCount(memberCount(group))}</Stat>
-      <Stat label="Records in flight">
-        {formatCount(total(group, ({ leasedRecords }) => leasedRecords))}
+      <Stat label="Running">{formatCount(total(group, ({ leasedRecords }) => leasedRecords))}</Stat>
+      <Stat label="Postponed">
+        {formatCount(total(group, ({ postponedLanes = 0 }) => postponedLanes))}
       </Stat>
       <Stat label="Stuck keys" tone={stuck > 0 ? "warning" : undefined}>
         {formatCount(stuck)}
@@ -175,6 +201,18 @@ function Notices({ group }: { readonly group: GroupDetails }): VNode {
     others.length > 0 ? `, nor those of ${plural(others.length, "other partition")}` : "";
   return (
     <>
+      {group.topics.map(
+        ({ topic, waits = [] }) =>
+          waits.length > 0 && (
+            <Notice key={topic} tone="warning" title={`Records of ${topic} wait.`}>
+              {waits.map(({ reason, message }) => (
+                <span key={reason} class="group-wait">
+                  {sentence(message)}
+                </span>
+              ))}
+            </Notice>
+          ),
+      )}
       {blocked && (
         <Notice
           tone="danger"

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { printable, GROUP_SORTS } from "#base";
+import { GROUP_SORTS, printable, stuckKeysOf } from "#base";
 import type { GroupSummary } from "#clients/browser";
 import {
   Badge,
@@ -39,7 +39,7 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     title: "State",
     width: "l",
     hiddenOn: "phone",
-    cell: ({ state }) => <GroupState state={state} />,
+    cell: ({ state, paused }) => <GroupState state={paused ? "Paused" : state} />,
   },
   countColumn("Members", (row) => row.members, { sort: "members", width: "xs", hiddenOn: "phone" }),
   countColumn("Lag", (row) => row.lagRecords, { sort: "lag", width: "s" }),
@@ -48,7 +48,7 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     sort: "stuck",
     width: "s",
     isNumber: true,
-    cell: ({ waitingLanes }) => trouble(waitingLanes, "warning"),
+    cell: (row) => trouble(stuckKeysOf(row), "warning"),
   },
   {
     title: "Dead letters",

@@ -20,9 +20,10 @@ export function OnlyKafka({ problem }: { readonly problem: string | undefined })
   return <Notice tone="warning">Only the groups of Kafka’s clients are listed: {problem}</Notice>;
 }
 
-/** The states have Kafka's names, as on the command line. */
+/** The states but `Paused` have Kafka's names, as on the command line. */
 const STATES: ReadonlyMap<string, readonly [meaning: string, tone?: Tone]> = new Map([
   ["Stable", ["The group has members", "good"]],
+  ["Paused", ["An operator has paused the group", "warning"]],
   ["Empty", ["The group has no members"]],
   ["PreparingRebalance", ["The group waits for its members to join", "warning"]],
   ["CompletingRebalance", ["The members wait for their partitions", "warning"]],

@@ -119,8 +119,17 @@ export function usePages<Row>(
   rows: readonly Row[],
   pageRows: number,
 ): { readonly shown: readonly Row[]; readonly pager: VNode | false } {
+  const { from, to, pager } = usePageRange(rows.length, pageRows);
+  return { shown: rows.slice(from, to), pager };
+}
+
+/** The same for a list of which only the length is known. `suffix` follows the count. */
+export function usePageRange(
+  count: number,
+  pageRows: number,
+  suffix?: ComponentChildren,
+): { readonly from: number; readonly to: number; readonly pager: VNode | false } {
   const [wanted, setPage] = useState(0);
-  const count = rows.length;
   const lastPage = Math.max(0, Math.ceil(count / pageRows) - 1);
   const page = Math.min(wanted, lastPage);
   const [from, to] = [page * pageRows, Math.min(count, (page + 1) * pageRows)];
@@ -130,9 +139,10 @@ export function usePages<Row>(
       onNext={page < lastPage ? () => setPage(page + 1) : undefined}
     >
       {formatCount(from + 1)}–{formatCount(to)} of {formatCount(count)}
+      {suffix}
     </Pager>
   );
-  return { shown: rows.slice(from, to), pager };
+  return { from, to, pager };
 }
 
 export interface PagerProps {

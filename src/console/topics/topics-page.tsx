@@ -1,7 +1,7 @@
 import "./topics.css";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_TOPIC, printable, TOPIC_SORTS } from "#base";
+import { DEFAULT_TOPIC, isListSearch, printable, TOPIC_SORTS } from "#base";
 import type { TopicReaders } from "#clients/browser";
 import {
   Badge,
@@ -88,8 +88,12 @@ export function TopicsPage(): VNode {
   const { permissions, monitored } = useSession();
   const { page, key, filter, setFilter, sorting, previous, next } = usePaging(TOPIC_SORTS);
   const [isCreating, setCreating] = useState(false);
-  const polled = usePoll<RatedPage>(key, (signal, before) =>
-    loadTotals({ ...page, signal }, before),
+  const count = monitored.data?.status.topics;
+  const isCostly = isListSearch(page) && (count ?? 0) > limits.quickSearchTopicsMax;
+  const polled = usePoll<RatedPage>(
+    key,
+    (signal, before) => loadTotals({ ...page, signal }, before),
+    isCostly ? limits.searchPollMs : limits.pagePollMs,
   );
   const data = useLatest(polled.data);
   const names = data?.topics.map(({ name }) => name) ?? [];
@@ -116,7 +120,6 @@ export function TopicsPage(): VNode {
   const isUnused =
     isWhole &&
     rows?.every((each) => each.isInternal || (each.name === DEFAULT_TOPIC && each.records === 0));
-  const count = monitored.data?.status.topics;
   return (
     <>
       <PageHeader

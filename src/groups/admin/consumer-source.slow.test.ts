@@ -108,18 +108,19 @@ test("the commands that describe suggests show the stuck record, free its key an
   const text = await run(describe);
   assert.match(
     text,
-    /^ +0 +1 +next attempt in \d+m +1 +0 +\d+s +card \\u001b\[31mdeclined\\n {4}at charge$/m,
+    /^ +0 +1 +failing, next attempt in \d+m +1 +0 +\d+s +card \\u001b\[31mdeclined\\n {4}at charge$/m,
   );
   assert.match(
     text,
     /Offset 1 in partition 0 of orders .* failed 1 time\. Later records of its key wait/,
   );
-  const [read = [], skip = [], dead = [], redrive = []] = Array.from(
+  const [read = [], skip = [], retry = [], dead = [], redrive = []] = Array.from(
     text.matchAll(/^ {2}proglog (.*)$/gm),
     ([, line = ""]) => line.split(" "),
   );
   assert.match(await run(read), /^\{.*"offset":1,.*\}\n$/);
   assert.match(await run(dead), /^\{.*proglog-.*\}\n$/);
+  assert.match(await run(retry), /will retry 1 record of orders now/);
   assert.match(await run(skip), /offset 1 is now a dead letter in orders\.billing\.dead/);
   assert.equal(await worker.handle("done"), 3);
   assert.match(await run(redrive), /will handle 2 dead letters of orders again/);
@@ -127,7 +128,10 @@ test("the commands that describe suggests show the stuck record, free its key an
   const [, again = ""] =
     /^ {2}proglog (group skip .* --redriven .*)$/m.exec(await run(describe)) ?? [];
   await run(again.split(" "));
-  assert.match(await run(describe), /0 leased records, 0 stuck keys, 1 dead letter\n/);
+  assert.match(
+    await run(describe),
+    /0 running records, 0 postponed records, 0 stuck keys, 1 dead letter\n/,
+  );
 });
 
 test("a server without a Kafka port resets, reorders and deletes a group without leases", async () => {

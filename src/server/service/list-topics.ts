@@ -13,6 +13,7 @@ import {
   ProglogError,
   TOPIC_SORTS,
   unknownTopic,
+  withFields,
 } from "#base";
 import type {
   GetTopicTotalsRequest,
@@ -82,7 +83,7 @@ async function searchTotals(
   const ids = new TopicIds(from.servers().clusterId);
   // One more shows whether there are more.
   const page = new PageSelector<{ name: string; value: number; totals: () => TopicTotals }>(
-    { ...query, after: query.after || undefined },
+    withFields(query, { after: query.after || undefined }),
     count + 1,
   );
   if (page.accepts(DEFAULT_TOPIC) && access?.allows(DEFAULT_TOPIC) !== false) {

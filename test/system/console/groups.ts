@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { Kafka, logLevel } from "kafkajs";
 import { connect } from "../../../src/clients/browser/index.ts";
@@ -56,6 +57,62 @@ export function groupTests(): void {
     await untilFigure(page, "Dead letters", "0");
     await until(() => handled.includes("poison"), "the dead letter is not handled");
     assert.deepEqual(handled, ["behind", "poison"]);
+  });
+
+  test("a person skips the record of a hung handler, chooses dead letters, pauses and resumes", async () => {
+    await using server = await startTestServer({ topics: ["jobs"] });
+    const jobs = server.client().topic("jobs");
+    for (const key of ["hung", "later", "chosen", "unwanted"])
+      await jobs.produce({ key, value: key });
+    await jobs.produce({ key: "hung", value: "behind" });
+    const handled: string[] = [];
+    let isRepaired = false;
+    await using consumer = jobs.consumer("work", { onError: () => undefined });
+    const hang = new AbortController();
+    using _release = { [Symbol.dispose]: () => hang.abort() };
+    void consumer.run(
+      async (record) => {
+        if (isRepaired) handled.push(record.text());
+        else if (record.text() === "hung") await once(hang.signal, "abort");
+        else if (record.text() === "later") record.postpone(HOUR_MS);
+        else record.reject("no such customer");
+      },
+      { concurrency: 4 },
+    );
+    await using visitor = await visit(`${server.httpUrl}/console/group?group=work`);
+    const { page } = visitor;
+    const region = (name: string) => page.getByRole("region", { name });
+    const confirm = async (name: string): Promise<void> => {
+      await page.getByRole("button", { name, exact: true }).click();
+      await page.getByRole("dialog").locator("[type=submit]").click();
+      await page.getByRole("dialog").waitFor({ state: "detached" });
+    };
+    await untilFigure(page, "Dead letters", "2");
+    await region("Postponed records").getByRole("link", { name: "later" }).waitFor();
+    await untilFigure(page, "Stuck keys", "0");
+    await confirm("Discard unwanted");
+    await region("Long-running handlers")
+      .getByText(new RegExp(`^Worker .*${process.pid}`))
+      .waitFor();
+
+    isRepaired = true;
+    await confirm("Skip hung");
+    await until(() => handled.includes("behind"), "the key does not continue");
+    await confirm("Redrive chosen");
+    await until(() => handled.includes("chosen"), "the dead letter is not handled");
+
+    await confirm("Pause");
+    await confirm("Retry later");
+    await page.getByText("Records of jobs wait.").waitFor();
+    await region("Dead letters")
+      .getByText(/^(chosen|unwanted)$/)
+      .first()
+      .waitFor({ state: "detached" });
+    await expectAccessible(page);
+    assert.deepEqual(handled, ["behind", "chosen"]);
+    await confirm("Resume");
+    await until(() => handled.includes("later"), "the group does not continue");
+    await untilFigure(page, "Dead letters", "1");
   });
 
   test("a group of Kafka's clients shows its members, and is reset and deleted when they have left", async (t) => {
