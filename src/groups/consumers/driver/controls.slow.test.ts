@@ -82,7 +82,7 @@ test("only a change of a group raises the level, and it changes nothing if that 
     assert.equal(rig.replica.featureLevel, CONTROLS_LEVEL);
   }));
 
-test("a retry ends one wait, or more waits than fit into an entry", () =>
+test("a retry ends one wait, or more waits than fit into an entry", (t) =>
   withRig(async (rig) => {
     await rig.produce(keys(1_000));
     const failure = { delayMs: HOUR_MS, error: "x".repeat(2_000) };
@@ -94,7 +94,9 @@ test("a retry ends one wait, or more waits than fit into an entry", () =>
     assert.equal((await change(rig, { retry })).retried, 1);
     assert.deepEqual(await drain(rig), [7]);
     await assert.rejects(change(rig, { retry, paused: true }), { code: "INVALID_ARGUMENT" });
+    const entries = t.mock.method(rig.topics, "appendAll");
     assert.equal((await change(rig, { retryAll: true })).retried, 999);
+    assert.equal(entries.mock.callCount(), 2);
     await rig.failOver();
     assert.equal((await drain(rig, { maxLeases: 1_000 })).length, 999);
   }));
