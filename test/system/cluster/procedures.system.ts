@@ -210,6 +210,8 @@ test("the procedures of the manual work on five servers", async (t) => {
 
   await section("Back up", ({ next }) => next());
 
+  await section("Try a restore", ({ next }) => next());
+
   await section("Restore a lost cluster", async ({ next }) => {
     await next();
     await ready("e");
