@@ -91,6 +91,22 @@ describe("the commands that messages suggest", () => {
     assert.deepEqual(await restoredValues(), ["one", "two"]);
   });
 
+  test("back up into a new place after the loss of an earlier pack", async (t) => {
+    const { servers, agent, dataDir, restoredValues } = await setUp(t);
+    const env = { PROGLOG_ADDRESS: agent.rpcAddress };
+    const [old, next] = [servers.path("old"), servers.path("next")];
+    for (const value of ["three", "four", "five"]) {
+      await append(agent, value);
+      await succeeds(["backup", old], env);
+    }
+    const [, middle = ""] = fs.readdirSync(join(old, "packs")).sort();
+    fs.rmSync(join(old, "packs", middle));
+    assert.match(await failureOf(["backup", old], env), /back up into a new directory/);
+    await succeeds(["backup", next], env);
+    await succeeds(["restore", next, "--data-dir", dataDir]);
+    assert.deepEqual(await restoredValues(), ["one", "two", "three", "four", "five"]);
+  });
+
   test("write the head of a tar file again, in a directory", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const [tar, unpacked] = [servers.path("a.tar"), servers.path("unpacked")];

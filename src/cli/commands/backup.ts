@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import {
+  checkPacksListed,
   pointText,
   receivePack,
   runBackup,
@@ -88,8 +89,12 @@ async function backUp(context: Context, location: string, options: BackupOptions
       onProgress: ({ doneEntries, totalEntries, uploadedBytes }) =>
         show(doneEntries / totalEntries, uploadedBytes),
     };
-    if (store !== undefined)
-      return await runBackup({ ...run, store, retentionMs: options.retention });
+    if (store !== undefined) {
+      const added = await runBackup({ ...run, store, retentionMs: options.retention });
+      // Afterwards, so that erasures still reach a damaged backup.
+      await checkPacksListed({ store, signal }).catch(adviseNewPlace);
+      return added;
+    }
     const output = location === "-" ? standardOutput(context) : await tarFileOutput(location);
     await using tar = new TarWriter(output, systemClock);
     const written = await runOneTimeBackup({ ...run, output: tar }).catch((error: unknown) => {
@@ -128,6 +133,13 @@ function withAdvice(caught: unknown): unknown {
   const advice =
     "The access list needs a line that names the action, such as: p, CLIENT, *, backup";
   return new ProglogError(code, `${message}. ${advice}`, { cause: caught });
+}
+
+function adviseNewPlace(caught: unknown): never {
+  const { code, message, details } = ProglogError.from(caught);
+  if (code !== "DATA_LOSS") throw caught;
+  const text = `this backup is damaged, and further runs do not repair it: back up into a new directory or prefix. The cause: ${message}`;
+  throw new ProglogError(code, text, { details, cause: caught });
 }
 
 function standardOutput(context: Context): TarOutput {
