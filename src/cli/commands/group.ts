@@ -295,7 +295,7 @@ async function discard(
 
 function noLetters(topic: string, { offset }: LetterOptions): string {
   const reason =
-    " at these offsets: they are redriven, discarded, or not in the topic of the dead letters";
+    " at these offsets: they are redriven, discarded, erased, or not in the topic of the dead letters";
   return `has no dead letters of ${topic}${offset === undefined ? "" : reason}`;
 }
 

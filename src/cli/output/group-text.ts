@@ -145,13 +145,13 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
   }
   if (deadRecords > 0) {
     const between = group.settled?.filter(({ from }) => from > 0) ?? [];
-    const last = between.reduce((sum, { from, to }) => sum + to - from, deadRecords);
+    const first = group.settled?.find(({ from }) => from === 0)?.to ?? "start";
     const offsets = between.map(({ from, to }) =>
       to - from > 1 ? `${from}-${to - 1}` : `${from}`,
     );
     advice.push([
       `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The headers have the errors:`,
-      command("consume", `--topic ${deadTopic} --last ${last} --json`),
+      command("consume", `--topic ${deadTopic} --from ${first} --json`),
       ...(offsets.length > 0
         ? [`These offsets are already redriven or discarded: ${namesInWords(offsets)}.`]
         : []),

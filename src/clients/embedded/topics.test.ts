@@ -74,7 +74,7 @@ test("topics are created with partitions and settings, and deleted with their re
     await log.createTopic("orders", { partitions: 2, settings: { "retention.ms": "1000" } });
     await put(log.topic("orders", { partition: 1 }), "a");
     assert.deepEqual(await valuesOf(log.topic("orders", { partition: 1 })), ["a"]);
-    assert.deepEqual(await valuesOf(log.topic("orders")), []);
+    assert.deepEqual(await valuesOf(log.topic("orders", { partition: 0 })), []);
     await log.deleteTopic("orders");
     assert.deepEqual(log.topics(), []);
     assert.deepEqual(await put(log.topic("orders"), "b"), { baseOffset: 0 });

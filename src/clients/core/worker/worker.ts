@@ -158,7 +158,7 @@ export class Worker {
     const offset = record?.offset ?? sent[0]?.offset;
     const message =
       error.code === "LEASE_LOST"
-        ? `the lease of offset ${offset} was lost, so the record may be handled again. If handlers block the event loop for long, raise leaseMs`
+        ? `the lease of offset ${offset} was lost, so the record may be handled again, unless an operator has skipped it. If handlers block the event loop for long, raise leaseMs`
         : `the record at offset ${offset} has failed: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;

@@ -140,7 +140,9 @@ export function descriptionOf(
   const nowMs = clock.monotonic();
   const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, nowMs));
   const omittedLanes = shown.length - lanes.length;
-  const settled = settledIn(lettersOf(topics, group), group);
+  const letters = lettersOf(topics, group);
+  // The end of each range must be an offset at which a read can begin.
+  const settled = settledIn(letters, group).filter(({ to }) => to >= (letters?.lowestOffset ?? 0));
   return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes, settled });
 }
 

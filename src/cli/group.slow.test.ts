@@ -176,7 +176,7 @@ test("an operator sees three states, pauses, retries, and chooses dead letters",
     / 2 +failing, next /,
     /^waits: .*paused/m,
     /proglog group resume work/,
-    /--last 5 .*\n.* discarded: 1-2\./,
+    /--from start .*\n.* discarded: 1-2\./,
   ])
     assert.match(text, part);
 
