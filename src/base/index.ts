@@ -46,7 +46,7 @@ export * from "./records/transaction-requests.ts";
 export { ALL_PARTITIONS, partitionOfKey, placementsMax } from "./partitioner.ts";
 export * from "./held-back.ts";
 export * from "./printable.ts";
-export { located, readable, type ValueReader } from "./records/value.ts";
+export { located, readable, type ValueReader } from "./records/record-methods.ts";
 export * from "./servers.ts";
 export { Quota, shareRatio } from "./sharing/quota.ts";
 export * from "./sharing/reached-limits.ts";

@@ -18,7 +18,7 @@ import type {
 } from "#server/service";
 import { http1Protocol, http2Protocol, Mux, processSlots } from "#cluster/transport";
 import type { Protocol } from "#cluster/transport";
-import { explainTakenAddress } from "./config/settings.ts";
+import { explainTakenAddress, KAFKA_PORT } from "./config/settings.ts";
 import type { AgentConfig, SettingName } from "./config/settings.ts";
 import { isLoopback, parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
@@ -58,9 +58,6 @@ interface ListenersOptions extends Pick<
   /** The protocol between servers, on the same port as gRPC. */
   readonly peers: Protocol;
 }
-
-/** The port that Kafka's clients and its documentation use. */
-const KAFKA_PORT = 9092;
 
 /**
  * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone, for clients outside the network, and

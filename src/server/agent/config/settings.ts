@@ -6,6 +6,9 @@ import { defaultDataDir } from "./default-data-dir.ts";
 import * as values from "./values.ts";
 import type { ValueSchema } from "./values.ts";
 
+/** The port that Kafka's clients and its documentation use. */
+export const KAFKA_PORT = 9092;
+
 /** The settings of an agent. `SETTINGS` describes each field. */
 export interface AgentConfig {
   readonly dataDir: string;
@@ -193,8 +196,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   kafkaPort: {
     argument: "<port>",
-    description:
-      "port for Kafka clients; 0: off, auto: any free port, if-free: 9092, or off if it is taken",
+    description: `port for Kafka clients; 0: off, auto: any free port, if-free: ${KAFKA_PORT}, or off if it is taken`,
     schema: values.kafkaPort,
     fallback: () => 0,
   },

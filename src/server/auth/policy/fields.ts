@@ -1,5 +1,5 @@
 import { shown } from "../untrusted-text.ts";
-import { isOnlyUsedIn, problemOfExpression, problemOfPattern } from "./expressions.ts";
+import { isOnlyUsedIn, problemOfExpression, problemOfPattern } from "./expression-checks.ts";
 import { roleFieldsOf } from "./model.ts";
 import type { PolicyModel } from "./model.ts";
 

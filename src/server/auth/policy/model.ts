@@ -1,6 +1,6 @@
 import type { Model } from "casbin";
 import { misconfigured, ProglogError } from "#base";
-import { problemOfExpression } from "./expressions.ts";
+import { problemOfExpression } from "./expression-checks.ts";
 
 /** Casbin's effects, as it stores them: `p.eft` is `p_eft`. */
 const ALLOW_ONLY = "some(where (p_eft == allow))";

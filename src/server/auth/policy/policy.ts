@@ -3,7 +3,7 @@ import { misconfigured, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
 import { PolicyEnforcer } from "./enforcer.ts";
-import { isOnlyMatchedByPattern } from "./expressions.ts";
+import { isOnlyMatchedByPattern } from "./expression-checks.ts";
 import type { Action } from "./fields.ts";
 import type { Request } from "./line-index.ts";
 import { parseLines } from "./lines.ts";
