@@ -34,6 +34,18 @@ test("long messages and many parts stay within the limit, and hide no cause", ()
   assert.ok(Buffer.byteLength(text) <= limits.laneErrorBytesMax);
 });
 
+test("a message gets the room that short causes leave", () => {
+  const message = "m".repeat(600);
+  const text = describeError(new AggregateError(["a", "b"], message));
+  assert.equal(text, `AggregateError: ${message}; cause: a; cause: b`);
+});
+
+test("a cause is kept if the message that quotes it is cut", () => {
+  const cause = new Error("disk full");
+  const text = describeError(new Error(`${"ü".repeat(500)}: disk full`, { cause }));
+  assert.match(text, /ü; cause: Error: disk full$/);
+});
+
 test("the origin has the program's frames, or else those of its libraries", () => {
   const originOf = (...frames: string[]): string =>
     describeOrigin({ stack: ["Error", ...frames].join("\n    at ") }, 2);

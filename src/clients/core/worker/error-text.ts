@@ -1,5 +1,5 @@
 /** Describes what a handler has thrown. That can be any value, also one whose getters throw. */
-import { isError, limits, textPrefix } from "#base";
+import { isError, limits, textPrefix, utf8Length } from "#base";
 import { HANDLER_PREFIX } from "./call-stack.ts";
 
 /** The messages leave a quarter of a stored error to the stack. */
@@ -7,10 +7,25 @@ const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
 
 /** The value with its causes and their codes. Each gets a share of the room, so that a long message hides no cause. */
 export function describeError(thrown: unknown): string {
-  const texts = textsOf(thrown);
-  const room = new Uint8Array(Math.floor(MESSAGES_BYTES_MAX / texts.length));
+  const brief = textsOf(thrown, "without quoted");
+  const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
+  // A cut can remove the quotation of a cause.
+  return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
+}
+
+/** Short texts leave the rest of their shares to the longer ones. */
+function shortened(texts: readonly string[]): string[] {
+  const sizes = texts.map((text) => utf8Length(text)).sort((a, b) => a - b);
+  let leftBytes = MESSAGES_BYTES_MAX;
+  let shareBytes = 0;
+  for (const [at, size] of sizes.entries()) {
+    shareBytes = Math.floor(leftBytes / (sizes.length - at));
+    if (size > shareBytes) break;
+    leftBytes -= size;
+  }
+  const room = new Uint8Array(shareBytes);
   const encoder = new TextEncoder();
-  return texts.map((text) => text.slice(0, encoder.encodeInto(text, room).read)).join("; cause: ");
+  return texts.map((text) => text.slice(0, encoder.encodeInto(text, room).read));
 }
 
 /** The first frames of an error's stack, with a leading space; or nothing. Those of the program's own code are preferred. */
@@ -27,13 +42,13 @@ export function describeOrigin(thrown: unknown, framesMax: number): string {
   }
 }
 
-function textsOf(thrown: unknown): string[] {
+function textsOf(thrown: unknown, causes: "all" | "without quoted"): string[] {
   const texts: string[] = [];
   // The loop also visits what it adds, and a cycle of causes adds nothing.
   const values = new Set([thrown]);
   for (const value of values) {
     try {
-      if (!isQuoted(value, texts)) texts.push(textOf(value));
+      if (causes === "all" || !isQuoted(value, texts)) texts.push(textOf(value));
       for (const cause of causesOf(value)) {
         if (values.size < limits.errorPartsMax) values.add(cause);
       }
