@@ -53,3 +53,9 @@ test("the origin has the program's frames, or else those of its libraries", () =
   assert.equal(originOf("node_modules/a.js", "handlerOf_1 (w.js)"), " (at node_modules/a.js)");
   assert.equal(describeOrigin(null, 2), "");
 });
+
+test("a cause that is a plain object shows no fields that may hold credentials", () => {
+  const cause = { status: 401, headers: { authorization: "secret" } };
+  const text = describeError(new Error("refused", { cause }));
+  assert.equal(text, 'Error: refused; cause: {"status":401}');
+});

@@ -5,6 +5,9 @@ import { HANDLER_PREFIX } from "./call-stack.ts";
 /** The messages leave a quarter of a stored error to the stack. */
 const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
 
+/** What is shown of a cause that is a plain object. It is often a whole request or response, with credentials. */
+const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
+
 /** The value with its causes and their codes. Each gets a share of the room, so that a long message hides no cause. */
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
@@ -48,7 +51,8 @@ function textsOf(thrown: unknown, causes: "all" | "without quoted"): string[] {
   const values = new Set([thrown]);
   for (const value of values) {
     try {
-      if (causes === "all" || !isQuoted(value, texts)) texts.push(textOf(value));
+      if (causes === "all" || !isQuoted(value, texts))
+        texts.push(textOf(value, value === thrown ? undefined : CAUSE_FIELDS));
       for (const cause of causesOf(value)) {
         if (values.size < limits.errorPartsMax) values.add(cause);
       }
@@ -77,7 +81,7 @@ function codeOf(error: Error): string {
   return typeof code === "string" || typeof code === "number" ? String(code) : "";
 }
 
-function textOf(value: unknown): string {
+function textOf(value: unknown, fields: string[] | undefined): string {
   if (isError(value)) {
     const { name, message } = value;
     const code = codeOf(value);
@@ -86,5 +90,5 @@ function textOf(value: unknown): string {
     return [title, message].filter((part) => part !== "").join(": ");
   }
   // oxlint-disable-next-line typescript/no-base-to-string -- it is no object
-  return String(typeof value === "object" ? JSON.stringify(value) : value);
+  return String(typeof value === "object" ? JSON.stringify(value, fields) : value);
 }
