@@ -272,7 +272,7 @@ function* ofClients({ readings }: ServerFacts): Warnings {
     yield critical(
       "consumer-state-damaged",
       `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups.`,
+      `If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");
