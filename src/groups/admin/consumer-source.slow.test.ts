@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { commitOffsets } from "../../../test/support/consumer-groups.ts";
 import { HttpWorker } from "../../../test/support/leases.ts";
 import { runCli } from "../../../test/support/server.ts";
+import { until } from "../../../test/support/until.ts";
 import { connect } from "#clients/browser";
 import { ClusterClient } from "#clients/node";
 import { startTestServer } from "#clients/test-server";
@@ -19,6 +20,9 @@ async function withTrouble(server: TestServer): Promise<HttpWorker> {
   assert.equal(await worker.handle("done"), 0);
   assert.equal(await worker.handle("fail", ERROR), 1);
   assert.equal(await worker.handle("reject", "no such customer"), 2);
+  // The first dead letter follows the answer, because the server has to create its topic.
+  const log = connect(server.httpUrl);
+  await until(async () => (await log.describeGroup("billing")).topics[0]?.deadRecords === 1);
   return worker;
 }
 
