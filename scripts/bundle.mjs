@@ -40,6 +40,7 @@ const LIBRARIES = [
   "pino",
   "protobufjs",
   "protobufjs/ext/descriptor",
+  "re2js",
   "reflect-metadata",
   "yaml",
   "zstddec",

@@ -49,6 +49,7 @@ export { describeTopic, listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
+export { compileNamePattern, type NamePattern } from "./name-pattern.ts";
 export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
 export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";

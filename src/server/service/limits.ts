@@ -109,3 +109,10 @@ export const recordRunBytesMax: number = 16 * KiB;
 export const topicChecksPerTurn = 256;
 /** Subjects for which the server remembers the topics that lists hide from them, in up to 9 bytes for each topic. */
 export const listSubjectsMax = 64;
+
+/** The characters of a client's pattern for names, and the instructions that it compiles to. */
+export const namePatternSizeMax = 4_096;
+/** The estimated instructions beyond which a pattern is not compiled. */
+export const namePatternCostMax = 20_000;
+/** Instructions times characters that are matched in one turn of the event loop. */
+export const namePatternStepsPerTurn = 500_000;

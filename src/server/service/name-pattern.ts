@@ -1,0 +1,61 @@
+/** Patterns that clients send. `RegExp` can take exponential time, so RE2 matches them, in linear time. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { invalid } from "#base";
+import * as limits from "./limits.ts";
+
+/** It can cache 8 MiB of states, so keep it only for one use. */
+export interface NamePattern {
+  /** The items whose whole name matches. Lets other work run in between. */
+  filter<Item>(items: Iterable<Item>, nameOf: (item: Item) => string): Promise<Item[]>;
+}
+
+/** RE2 refuses repetitions that multiply to more. */
+const REPEATS_MAX = 1_000;
+/** Compiling a class of Unicode takes about as long as this many instructions. */
+const UNICODE_CLASS_COST = 4_000;
+
+/** Rejects with `INVALID_ARGUMENT` if the text does not have RE2's syntax, or is too large. */
+export async function compileNamePattern(text: string): Promise<NamePattern> {
+  const tooLarge = "the pattern is too large: shorten it, or use * in place of counted repetitions";
+  if (text.length > limits.namePatternSizeMax || costOf(text) > limits.namePatternCostMax) {
+    throw invalid(tooLarge);
+  }
+  const { RE2JS, RE2JSException } = await import("re2js");
+  let compiled;
+  try {
+    compiled = RE2JS.compile(text);
+  } catch (error) {
+    if (!(error instanceof RE2JSException)) throw error;
+    throw invalid(`the pattern is not a regular expression of RE2: ${error.message}`);
+  }
+  const size = compiled.programSize();
+  if (size > limits.namePatternSizeMax) throw invalid(tooLarge);
+  return {
+    async filter(items, nameOf) {
+      const found = [];
+      let steps = 0;
+      for (const item of items) {
+        const name = nameOf(item);
+        if (compiled.testExact(name)) found.push(item);
+        steps += size * (name.length + 1);
+        if (steps < limits.namePatternStepsPerTurn) continue;
+        steps = 0;
+        await nextTurn();
+      }
+      return found;
+    },
+  };
+}
+
+/** An upper bound for the work of compiling, which cannot be interrupted, in instructions. */
+function costOf(text: string): number {
+  let size = text.length;
+  let factor = 1;
+  for (const [, group, min, max] of text.matchAll(/(\)|\\E)?\{(\d{1,4})(?:,(\d{0,4}))?\}/g)) {
+    const count = Math.max(1, Number(min), Number(max ?? 0));
+    if (group === undefined) size += count;
+    else factor = Math.min(REPEATS_MAX, factor * count);
+  }
+  const classes = text.match(/\\[pP]|-\\x\{|-[^ -~]/g)?.length ?? 0;
+  return size * factor + classes * UNICODE_CLASS_COST;
+}
