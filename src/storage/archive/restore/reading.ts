@@ -106,18 +106,36 @@ export class Reading {
       } catch (error) {
         if (this.store.doubts(error)) continue;
         if (!isMissingObject(error)) throw error;
-        const view = await existingView(this.#options);
+        const view = continuing(this.#view, await existingView(this.#options));
+        if (view === undefined) throw overtaken(this.store);
         const rows = [...view.packs, ...view.tail];
         if (rows.some((row) => keyOf(row) === error.details["key"])) throw error;
-        const isOther = view.head.archiveId !== this.#view.head.archiveId;
-        if (isOther || rereads++ === limits.rereadsMax) throw overtaken(this.#options.store);
-        // A tail that has lost its last object looks like a shorter one.
-        if (view.nextIndex < this.#view.nextIndex) throw error;
+        if (rereads++ === limits.rereadsMax) throw overtaken(this.store);
         this.#view = view;
         this.#chain = new Chain(this, view);
       }
     }
   }
+}
+
+/**
+ * The view with which a reading of `former` goes on; undefined if `current` is another history. A tail
+ * that has lost an object looks like a shorter one. Its rows and erasures are kept, so that the loss
+ * stops only a reading that needs this object, and the error names it.
+ */
+function continuing(former: ArchiveView, current: ArchiveView): ArchiveView | undefined {
+  const { head, nextIndex } = current;
+  if (head.archiveId !== former.head.archiveId) return undefined;
+  if (nextIndex >= former.nextIndex) return current;
+  if (head.owner !== former.head.owner || nextIndex < former.head.packsEnd) return undefined;
+  const known = new Set(current.erasures.map(({ index }) => index));
+  return {
+    ...current,
+    tail: [...current.tail, ...former.tail.filter(({ after }) => after.index > nextIndex)],
+    erasures: [...current.erasures, ...former.erasures.filter(({ index }) => !known.has(index))],
+    nextIndex: former.nextIndex,
+    damage: former.damage,
+  };
 }
 
 /** Undefined if there is no archive. The caller must look at `damage`. */

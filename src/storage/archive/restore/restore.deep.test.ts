@@ -538,6 +538,30 @@ describe("a damaged archive", () => {
     }
   });
 
+  test("does not take a replaced object for a lost one if the tail is damaged during a restore", async () => {
+    for (const change of [undefined, flip(-9)]) {
+      const { program, store } = await archived();
+      /** A plan from before the writer replaced the packs. */
+      const formerPlan = async (target: RestoreTarget) => {
+        const plan = await planRestore({ store, target });
+        const packs = plan.view.packs.map((row) => ({ ...row, serial: row.serial + 100 }));
+        return { ...plan, view: { ...plan.view, packs } };
+      };
+      const early = await formerPlan({ kind: "index", index: 70 });
+      const whole = await formerPlan(END);
+      const last = whole.view.tail.at(-1) ?? assert.fail();
+      const broken = damaged(store, last, change);
+
+      const { log, producers } = await Server.open();
+      await restoreLog({ store: broken, plan: early, log });
+      await program.check(log, producers, 70);
+      await assert.rejects(
+        restoreLog({ store: broken, plan: whole, log: (await Server.open()).log }),
+        { code: "DATA_LOSS", message: new RegExp(`^${keyOf(last)} `) },
+      );
+    }
+  });
+
   test("says so if its end does not need the lost pack", async () => {
     const { program, server, store } = await backedUp();
     program.removeAll();
