@@ -104,7 +104,10 @@ function fieldCodec(field: Field, version: number, flexible: boolean): Codec {
   const { nullableSince = Infinity } = marks;
   const nullable = version >= nullableSince;
   if ("type" in marks) return scalarCodec(marks.type, flexible, nullable);
-  if ("struct" in marks) return structCodec(marks.struct, version, flexible);
+  if ("struct" in marks) {
+    const struct = structCodec(marks.struct, version, flexible);
+    return nullable ? nullableCodec(struct) : struct;
+  }
   const { array } = marks;
   const isScalar = typeof array === "string";
   const element = isScalar
@@ -112,6 +115,18 @@ function fieldCodec(field: Field, version: number, flexible: boolean): Codec {
     : structCodec(array, version, flexible);
   const isSmall = isScalar && typeof EMPTY_VALUES[array] === "number";
   return arrayCodec(element, flexible, nullable, isSmall);
+}
+
+/** A byte precedes a struct that can be null: −1 for null, and otherwise 1. */
+function nullableCodec(struct: StructCodec): Codec<Struct | null> {
+  return {
+    bytesMin: 1,
+    read: (reader) => (reader.int8() < 0 ? null : struct.read(reader)),
+    write(writer, value) {
+      writer.int8(value === null ? -1 : 1);
+      if (value !== null) struct.write(writer, value);
+    },
+  };
 }
 
 /** `isSmall` says that elements need about as much memory as bytes in the message. */

@@ -10,8 +10,10 @@ import type { Records } from "./wire.ts";
 interface DecodedValues {
   readonly int8: number;
   readonly int16: number;
+  readonly uint16: number;
   readonly int32: number;
   readonly int64: number;
+  readonly float64: number;
   readonly boolean: boolean;
   readonly uuid: string;
   readonly string: string;
@@ -50,10 +52,8 @@ interface ArrayField extends Marks {
   readonly array: Scalar | Fields;
 }
 
-/** The supported messages have structs only in arrays and in tagged fields. */
 interface StructField extends Marks {
   readonly struct: Fields;
-  readonly tag: number;
 }
 
 /** A scalar without marks is written as its name. */

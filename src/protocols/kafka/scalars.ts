@@ -14,8 +14,10 @@ export interface Codec<Value = unknown> {
 export const EMPTY_VALUES: Readonly<Record<Scalar, unknown>> = {
   int8: 0,
   int16: 0,
+  uint16: 0,
   int32: 0,
   int64: 0,
+  float64: 0,
   boolean: false,
   uuid: "00000000-0000-0000-0000-000000000000",
   string: "",
@@ -37,6 +39,11 @@ const FIXED: Readonly<Record<FixedScalar, Codec>> = {
     (reader) => reader.int16(),
     (writer, value) => writer.int16(value),
   ),
+  uint16: codec(
+    2,
+    (reader) => reader.int16() & 0xffff,
+    (writer, value) => writer.int16((value << 16) >> 16),
+  ),
   int32: codec(
     4,
     (reader) => reader.int32(),
@@ -46,6 +53,11 @@ const FIXED: Readonly<Record<FixedScalar, Codec>> = {
     8,
     (reader) => reader.int64(),
     (writer, value) => writer.int64(value),
+  ),
+  float64: codec(
+    8,
+    (reader) => reader.float64(),
+    (writer, value) => writer.float64(value),
   ),
   boolean: codec(
     1,

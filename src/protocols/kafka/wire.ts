@@ -73,6 +73,10 @@ export class WireReader {
     return Math.min(Math.max(value, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
   }
 
+  float64(): number {
+    return this.#bytes.readDoubleBE(this.#skip(8));
+  }
+
   /** Reads an unsigned 32-bit varint: seven bits per byte, low bits first. */
   varint(): number {
     let value = 0;
@@ -231,6 +235,11 @@ export class WireWriter {
     const at = this.#reserve(8);
     this.#chunk.writeInt32BE(Math.floor(value / TWO_TO_32), at);
     this.#chunk.writeUInt32BE(value >>> 0, at + 4);
+  }
+
+  float64(value: number): void {
+    const at = this.#reserve(8);
+    this.#chunk.writeDoubleBE(value, at);
   }
 
   /** Writes an unsigned 32-bit varint. */

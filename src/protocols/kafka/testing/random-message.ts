@@ -37,6 +37,10 @@ function randomScalar(random: Random, type: Scalar): unknown {
     case "int8":
     case "int16":
       return pick(random, INTEGERS);
+    case "uint16":
+      return pick(random, [0, 9092, 32_768, 65_535]);
+    case "float64":
+      return pick(random, [...INTEGERS, 0.1, 1e300]);
     case "int32":
       return pick(random, [...INTEGERS, 2 ** 31 - 1, -(2 ** 31)]);
     case "int64":
