@@ -8,3 +8,5 @@ console: true
 kafka-port: if-free
 kafka-create-topics: true
 kafka-group-delay: 0
+kafka-session-timeout-min: 100ms
+kafka-transaction-timeout-max: 1h

@@ -38,6 +38,9 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "kafkaTopicRetentionMs",
     "kafkaTopicRetentionBytes",
     "kafkaGroupDelay",
+    "kafkaSessionTimeoutMin",
+    "kafkaSessionTimeoutMax",
+    "kafkaTransactionTimeoutMax",
     "advertiseRpcAddr",
     "advertiseHttpAddr",
     "advertiseGossipAddr",
@@ -82,6 +85,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "aclModelFile",
     "aclAudit",
     "kafkaUsersFile",
+    "insecurePasswords",
   ],
   "Logs, metrics and traces": [
     "logLevel",

@@ -72,6 +72,7 @@ export class Broker implements Companion {
       name,
       addressOf: (host) => ({ host, port: 9092 }),
       control,
+      timeoutsMs: { sessionMin: 6_000, sessionMax: 1_800_000, transactionMax: 900_000 },
       createsTopics: false,
       newTopics: { partitions: 1, settings: {} },
       gate: undefined,

@@ -42,6 +42,7 @@ export const topicStateBytesMax: number = 18 * MiB;
 
 /** A transactional id, in UTF-8. */
 export const transactionalIdBytesMax = 512;
+/** The timeout that a producer may ask for by default, as in Kafka. */
 export const transactionTimeoutMsMax: number = 15 * 60 * 1000;
 /** The transactional ids of a log, and the size of their rows in its state. */
 export const transactionalIdsMax = 10_000;

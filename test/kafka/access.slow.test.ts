@@ -1,6 +1,7 @@
 /** Kafka's clients with certificates and passwords, and their permissions. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
+import type { Socket } from "node:net";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
@@ -25,6 +26,8 @@ import {
   SYNC_GROUP,
 } from "../../src/protocols/kafka/messages/index.ts";
 import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
+import { completeConfig } from "../../src/server/agent/index.ts";
+import { Security } from "../../src/server/agent/security.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
@@ -193,11 +196,11 @@ describe("a connection with SASL", () => {
     await assert.rejects(client.ask(METADATA, 1, all), /closed the connection/);
   });
 
-  test("has no PLAIN without TLS, and answers and closes after a wrong proof", async (t) => {
+  test("refuses an unknown mechanism, and answers and closes after a wrong proof", async (t) => {
     const { address } = await secured(t, WITHOUT_TLS);
     using client = await KafkaClient.open(address);
-    const refused = await client.ask(SASL_HANDSHAKE, 1, { mechanism: "PLAIN" });
-    const mechanisms = ["SCRAM-SHA-256", "SCRAM-SHA-512"];
+    const refused = await client.ask(SASL_HANDSHAKE, 1, { mechanism: "GSSAPI" });
+    const mechanisms = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"];
     assert.deepEqual(refused, { errorCode: 33, mechanisms });
     const chosen = await client.ask(SASL_HANDSHAKE, 1, { mechanism: "SCRAM-SHA-256" });
     assert.deepEqual(chosen, { errorCode: 0, mechanisms });
@@ -208,6 +211,26 @@ describe("a connection with SASL", () => {
     const failed = await say(`c=biws,r=${nonce},p=${Buffer.alloc(32).toString("base64")}`);
     assert.equal(failed.errorCode, 58);
     await client.closed;
+  });
+
+  test("has PLAIN without TLS on loopback, and elsewhere only with --insecure-passwords", async (t) => {
+    const { kafka, files } = await secured(t, WITHOUT_TLS);
+    const as = (password: string) => kafka({ ssl: false, sasl: sasl("plain", "root", password) });
+    assert.deepEqual(await topicsOf(t, as(PASSWORDS.root)), []);
+    await assert.rejects(topicsOf(t, as("wrong")), /the user or the password is wrong/);
+
+    const local = ["127.0.0.1", "::1", "::ffff:127.0.0.1"];
+    const all = [...local, "192.0.2.1", "::ffff:192.0.2.1", "2001:db8::1", undefined];
+    for (const insecurePasswords of [false, true]) {
+      const { kafkaUsersFile } = files;
+      const config = completeConfig({ kafkaPort: "auto", kafkaUsersFile, insecurePasswords });
+      const options = { clusterName: "proglog", logName: "default", observer: silentObserver };
+      using security = await Security.open(config, options);
+      const offered = all.filter((remoteAddress) =>
+        security.kafkaLogin?.mechanisms({ remoteAddress } as Socket).includes("PLAIN"),
+      );
+      assert.deepEqual(offered, insecurePasswords ? all : local);
+    }
   });
 
   test("takes messages without a header after version 0 of SaslHandshake", async (t) => {

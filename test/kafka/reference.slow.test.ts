@@ -9,7 +9,7 @@ import { interviewServer } from "./reference/interviews.ts";
 import { readAnswers } from "./reference/recorded.ts";
 
 test("raw requests get the answers of Apache Kafka, except for the listed differences", async () => {
-  await using server = await startTestServer();
+  await using server = await startTestServer({ settings: { kafkaTransactionTimeoutMax: 900_000 } });
   const answers = await interviewServer(server.kafka);
   assert.deepEqual(unexplained(readAnswers(), answers, REASONS), []);
 });

@@ -56,6 +56,8 @@ interface TransactionRequest {
 
 export interface InitTransactions extends TransactionRequest {
   readonly timeoutMs: number;
+  /** What this server allows. Default: `limits.transactionTimeoutMsMax`. */
+  readonly timeoutMsMax?: number | undefined;
   /** The identity that the client has; undefined if it has just started. */
   readonly producer?: ProducerIdentity | undefined;
   /** The caller may administer the cluster: for another subject's id, it fences the producer and clears the owner. */

@@ -21,6 +21,9 @@ const DEFAULTS = {
   kafkaPort: "if-free",
   kafkaCreateTopics: true,
   kafkaGroupDelay: 0,
+  kafkaSessionTimeoutMin: 100,
+  // Flink's sink asks for an hour.
+  kafkaTransactionTimeoutMax: 3_600_000,
 } as const;
 /** All servers share one process, and more of them show nothing new. */
 const REPLICAS_MAX = 9;

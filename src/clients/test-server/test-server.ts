@@ -90,6 +90,9 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
       kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
       kafkaCreateTopics: true,
       kafkaGroupDelay: 0,
+      kafkaSessionTimeoutMin: 100,
+      // Flink's sink asks for an hour.
+      kafkaTransactionTimeoutMax: 3_600_000,
       // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
       compactionInterval: 250,
       bootstrap: true,

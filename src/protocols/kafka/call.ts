@@ -36,6 +36,8 @@ export interface KafkaServices {
   readonly createsTopics: boolean;
   /** What a topic gets that a Kafka client creates, unless the request says otherwise. */
   readonly newTopics: { readonly partitions: number; readonly settings: TopicSettings };
+  /** What clients may ask for. */
+  readonly timeoutsMs: Readonly<Record<"sessionMin" | "sessionMax" | "transactionMax", number>>;
   readonly coordinator: Coordinator;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;

@@ -1,5 +1,4 @@
 import type { Socket } from "node:net";
-import { TLSSocket } from "node:tls";
 import { formatAddress, ProglogError } from "#base";
 import type { Observer } from "#base";
 import type { Caller, Gate } from "#server/service";
@@ -27,7 +26,7 @@ export interface Authentication {
   certified(socket: Socket): Caller | undefined;
   /** The client after it has authenticated as a user. */
   named(socket: Socket, user: string): Caller;
-  mechanisms(isEncrypted: boolean): readonly string[];
+  mechanisms(socket: Socket): readonly string[];
   begin(mechanism: string): SaslExchange;
   /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
@@ -101,7 +100,7 @@ export class Login {
     if (authentication === undefined || this.#exchange !== undefined) {
       return { errorCode: KAFKA_ERROR.illegalSaslState, mechanisms: [] };
     }
-    const mechanisms = authentication.mechanisms(this.#socket instanceof TLSSocket);
+    const mechanisms = authentication.mechanisms(this.#socket);
     if (!mechanisms.includes(mechanism)) {
       return { errorCode: KAFKA_ERROR.unsupportedMechanism, mechanisms };
     }

@@ -20,7 +20,10 @@ export interface AgentGroups {
 }
 
 export function startGroups(
-  config: Pick<AgentConfig, "kafkaGroupDelay">,
+  config: Pick<
+    AgentConfig,
+    "kafkaGroupDelay" | "kafkaSessionTimeoutMin" | "kafkaSessionTimeoutMax"
+  >,
   cluster: Cluster,
   topics: Topics & { readonly transactions: Transactions },
   observer: Observer,
@@ -51,6 +54,7 @@ export function startGroups(
         control,
         onLeaderChange,
         initialDelayMs,
+        sessionMs: { min: config.kafkaSessionTimeoutMin, max: config.kafkaSessionTimeoutMax },
         clock,
         observer,
       }),

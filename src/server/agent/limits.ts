@@ -120,3 +120,5 @@ export const keyTableBytesHighest: number = 2 ** 30;
 /** An answer to `ListTransactions` stays below gRPC's default limit of 4 MiB. */
 export const listedTransactionsMax = 500;
 export const listedTransactionPartitionsMax = 20;
+/** Settings for the timeouts of Kafka's clients: 24 days. Their requests and Node's timers have 31 bits. */
+export const kafkaTimeoutSettingMsMax: number = 24 * 24 * 60 * 60 * 1000;

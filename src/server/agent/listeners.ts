@@ -126,6 +126,11 @@ export class Listeners {
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },
+      timeoutsMs: {
+        sessionMin: config.kafkaSessionTimeoutMin,
+        sessionMax: config.kafkaSessionTimeoutMax,
+        transactionMax: config.kafkaTransactionTimeoutMax,
+      },
       gate,
       authentication: options.security.kafkaLogin,
       observer,

@@ -1,5 +1,7 @@
 import { isIP } from "node:net";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { TLSSocket } from "node:tls";
 import type { SecureContextOptions } from "node:tls";
 import {
   ANY_PEER,
@@ -21,6 +23,7 @@ import { Gate } from "#server/service";
 import type { TlsListenerOptions } from "#cluster/transport";
 import { keyOf } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
+import { isLoopback } from "./config/values.ts";
 import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
@@ -74,7 +77,8 @@ export class Security implements Disposable {
     this.#peerContext = this.#readPeerContext();
     this.#authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy });
     const hasOthers = config.startJoinAddrs.length > 0;
-    this.kafkaLogin = files.users && authenticationBy(files.users, this.#authorizer, observer);
+    this.kafkaLogin =
+      files.users && authenticationBy(files.users, this.#authorizer, config, observer);
     this.#warnIfNotAccepted(options, hasOthers);
     this.onRenewal(() => {
       this.#rules = this.#readRules();
@@ -265,6 +269,7 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
 function authenticationBy(
   users: Reloaded<Users>,
   authorizer: Authorizer,
+  config: AgentConfig,
   observer: Observer,
 ): Authentication {
   const passwords = new Passwords(users, observer);
@@ -274,10 +279,17 @@ function authenticationBy(
       return caller.identity.kind === "client" ? caller : undefined;
     },
     named: (socket, user) => authorizer.callerNamed(socket, user),
-    mechanisms: (isEncrypted) => passwords.mechanisms(isEncrypted),
+    mechanisms: (socket) => passwords.mechanisms(maySendPassword(socket, config)),
     begin: (mechanism) => passwords.begin(mechanism),
     onChange: (listener) => passwords.onChange(listener),
   };
+}
+
+/** Whether a client may send the password itself over this connection. */
+function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): boolean {
+  if (socket instanceof TLSSocket || insecurePasswords) return true;
+  // A listener on `::` shows clients of IPv4 with this prefix.
+  return isLoopback(socket.remoteAddress?.replace(/^::ffff:/, "") ?? "");
 }
 
 /** A line without effect is not an error, because it can be for a log that another version of the server has. */

@@ -50,9 +50,9 @@ export class Passwords {
     return this.#users.onChange(listener);
   }
 
-  /** PLAIN sends the password itself, so it is offered on encrypted connections only. */
-  mechanisms(isEncrypted: boolean): readonly string[] {
-    return [...Object.keys(SCRAM_HASHES), ...(isEncrypted ? ["PLAIN"] : [])];
+  /** PLAIN sends the password itself, so it is offered only on connections that may carry one. */
+  mechanisms(maySendPassword: boolean): readonly string[] {
+    return [...Object.keys(SCRAM_HASHES), ...(maySendPassword ? ["PLAIN"] : [])];
   }
 
   /** `mechanism` must be one of `mechanisms`. */

@@ -41,7 +41,9 @@ export const proof: Proof = {
       // The last value of a setting counts.
       appendFileSync(join(folder, "server.properties"), `${SETTINGS.join("\n")}\n`);
       await using kafka = await setup.start();
-      await using proglog = await startTestServer();
+      await using proglog = await startTestServer({
+        settings: { kafkaTransactionTimeoutMax: 900_000 },
+      });
       await answering(setup.address, kafka);
       const answers = await interviewServer(setup.address);
       // The quick tests compare with them, without Java.

@@ -370,8 +370,9 @@ export class TransactionRules {
   }
 }
 
-function checkInit({ transactionalId, timeoutMs }: InitTransactions): void {
-  const { transactionalIdBytesMax: bytesMax, transactionTimeoutMsMax: msMax } = limits;
+function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransactions): void {
+  const bytesMax = limits.transactionalIdBytesMax;
+  const msMax = timeoutMsMax ?? limits.transactionTimeoutMsMax;
   const bytes = utf8Length(transactionalId);
   if (bytes === 0 || bytes > bytesMax) {
     throw refusal("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);

@@ -14,6 +14,8 @@ export type GroupState = "empty" | "preparing" | "completing" | "stable";
 export interface GroupHost {
   /** The wait for further members before the first rebalance of an empty group; 0: none. */
   readonly initialDelayMs: number;
+  /** The session timeouts that members may ask for. */
+  readonly sessionMs: { readonly min: number; readonly max: number };
   /** A higher token than all earlier ones, also of other groups and before a change of the leader. */
   nextToken(): number;
   readonly table: GroupTable;

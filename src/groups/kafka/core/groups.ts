@@ -15,6 +15,7 @@ export interface GroupsOptions {
   readonly onRefused?: OnRefused | undefined;
   /** See `limits.groupInitialDelayMs`, the default. 0 for a server for development. */
   readonly initialDelayMs?: number;
+  readonly sessionMs?: GroupHost["sessionMs"] | undefined;
 }
 
 /** Requests of members need the name of a group. Offsets can be stored without one. */
@@ -90,6 +91,10 @@ export class Groups {
     assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
     const host: GroupHost = {
       initialDelayMs: this.#options.initialDelayMs ?? limits.groupInitialDelayMs,
+      sessionMs: this.#options.sessionMs ?? {
+        min: limits.groupSessionMsMin,
+        max: limits.groupSessionMsMax,
+      },
       nextToken: () => ++this.#lastToken,
       table,
       quota: new GroupQuota(table, this.#options.onRefused),

@@ -31,8 +31,9 @@ function refuse(group: GroupContext, event: JoinEvent, errorCode: number): void 
 
 function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefined {
   const { sessionTimeoutMs, memberId, protocolType, protocols } = event;
-  const { groupSessionMsMin, groupSessionMsMax, groupNameCharsMax } = limits;
-  if (sessionTimeoutMs < groupSessionMsMin || sessionTimeoutMs > groupSessionMsMax) {
+  const { groupNameCharsMax } = limits;
+  const { sessionMs } = group.host;
+  if (sessionTimeoutMs < sessionMs.min || sessionTimeoutMs > sessionMs.max) {
     return GROUP_ERROR.invalidSessionTimeout;
   }
   if (memberId !== "" && !group.isKnown) return GROUP_ERROR.unknownMember;

@@ -26,7 +26,7 @@ export const groupsHeldBytesMax: number = 128 * MiB;
 /** Groups without members and offsets are forgotten after this time, as in Kafka, or beyond this size. */
 export const groupUnusedMs: number = 10 * 60 * 1000;
 export const groupsUnusedBytesMax: number = 512 * KiB;
-/** The session timeout that a member may ask for; Kafka's range. */
+/** The session timeout that a member may ask for by default; Kafka's range. */
 export const groupSessionMsMin = 6_000;
 export const groupSessionMsMax: number = 30 * 60 * 1000;
 /** A new member is removed if the rebalance that it joined takes longer than this. */

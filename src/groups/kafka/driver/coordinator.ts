@@ -37,6 +37,8 @@ export interface CoordinatorOptions {
   readonly control: ClusterControl;
   /** The wait for further members before the first rebalance of a group. */
   readonly initialDelayMs: number;
+  /** The session timeouts that members may ask for. Default: Kafka's range. */
+  readonly sessionMs?: { readonly min: number; readonly max: number };
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -82,6 +84,7 @@ export class Coordinator {
     this.#options = options;
     this.#groups = new Groups({
       initialDelayMs: options.initialDelayMs,
+      sessionMs: options.sessionMs,
       onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
     });
     this.#consumers = new ConsumerNames(options);

@@ -48,6 +48,7 @@ export async function initTransactions(
       {
         ...sender,
         timeoutMs: request.transactionTimeoutMs,
+        timeoutMsMax: call.services.timeoutsMs.transactionMax,
         producer: isNew ? undefined : producer,
         isOperator,
       },
@@ -186,6 +187,11 @@ function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): num
   // Clients show only a missing permission, or a coordinator that is not available.
   if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
     call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
+  }
+  // The clients' text names Kafka's setting.
+  if (errorCode === KAFKA_ERROR.invalidTransactionTimeout) {
+    const reason = `${error.message}: change transaction.timeout.ms, or --kafka-transaction-timeout-max`;
+    call.services.observer.log("warn", "kafka.transactions-refused", { reason });
   }
   const isFenced = errorCode === KAFKA_ERROR.invalidProducerEpoch && call.version >= fencedSince;
   return isFenced ? KAFKA_ERROR.producerFenced : errorCode;

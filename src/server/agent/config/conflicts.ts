@@ -50,6 +50,12 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
   if (config.kafkaUsersFile !== "" && config.kafkaPort === 0) {
     yield "--kafka-users-file is given without --kafka-port: set both";
   }
+  if (config.kafkaSessionTimeoutMin > config.kafkaSessionTimeoutMax) {
+    yield (
+      `--kafka-session-timeout-min is ${config.kafkaSessionTimeoutMin} ms, more than the ` +
+      `${config.kafkaSessionTimeoutMax} ms of --kafka-session-timeout-max: change one of them`
+    );
+  }
   const totalBytesMin = limits.retentionTotalSegmentsMin * config.segmentBytes;
   if (config.retentionTotalBytes > 0 && config.retentionTotalBytes < totalBytesMin) {
     yield (

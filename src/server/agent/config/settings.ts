@@ -35,8 +35,14 @@ export interface AgentConfig {
   readonly kafkaTopicRetentionBytes: number;
   /** In milliseconds. */
   readonly kafkaGroupDelay: number;
+  /** What Kafka's clients may ask for, in milliseconds. */
+  readonly kafkaSessionTimeoutMin: number;
+  readonly kafkaSessionTimeoutMax: number;
+  readonly kafkaTransactionTimeoutMax: number;
   /** Empty: Kafka's clients need no password. */
   readonly kafkaUsersFile: string;
+  /** Accept passwords in clear text beyond loopback. */
+  readonly insecurePasswords: boolean;
   /** Serve the console under `/console`. */
   readonly console: boolean;
   readonly httpAllowOrigin: readonly string[];
@@ -223,6 +229,29 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => limits.groupInitialDelayMs,
     fallbackText: "3s",
   },
+  kafkaSessionTimeoutMin: {
+    argument: "<duration>",
+    description: "shortest session.timeout.ms that a Kafka consumer may ask for",
+    schema: values.durationBetween(1, limits.kafkaTimeoutSettingMsMax),
+    fallback: () => limits.groupSessionMsMin,
+    fallbackText: "6s",
+  },
+  kafkaSessionTimeoutMax: {
+    argument: "<duration>",
+    description: "longest session.timeout.ms that a Kafka consumer may ask for",
+    schema: values.durationBetween(1, limits.kafkaTimeoutSettingMsMax),
+    fallback: () => limits.groupSessionMsMax,
+    fallbackText: "30m",
+  },
+  kafkaTransactionTimeoutMax: {
+    argument: "<duration>",
+    description:
+      "longest transaction.timeout.ms that a Kafka producer may ask for; an open transaction can " +
+      "hold back readers and retention for so long",
+    schema: values.durationBetween(1_000, limits.kafkaTimeoutSettingMsMax),
+    fallback: () => limits.transactionTimeoutMsMax,
+    fallbackText: "15m",
+  },
   console: flag("serve the console, a web page for topics, records and groups, under /console"),
   httpAllowOrigin: {
     argument: "<origins>",
@@ -274,6 +303,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "users and passwords of Kafka clients, in lines of proglog kafka-user; with it, they must " +
       "authenticate by a password or a certificate",
     "none: Kafka clients need no password",
+  ),
+  insecurePasswords: flag(
+    "accept passwords in clear text beyond loopback, where every machine on the network path can " +
+      "read and reuse them",
   ),
   aclAudit: choice(
     "decisions of the access list to log: only denied calls, or all calls",
