@@ -83,7 +83,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "copy-in-separate-entry",
     file: "src/groups/consumers/driver/state-log.ts",
-    find: "    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], {});",
+    find: "    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], CHECKED);",
     replace:
       "    if (attached.length > 0) await topics.appendAll(attached, {});\n    await topics.appendAll([{ to, batch, expectedOffset: this.next }], {});",
     why: "a failover between the entries repeats a dead letter or an output",

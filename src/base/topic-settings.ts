@@ -53,6 +53,23 @@ export function hasAppendTimes(settings: TopicSettings): boolean {
   return settingOf(settings, "message.timestamp.type") === "LogAppendTime";
 }
 
+export const SCHEMA_VALIDATION = "schema.validation";
+
+/**
+ * The parts of records that must fit their schemas; undefined if none must. Earlier releases have stored
+ * any text under this name, and one that is not accepted now has no effect.
+ */
+export function validatedParts(
+  settings: TopicSettings | undefined,
+): readonly ("key" | "value")[] | undefined {
+  const list = settings?.[SCHEMA_VALIDATION];
+  if (list === undefined) return undefined;
+  const parts = settingItems(list);
+  return parts.length > 0 && parts.every((part) => part === "key" || part === "value")
+    ? parts
+    : undefined;
+}
+
 /** The items of a list, as Kafka reads them: without spaces around them, and each once. */
 export function settingItems(list: string): string[] {
   if (list.trim() === "") return [];
@@ -74,6 +91,7 @@ type EffectiveSettingName =
   | "cleanup.policy"
   | "message.timestamp.type"
   | "delete.when.empty"
+  | "schema.validation"
   | CompactionSettingName;
 
 export type CompactionSettingName =
@@ -227,6 +245,13 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     parse: truth,
     what: '"true" or "false"',
   },
+  [SCHEMA_VALIDATION]: {
+    type: "list",
+    fallback: "none",
+    parse: (value) =>
+      oneOf(value, ["none"]) ?? validatedParts({ [SCHEMA_VALIDATION]: value })?.join(","),
+    what: '"value", "key", "key,value" or "none"',
+  },
   ...COMPACTION_SETTINGS,
 };
 
@@ -296,7 +321,8 @@ function checkValue(name: string, value: unknown): string {
     );
   }
   const setting = BY_NAME.get(name);
-  if (setting === undefined || isCompactionSetting(name)) return value;
+  if (setting === undefined || isCompactionSetting(name) || name === SCHEMA_VALIDATION)
+    return value;
   return parseOrThrow(name, value, setting);
 }
 
@@ -356,6 +382,7 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
   for (const [name, value] of Object.entries(settings)) {
     if (value === "" || present[name] === value) continue;
     if (isCompactionSetting(name)) checkNewCompactionSetting(settings, name);
+    if (name === SCHEMA_VALIDATION) parseOrThrow(name, value, EFFECTIVE_SETTINGS[name]);
     if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");

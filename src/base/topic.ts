@@ -22,7 +22,18 @@ export const GROUPS_TOPIC = "__proglog_groups";
 /** The topic in which the leader stores the progress and the leases of consumers. */
 export const CONSUMERS_TOPIC = "__proglog_consumers";
 
+/** The topic with the rows of the schema registry. */
+export const SCHEMAS_TOPIC = "__proglog_schemas";
+
 const STATE_SETTING = "proglog.state";
+
+/** The server creates `SCHEMAS_TOPIC` with these. Users of 0.3.0 could create a topic with its name. */
+export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
+  [STATE_SETTING]: "schemas",
+  "cleanup.policy": "compact",
+  "compaction.enabled": "true",
+  "segment.bytes": "1048576",
+};
 
 /** The server creates `CONSUMERS_TOPIC` with these. Users of 0.2.0 could create a topic with its name. */
 export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers" };
@@ -45,12 +56,24 @@ export function isInternalTopic({
   name,
   settings,
 }: Pick<TopicState, "name" | "settings">): boolean {
-  return name === GROUPS_TOPIC || (name === CONSUMERS_TOPIC && STATE_SETTING in settings);
+  return name === GROUPS_TOPIC || (isReservedLater(name) && STATE_SETTING in settings);
+}
+
+/** Users of an earlier release can have a topic of their own with such a name. */
+function isReservedLater(name: string): boolean {
+  return name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC;
+}
+
+/** What an internal topic stores, and the command that changes it. For messages. */
+export function internalContentOf(name: string): { what: string; command: string } {
+  return name === SCHEMAS_TOPIC
+    ? { what: "schemas", command: "proglog schema" }
+    : { what: "consumer groups", command: "proglog group" };
 }
 
 /** The same for a name, which is also reserved while no topic has it. Without `topics`, none has it. */
 export function isInternalName(name: string, topics?: TopicLookup): boolean {
-  if (name !== CONSUMERS_TOPIC) return name === GROUPS_TOPIC;
+  if (!isReservedLater(name)) return name === GROUPS_TOPIC;
   const settings = topics?.named(name)?.settings ?? CONSUMERS_TOPIC_SETTINGS;
   return isInternalTopic({ name, settings });
 }
@@ -58,8 +81,9 @@ export function isInternalName(name: string, topics?: TopicLookup): boolean {
 /** Throws `INVALID_ARGUMENT` for a topic that clients must not change. */
 export function checkNotInternal(topic: string, topics?: TopicLookup): void {
   if (!isInternalName(topic, topics)) return;
+  const { what, command } = internalContentOf(topic);
   throw rejected(
-    `clients cannot change "${topic}", where the server stores consumer groups: use proglog group`,
+    `clients cannot change "${topic}", where the server stores ${what}: use ${command}`,
   );
 }
 

@@ -187,6 +187,7 @@ const ROWS: Record<
       http("GET /v1/topics"),
       http("GET /v1/topics/totals"),
       control("GetTopicTotals"),
+      control("CallSchemaRegistry", { method: "GET", path: "/subjects" }),
       http("GET /openapi.json"),
       listing("cluster", "describe"),
       asking(kafka.DESCRIBE_CONFIGS, 4, { resources: [{ ...resource, resourceType: 32 }] }),

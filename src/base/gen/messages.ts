@@ -191,6 +191,22 @@ export interface ClientPermissions {
   readonly topics: readonly TopicPermissions[];
 }
 
+export interface CallSchemaRegistryRequest {
+  /** GET, POST, PUT or DELETE. */
+  readonly method?: string | undefined;
+  /** With its query, such as `/subjects?deleted=true`. */
+  readonly path?: string | undefined;
+  /** JSON, or empty. */
+  readonly body?: string | undefined;
+}
+
+export interface CallSchemaRegistryResponse {
+  /** The status of HTTP. Errors that the REST API does not define are those of the call. */
+  readonly status: number;
+  /** JSON, but the text of a schema if the path ends with `/schema`. */
+  readonly body: string;
+}
+
 export interface TransferLeadershipRequest {
   /** The new leader. Empty: any voter that has caught up. */
   readonly to?: string | undefined;
@@ -695,6 +711,8 @@ export interface ControlMethods {
   GetServerStatus: { readonly request: GetServerStatusRequest; readonly response: ServerStatus };
   /** Returns what the access list allows the caller. It needs no permission. */
   GetPermissions: { readonly request: GetPermissionsRequest; readonly response: ClientPermissions };
+  /** Carries one request of the schema registry's REST API, with the same permissions. */
+  CallSchemaRegistry: { readonly request: CallSchemaRegistryRequest; readonly response: CallSchemaRegistryResponse };
   /** Transfers the leadership to another voter. Answers when that voter is the leader. */
   TransferLeadership: { readonly request: TransferLeadershipRequest; readonly response: TransferLeadershipResponse };
   /** Adds a server that gossip knows. It joins as a learner, and becomes a voter once it has caught up. */

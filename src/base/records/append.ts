@@ -91,6 +91,23 @@ export interface AppendOptions {
   /** The span of the call, if it is traced. */
   readonly span?: Span | undefined;
   readonly origin?: AppendOrigin | undefined;
+  /**
+   * The leader does not check the records against schemas: the server has done that, or has written them
+   * itself. It is not forwarded.
+   */
+  readonly isChecked?: boolean | undefined;
+}
+
+/** Checks records against the schemas of a topic. Without `schema.validation`, all records pass. */
+export interface RecordValidator {
+  /** Rejects with `INVALID_ARGUMENT` for the first invalid record. The batch can have any codec. */
+  checkBatch(topic: string, batch: Uint8Array, subject: string): Promise<void>;
+  /** The errors of all invalid records, by their positions. */
+  checkRecords(
+    topic: string,
+    records: readonly RecordInput[],
+    subject: string,
+  ): Promise<ReadonlyMap<number, ProglogError>>;
 }
 
 export interface AppendAnswer {

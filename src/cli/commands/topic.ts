@@ -9,6 +9,7 @@ import {
   invalid,
   isInternalName,
   retentionOf,
+  SCHEMAS_TOPIC,
   storedSettings,
   topicSettingNotices,
   UINT32_MAX,
@@ -86,7 +87,10 @@ export function define(command: Command, run: Run): void {
     // The deletion reports the error, if it has one too. Its permission does not include the description.
     const topic = await findTopic(client, name, signal).catch(() => undefined);
     if (isInternalName(name, { named: () => topic }) && options.force !== true) {
-      const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
+      const message =
+        name === SCHEMAS_TOPIC
+          ? `${name} has all schemas, without which records cannot be decoded: delete it with --force`
+          : `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
       throw invalid(message);
     }
     await context.ask("DeleteTopic", { name });

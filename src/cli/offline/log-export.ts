@@ -1,4 +1,10 @@
-import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, misconfigured } from "#base";
+import {
+  ALL_PARTITIONS,
+  DEFAULT_TOPIC,
+  isInternalTopic,
+  misconfigured,
+  SCHEMAS_TOPIC,
+} from "#base";
 import type { Position } from "#clients/node";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
@@ -72,7 +78,10 @@ async function wholeTopics(
       );
     }
     for (const { name } of topics.filter(isInternalTopic)) {
-      const text = `${name} is left out: the offsets of consumer groups are valid only in their cluster`;
+      const text =
+        name === SCHEMAS_TOPIC
+          ? `${name} is left out: copy the schemas with proglog schema export`
+          : `${name} is left out: the offsets of consumer groups are valid only in their cluster`;
       notice(context, text);
     }
     return [DEFAULT_SHAPE, ...topics.filter((each) => !isInternalTopic(each))];

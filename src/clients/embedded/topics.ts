@@ -7,12 +7,14 @@ import {
   offsetOutOfRange,
   ProglogError,
   putU32,
+  rejected,
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
   topicSettingNotices,
   TRANSACTIONS_LEVEL,
   unknownOptions,
+  validatedParts,
 } from "#base";
 import type { ProducerRecord, TopicPartition, TopicSettings } from "#base";
 import {
@@ -131,6 +133,11 @@ export class EmbeddedTopics {
   /** The partition for an append, which creates a missing topic. */
   partitionFor({ topic: name, partition }: TopicPartition): Partition {
     if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
+    if (validatedParts(this.#table.named(name)?.settings) !== undefined) {
+      throw rejected(
+        `the topic "${name}" has schema.validation, and only a server can check its records`,
+      );
+    }
     return rowOf(this.#table, { topic: name, partition });
   }
 

@@ -15,13 +15,14 @@ import type {
   AppendOrigin,
   AppendOutcome,
   Clock,
+  Isolation,
   Labels,
   Observer,
-  Isolation,
   ProducerIdentity,
   Random,
   ReclaimStatus,
   RecordInput,
+  RecordValidator,
   ServersInfo,
   Span,
   TargetedBatch,
@@ -120,6 +121,10 @@ export class ClusterLog {
     });
     this.#wait = new LeaderWait(replica, clock);
     this.#partitionDeps = { replica, clock, observer };
+  }
+
+  get validator(): RecordValidator | undefined {
+    return this.#replica.appends.validator;
   }
 
   isChanging(topic: string): boolean {

@@ -10,9 +10,10 @@ import { serversFrom, WorkCalls } from "#server/service";
 import type {
   BackupControl,
   ClusterControl,
+  ExternalPort,
   Gate,
   Meter,
-  ExternalPort,
+  RegistryControl,
   Tails,
   WorkControl,
 } from "#server/service";
@@ -41,6 +42,8 @@ export interface GrpcServerOptions {
   readonly control?: ClusterControl | undefined;
   /** The answer to `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
   readonly status?: (() => Promise<ServerStatus>) | undefined;
+  /** Answers `CallSchemaRegistry`. Default: it fails with `UNKNOWN_METHOD`. */
+  readonly registry?: RegistryControl | undefined;
   /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
   readonly backups?: BackupControl | undefined;
   /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
@@ -98,8 +101,11 @@ export class GrpcServer implements AsyncDisposable {
     const services = this.#services();
     services.addService(LOG_METHODS, this.#service.handlers());
     if (options.control !== undefined) {
-      const { control, status, tails } = options;
-      this.#cluster = new ClusterService({ topics: tails.topics, control, status }, observer);
+      const { control, status, registry, tails } = options;
+      this.#cluster = new ClusterService(
+        { topics: tails.topics, control, status, registry },
+        observer,
+      );
       services.addService(CLUSTER_METHODS, this.#cluster.handlers());
     }
     if (options.backups !== undefined) {

@@ -6,7 +6,8 @@ import { letterRangesMax } from "./limits.ts";
 export type ControlMethodName = keyof ControlMethods;
 
 /** The called server answers these, and the leader all others. */
-export type ServerMethodName = "GetServerStatus" | "GetPermissions" | "GetTopicTotals";
+export type ServerMethodName =
+  "GetServerStatus" | "GetPermissions" | "GetTopicTotals" | "CallSchemaRegistry";
 export type LeaderMethodName = Exclude<ControlMethodName, ServerMethodName>;
 
 /** `log` names the topic if the scope of the method is `records`. Absent or empty: `default`. */
@@ -71,6 +72,8 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/permissions",
   },
   GetTopicTotals: { ...OF_SERVER, permission: "list", http: "GET /v1/topics/totals" },
+  // The registry checks the permission for each subject, and has routes of its own.
+  CallSchemaRegistry: { ...OF_SERVER, permission: "list", changes: true },
 
   GetStatus: { ...OF_CLUSTER, changes: false },
   TransferLeadership: OF_CLUSTER,

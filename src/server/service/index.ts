@@ -51,6 +51,7 @@ export { type Account, headersCost, Holding, Meter, processMeter } from "./memor
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";
 export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
+export type { RegistryControl } from "./schema-registry.ts";
 export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";

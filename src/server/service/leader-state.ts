@@ -158,7 +158,7 @@ export class LeaderState<State> {
 }
 
 /**
- * Passes all batches of an internal topic to `onBatch`, with the offset from which their records count.
+ * Passes the batches of an internal topic to `onBatch`, with the offset from which their records count.
  * Resolves with the offset of the next record.
  */
 export async function scanTopic(
@@ -166,8 +166,9 @@ export async function scanTopic(
   signal: AbortSignal,
   nextTurn: () => Promise<void>,
   onBatch: (batch: Uint8Array, from: number) => void,
+  from = 0,
 ): Promise<number> {
-  let next = log.lowestOffset;
+  let next = Math.max(from, log.lowestOffset);
   while (next < log.highWatermark) {
     for (const batch of await log.read(next, limits.stateReadBytes, signal)) {
       onBatch(batch, next);

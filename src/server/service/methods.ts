@@ -12,6 +12,7 @@ import type {
 import type { CallAccess } from "./access/call-access.ts";
 import { permissionsOf } from "./access/client-permissions.ts";
 import { listTotals } from "./list-topics.ts";
+import type { RegistryControl } from "./schema-registry.ts";
 import type { Topics } from "./topics.ts";
 
 /**
@@ -33,6 +34,7 @@ export interface ClusterControl {
 export interface MethodHost {
   readonly topics: Topics;
   readonly control: ClusterControl | undefined;
+  readonly registry?: RegistryControl | undefined;
   readonly status: (() => Promise<ServerStatus>) | undefined;
 }
 
@@ -44,10 +46,12 @@ export type Handlers<Names extends ControlMethodName> = {
   ) => ControlResponse<Name> | Promise<ControlResponse<Name>>;
 };
 
-function handlersOf({ topics, status }: MethodHost): Handlers<ServerMethodName> {
+function handlersOf({ topics, status, registry }: MethodHost): Handlers<ServerMethodName> {
   return {
     GetServerStatus: () => (status ?? noCluster)(),
     GetPermissions: (request, access) => permissionsOf(access, request.topics ?? [], topics),
+    CallSchemaRegistry: (request, access, signal) =>
+      (registry ?? noCluster()).call(request, access, signal),
     GetTopicTotals: (request, access) => listTotals(topics, request, access),
   };
 }
@@ -70,7 +74,7 @@ export async function callMethod<Name extends ControlMethodName>(
   // The compiler cannot narrow `request` together with `name`.
   const answer: unknown = await (isLeaderMethod(name)
     ? (host.control ?? noCluster()).ask(name, request, access, signal)
-    : handlersOf(host)[name as ServerMethodName](request as never, access));
+    : handlersOf(host)[name as ServerMethodName](request as never, access, signal));
   return answer as ControlResponse<Name>;
 }
 

@@ -12,6 +12,7 @@ import type {
   ProglogError,
   ReclaimStatus,
   RecordInput,
+  RecordValidator,
   RetentionSettings,
   ServersInfo,
   TargetedBatch,
@@ -79,7 +80,7 @@ export interface Topics {
    */
   appendAll(
     batches: readonly TargetedBatch[],
-    options: Pick<AppendOptions, "origin" | "signal" | "span">,
+    options: Pick<AppendOptions, "origin" | "signal" | "span" | "isChecked">,
   ): Promise<readonly AppendedBatch[]>;
 
   /**
@@ -93,6 +94,9 @@ export interface Topics {
    * is behind. Undefined if they may.
    */
   readRefusal?(): ProglogError | undefined;
+
+  /** For records that are accepted now, and appended later with `isChecked`. */
+  readonly validator?: RecordValidator | undefined;
 
   servers(): ServersInfo;
 

@@ -19,11 +19,13 @@ import type {
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
+  AppendOutcome,
   Clock,
   InflateInPieces,
   Observer,
   ProducerIdentity,
   RecordInput,
+  RecordValidator,
   TargetedBatch,
 } from "#base";
 import type { TopicRequest, TransactionRow } from "#storage/log";
@@ -64,6 +66,7 @@ import { Refusals } from "./refusals.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import type { OlderServers } from "./topic-rules.ts";
 import { AppendTraces } from "./traces.ts";
+import { needsValidation, validate } from "./validation.ts";
 
 const OUTCOME = labelsBy("outcome");
 
@@ -101,6 +104,8 @@ export interface AppendsDeps {
  * - Every accepted append is answered exactly once.
  */
 export class Appends {
+  /** Without one, topics with `schema.validation` take no records. */
+  validator: RecordValidator | undefined;
   readonly #log: ReplicaLog;
   readonly #consensus: Consensus;
   readonly #clock: Clock;
@@ -139,6 +144,9 @@ export class Appends {
       inflate,
       observer: deps.observer,
       propose: (content, options) => this.propose(content, options),
+      needsValidation: (content, options) => needsValidation(this.#log.topics, content, options),
+      validate: (content, { to, origin }) =>
+        validate(this.validator, content, to?.topic ?? "", origin?.subject ?? ""),
     });
     const comparisons = new Comparisons({
       canRepair: () => !consensus.isAlone,
@@ -203,13 +211,13 @@ export class Appends {
   }
 
   /**
-   * Appends single records that fit into one batch, as one proposal: all or none. Each gets the answer
-   * that `append` would give. Rejects like `append`.
+   * Appends single records that fit into one batch, as one proposal: all that fit their schema, or none.
+   * Each gets the outcome that `append` would give. Rejects like `append`.
    */
   async appendRecords(
     records: readonly RecordInput[],
     options: Pick<AppendOptions, "to" | "origin">,
-  ): Promise<readonly AppendAnswer[]> {
+  ): Promise<readonly AppendOutcome[]> {
     assert(records.length > 0, "a proposal has records");
     try {
       for (const record of records) checkRecord(record);
@@ -218,9 +226,19 @@ export class Appends {
       return this.#ordered.refuse(error, options);
     }
     const content: RecordsContent = { kind: "records", records, answers: undefined };
-    await this.#inOrder(content, options);
-    assert(content.answers !== undefined, "appended records have answers");
-    return content.answers;
+    try {
+      await this.#inOrder(content, options);
+    } catch (error) {
+      if (content.records.length > 0) throw error;
+      content.answers = [];
+    }
+    const { answers, refusals } = content;
+    assert(answers !== undefined, "appended records have answers");
+    if (refusals === undefined) return answers;
+    let next = 0;
+    return records.map(
+      (_, position) => refusals.get(position) ?? (answers[next++] as AppendAnswer),
+    );
   }
 
   /**
@@ -342,7 +360,10 @@ export class Appends {
   ): Promise<AppendAnswer> {
     const closed = options.stream?.closed;
     if (closed !== undefined) return Promise.reject(closed);
-    const mustWait = unchecked.length > 0 || this.#ordered.holdsUp(options);
+    const mustWait =
+      unchecked.length > 0 ||
+      this.#ordered.holdsUp(options) ||
+      needsValidation(this.#log.topics, content, options);
     return mustWait
       ? this.#ordered.propose(content, options, unchecked)
       : this.propose(content, options);

@@ -49,6 +49,7 @@ import type { Refusals } from "./refusals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, misplacement, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, OlderServers } from "./topic-rules.ts";
+import { missedValidation } from "./validation.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
 const PROPOSALS_PER_TOPIC = 32;
@@ -165,8 +166,14 @@ export class Decider {
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const partition =
-        head.to &&
-        this.#topics.partitionFor(head.to, head.subject, round.admission, head.stamp !== undefined);
+        missedValidation(this.#log.topics, head) ??
+        (head.to &&
+          this.#topics.partitionFor(
+            head.to,
+            head.subject,
+            round.admission,
+            head.stamp !== undefined,
+          ));
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
@@ -398,7 +405,7 @@ export class Decider {
     roundBytesMax: number,
     partition: Partition | undefined,
   ): Pick<Proposal, "bytes" | "count"> {
-    const to = this.#queue.peek()?.to;
+    const { to, isChecked } = this.#queue.peek() as Proposal;
     const isOpen = partition !== undefined && this.#parts.fits(0, undefined);
     if (!isOpen) this.#closeParts(round);
     const baseOffset =
@@ -411,6 +418,7 @@ export class Decider {
       if (!head?.isPackable || !isSameTarget(head.to, to)) break;
       if (count > 0 && bytes + head.bytes > bytesMax) break;
       if (this.#queue.isHeldUp(head)) break;
+      if (head.isChecked !== isChecked) break;
       if (!this.#pack(head, round, baseOffset + count, partition)) break;
       this.#queue.shift();
       this.#willAppend(head, round, baseOffset + count, head.count, partition);

@@ -13,6 +13,7 @@ import {
   Quota,
   reported,
   unsupportedCompression,
+  withFields,
 } from "#base";
 import type { AppendAnswer, AppendOptions, AppendStream, InflateInPieces, Observer } from "#base";
 import * as limits from "../limits.ts";
@@ -25,6 +26,9 @@ export interface OrderedAppendsDeps {
   readonly observer: Observer;
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
+  /** Whether its records must fit schemas. `validate` then rejects if they do not. */
+  readonly needsValidation: (content: Content, options: AppendOptions) => boolean;
+  readonly validate: (content: Content, options: AppendOptions) => Promise<void>;
   /** Receives appends in the order in which they are to be decided. */
   readonly propose: (content: Content, options: AppendOptions) => Promise<AppendAnswer>;
 }
@@ -45,9 +49,9 @@ interface Waiting {
 }
 
 /**
- * Validates compressed batches off the event loop and keeps the order of appends meanwhile. An
- * append waits for the latest earlier one of its connection or stream, and of its producer. Other
- * appends are not delayed; if no batch is being decompressed, all are proposed at once.
+ * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile.
+ * An append waits for the latest earlier one of its connection or stream, and of its producer. Other
+ * appends are not delayed; if no batch is being checked, all are proposed at once.
  *
  * - Each source is a chain: an append is validated and proposed after its predecessor was proposed
  *   or refused. A source therefore decompresses one batch at a time, and sources share the thread
@@ -87,6 +91,10 @@ export class OrderedAppends {
   ): Promise<AppendAnswer> {
     const sources = sourcesOf(options);
     const subject = options.origin?.subject;
+    // A follower forwards the appends of one call separately, and without their connection.
+    if (options.origin?.connection === undefined && this.#deps.needsValidation(content, options)) {
+      sources.push(`topic ${options.to?.topic} ${subject}`);
+    }
     const leave = this.#backlog.enter(sources[0], content, subject);
     if (leave === undefined) {
       return this.refuse(reported(this.#deps.observer, tooMuchWaits(), subject), options);
@@ -121,7 +129,10 @@ export class OrderedAppends {
     const { content, options, resolve } = waiting;
     try {
       await this.#check(waiting);
-      if (waiting.refusal === undefined) resolve(this.#deps.propose(content, options));
+      const validates = this.#deps.needsValidation(content, options);
+      if (validates) await this.#deps.validate(content, options);
+      const checked = validates ? withFields(options, { isChecked: true }) : options;
+      if (waiting.refusal === undefined) resolve(this.#deps.propose(content, checked));
     } catch (caught) {
       this.#refuse(waiting, problemOf(caught));
     }
@@ -181,7 +192,7 @@ function closeStream(stream: AppendStream | undefined, caught: ProglogError): Pr
   return error;
 }
 
-function sourcesOf({ origin, stream, stamp }: AppendOptions): readonly Source[] {
+function sourcesOf({ origin, stream, stamp }: AppendOptions): Source[] {
   // A caller without known origin has no order to keep, so it gets a unique source.
   const caller = origin?.connection ?? stream ?? (origin === undefined ? THIS_PROCESS : {});
   // Includes the subject: another subject that uses this producer's id must not delay its owner.
@@ -190,7 +201,7 @@ function sourcesOf({ origin, stream, stamp }: AppendOptions): readonly Source[] 
 
 function tooMuchWaits(): ProglogError {
   const message =
-    "too many compressed batches are waiting for validation; send fewer at once, or use a lower compression ratio";
+    "too many compressed batches, or records with a schema, are waiting for validation; send fewer at once, or use a lower compression ratio";
   return limitError("compressed_appends", message);
 }
 

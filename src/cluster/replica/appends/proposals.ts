@@ -43,7 +43,9 @@ export interface RecordContent {
 /** Single records for one partition, without stamps and expected offsets. They fit into one batch. */
 export interface RecordsContent {
   readonly kind: "records";
-  readonly records: readonly RecordInput[];
+  /** Validation removes the invalid ones, and sets `refusals`, which has their former positions. */
+  records: readonly RecordInput[];
+  refusals?: ReadonlyMap<number, ProglogError>;
   /** In the same order, set when the proposal is decided. */
   answers: readonly AppendAnswer[] | undefined;
 }
@@ -120,6 +122,8 @@ export class Proposal {
   readonly stream: AppendStream | undefined;
   /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
   readonly adoptsProducer: boolean;
+  /** See `AppendOptions.isChecked`. */
+  readonly isChecked: boolean;
   /** The caller's subject, to which its producers and its new topics count. */
   readonly subject: string | undefined;
   /** The size as used by all limits. */
@@ -158,6 +162,7 @@ export class Proposal {
     this.to = leaderTarget(options.to);
     this.stream = options.stream;
     this.adoptsProducer = options.adoptsProducer === true;
+    this.isChecked = options.isChecked === true;
     this.subject = options.origin?.subject;
     this.signal = options.signal;
     this.bytes = bytes;

@@ -8,11 +8,15 @@ import {
   isInternalName,
   otherPartitionCount,
   ProglogError,
+  SCHEMAS_LEVEL,
+  SCHEMAS_TOPIC,
+  SCHEMAS_TOPIC_SETTINGS,
   settingsOfClient,
   TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
   unknownPartition,
   unknownTopic,
+  validatedParts,
   withFields,
 } from "#base";
 import type { AppendTarget } from "#base";
@@ -163,6 +167,9 @@ export class TopicRules {
     // Deleting must always be possible, because it makes room.
     if (change.kind === "delete") return change;
     this.checkAllowed(levelOf(change, this.#deps.log));
+    if (change.kind === "create" && change.name === SCHEMAS_TOPIC) {
+      return { kind: "create", name: change.name, partitions: 1, settings: SCHEMAS_TOPIC_SETTINGS };
+    }
     if (change.kind !== "create" || change.name !== CONSUMERS_TOPIC) return change;
     return { kind: "create", name: change.name, partitions: 1, settings: CONSUMERS_TOPIC_SETTINGS };
   }
@@ -221,6 +228,8 @@ export function misplacement(
 
 /** The feature level that a log needs for a change. */
 export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): number {
+  if (change.kind === "create" && change.name === SCHEMAS_TOPIC) return SCHEMAS_LEVEL;
+  if (change.kind !== "delete" && validatedParts(change.settings)) return SCHEMAS_LEVEL;
   const isOfState =
     change.kind === "change" && change.topicId === topics.named(CONSUMERS_TOPIC)?.id;
   if (isOfState && allowsControls(change.settings)) return CONTROLS_LEVEL;
@@ -253,7 +262,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
-  [CONTROLS_LEVEL]: "pause, retry and chosen dead letters",
+  [CONTROLS_LEVEL]: "schemas, pause, retry and chosen dead letters",
 };
 
 function featureOf(level: number): string {

@@ -21,6 +21,7 @@ import type {
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
+import { checkOutputs } from "./output-validation.ts";
 import { checkWorkRequest, pollOf } from "./request.ts";
 import { createsGroup } from "./round.ts";
 import { cursorsOf } from "./start.ts";
@@ -84,6 +85,8 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     checkWorkRequest(request);
+    const checking = checkOutputs(this.#deps.topics, request.results, caller.subject);
+    const invalidOutputs = checking && (await checking);
     const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
     const topic = this.#topicOf(request);
     const submit = (cursors: readonly number[] | undefined): Promise<WorkResponse> =>
@@ -94,6 +97,7 @@ export class Consumers implements ConsumerControl, WorkControl {
           poll: pollOf(request),
           topicId: topic.id,
           cursors,
+          invalidOutputs,
           arrivedAtMs: this.#deps.clock.monotonic(),
           applied: 0,
           refused: [],

@@ -196,7 +196,8 @@ export class Round {
     const placed =
       outputs === undefined || outputs.length === 0
         ? undefined
-        : placeOutputs(this.#groups.deps.topics, outputs, group.context.serial);
+        : (call.invalidOutputs?.get(result) ??
+          placeOutputs(this.#groups.deps.topics, outputs, group.context.serial));
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;

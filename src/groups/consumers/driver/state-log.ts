@@ -14,6 +14,8 @@ import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
+/** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
+const CHECKED = { isChecked: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
@@ -68,7 +70,7 @@ export class StateLog {
     const batch = encodeBatch([recordOfState(record), ...errors], {
       nowMs: Math.floor(clock.now()),
     });
-    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], {});
+    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], CHECKED);
     this.exists = true;
     this.next += 1 + errors.length;
     this.grownBytes += batch.length;

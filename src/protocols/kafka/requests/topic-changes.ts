@@ -2,6 +2,7 @@
 import {
   checkNewTopicSettings,
   checkTopicSettings,
+  internalContentOf,
   isInternalName,
   ProglogError,
   withNumericRetention,
@@ -85,7 +86,7 @@ export function checkMayChange(call: KafkaCall, name: string): void {
   if (!isInternalName(name, call.topics)) return;
   throw refusal(
     KAFKA_ERROR.invalidTopic,
-    `clients cannot change "${name}", where the server stores consumer groups`,
+    `clients cannot change "${name}", where the server stores ${internalContentOf(name).what}`,
   );
 }
 

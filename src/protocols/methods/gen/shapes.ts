@@ -7,6 +7,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   GetStatus: {"request":"GetStatusRequest","response":"GetStatusResponse"},
   GetServerStatus: {"request":"GetServerStatusRequest","response":"ServerStatus"},
   GetPermissions: {"request":"GetPermissionsRequest","response":"ClientPermissions"},
+  CallSchemaRegistry: {"request":"CallSchemaRegistryRequest","response":"CallSchemaRegistryResponse"},
   TransferLeadership: {"request":"TransferLeadershipRequest","response":"TransferLeadershipResponse"},
   AddMember: {"request":"AddMemberRequest","response":"AddMemberResponse"},
   RemoveMember: {"request":"RemoveMemberRequest","response":"RemoveMemberResponse"},
@@ -142,6 +143,15 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"monitor","wire":"monitor","json":"monitor","type":"bool"},
     {"name":"createTopics","wire":"createTopics","json":"create_topics","type":"bool"},
     {"name":"topics","wire":"topics","json":"topics","isList":true,"type":"message","message":"TopicPermissions"},
+  ],
+  CallSchemaRegistryRequest: [
+    {"name":"method","wire":"method","json":"method","type":"string"},
+    {"name":"path","wire":"path","json":"path","type":"string"},
+    {"name":"body","wire":"body","json":"body","type":"string"},
+  ],
+  CallSchemaRegistryResponse: [
+    {"name":"status","wire":"status","json":"status","type":"uint32"},
+    {"name":"body","wire":"body","json":"body","type":"string"},
   ],
   TransferLeadershipRequest: [
     {"name":"to","wire":"to","json":"to","type":"string"},

@@ -42,7 +42,12 @@ export async function appendTombstones(
 ): Promise<void> {
   const records = tombstones.map((each) => ({ ...each, value: null }));
   const batch = encodeBatch(records, { nowMs: Math.floor(clock.now()) });
-  await replica.appendBatch(batch, { to: { topic: topic.name, partition }, ...options });
+  // The key may be older than the schema of its topic.
+  await replica.appendBatch(batch, {
+    to: { topic: topic.name, partition },
+    isChecked: true,
+    ...options,
+  });
 }
 
 /** The tombstones for one erasure by offset. */

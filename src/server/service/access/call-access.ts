@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
   DEFAULT_TOPIC,
+  internalContentOf,
   isDerivedName,
   isInternalName,
   ProglogError,
@@ -291,7 +292,7 @@ export class CallAccess {
     const { actions, operators } = OPERATIONS.describeGroup;
     if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
-      `${this.caller.subject} not permitted to consume ${topic}, which has all consumer groups: that needs a line that names this topic, or also monitor`,
+      `${this.caller.subject} not permitted to consume ${topic}, which has all ${internalContentOf(topic).what}: that needs a line that names this topic, or also monitor`,
     );
   }
 

@@ -79,8 +79,8 @@ export async function planTotalCut(
     const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
     const { topicId, partition } = origin;
     const { nextOffset, appendedBytes: removedBytes } = row;
-    if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
-    else if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
+    if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
+    else if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
     // The row of a copy is after that of its origin, whose removal includes the whole copy.
     else if (!removals.has(origin))
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });

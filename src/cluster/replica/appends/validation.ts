@@ -1,0 +1,63 @@
+/** Which appends must fit the schemas of their topics, and what an invalid record does to its append. */
+import { isGapBatch, ProglogError, rejected, validatedParts } from "#base";
+import type { AppendTarget, RecordValidator, TopicLookup } from "#base";
+import type { Content, Proposal } from "./proposals.ts";
+
+function validates(topics: TopicLookup, to: AppendTarget | undefined): boolean {
+  return to !== undefined && validatedParts(topics.named(to.topic)?.settings) !== undefined;
+}
+
+export function needsValidation(
+  topics: TopicLookup,
+  content: Content,
+  {
+    to,
+    isChecked,
+  }: { readonly to?: AppendTarget | undefined; readonly isChecked?: boolean | undefined },
+): boolean {
+  if (isChecked === true) return false;
+  if (content.kind !== "batches") return validates(topics, to);
+  for (const each of content.batches) if (validates(topics, each.to)) return true;
+  return false;
+}
+
+/** The refusal of a proposal whose topic got `schema.validation` while the proposal waited. */
+export function missedValidation(
+  topics: TopicLookup,
+  proposal: Proposal,
+): ProglogError | undefined {
+  if (!needsValidation(topics, proposal.content, proposal)) return undefined;
+  const message = "schema.validation was set for the topic during the append: send it again";
+  return new ProglogError("UNAVAILABLE", message, { notAppended: true });
+}
+
+/**
+ * Rejects if a record is invalid. The records of the kind `records` are separate appends, so the invalid
+ * ones only leave the content.
+ */
+export async function validate(
+  validator: RecordValidator | undefined,
+  content: Content,
+  topic: string,
+  subject: string,
+): Promise<void> {
+  if (validator === undefined) {
+    throw rejected(
+      "the topic has schema.validation, and only a running server can check its records: append through a server",
+    );
+  }
+  if (content.kind === "batch") await validator.checkBatch(topic, content.batch, subject);
+  else if (content.kind === "batches") {
+    for (const { to, batch } of content.batches) {
+      if (!isGapBatch(batch)) await validator.checkBatch(to.topic, batch, subject);
+    }
+  } else if (content.kind === "record") {
+    const refusal = (await validator.checkRecords(topic, [content.record], subject)).get(0);
+    if (refusal !== undefined) throw refusal;
+  } else if (content.kind === "records") {
+    const refusals = await validator.checkRecords(topic, content.records, subject);
+    content.refusals = refusals;
+    content.records = content.records.filter((_, position) => !refusals.has(position));
+    if (content.records.length === 0) throw refusals.get(0) as ProglogError;
+  }
+}

@@ -1,0 +1,45 @@
+/** Outputs are checked against schemas before their round, because the log would refuse the entry of all groups. */
+import { rejected, validatedParts } from "#base";
+import type { ProglogError, RecordInput, WorkResult } from "#base";
+import type { Topics } from "#server/service";
+
+export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
+
+type OutputsByTopic = Map<string, { results: WorkResult[]; records: RecordInput[] }>;
+
+/** The results that have an invalid output; undefined if no output is for a topic that validates. */
+export function checkOutputs(
+  topics: Topics,
+  results: readonly WorkResult[],
+  subject: string,
+): Promise<InvalidOutputs> | undefined {
+  let byTopic: OutputsByTopic | undefined;
+  for (const result of results) {
+    if (result.outputs === undefined) continue;
+    for (const { topic, record } of result.outputs) {
+      if (validatedParts(topics.named(topic)?.settings) === undefined) continue;
+      byTopic ??= new Map();
+      const outputs = byTopic.get(topic) ?? { results: [], records: [] };
+      outputs.results.push(result);
+      outputs.records.push(record);
+      byTopic.set(topic, outputs);
+    }
+  }
+  return byTopic && invalidAmong(topics, byTopic, subject);
+}
+
+async function invalidAmong(
+  { validator }: Topics,
+  byTopic: OutputsByTopic,
+  subject: string,
+): Promise<InvalidOutputs> {
+  if (validator === undefined) throw rejected("this server cannot check records against schemas");
+  const invalid = new Map<WorkResult, ProglogError>();
+  for (const [topic, { results, records }] of byTopic) {
+    for (const [position, { message }] of await validator.checkRecords(topic, records, subject)) {
+      const error = rejected(`an output cannot be appended: ${message}`);
+      invalid.set(results[position] as WorkResult, error);
+    }
+  }
+  return invalid;
+}
