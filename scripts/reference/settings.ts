@@ -85,6 +85,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "aclModelFile",
     "aclAudit",
     "kafkaUsersFile",
+    "basicAuth",
     "insecurePasswords",
   ],
   "Logs, metrics and traces": [

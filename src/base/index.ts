@@ -12,6 +12,7 @@ export type * from "./records/append.ts";
 export * from "./abort.ts";
 export { Arena, type Piece } from "./arena.ts";
 export * from "./assert.ts";
+export * from "./basic-auth.ts";
 export * from "./bytes.ts";
 export { cached } from "./cached.ts";
 export * from "./clock.ts";

@@ -265,3 +265,7 @@ assert(
   "an append of maximum size can be forwarded",
 );
 assert(groupLagSeriesMax <= metricSeriesMax, "the lag of no consumer group is called `other`");
+/** The time in which a connection must authenticate, on a port that accepts passwords. */
+export const loginTimeoutMs = 30_000;
+/** The delay after a wrong password, as in Kafka. */
+export const loginFailedMs = 100;

@@ -1,12 +1,16 @@
+import { readFileSync } from "node:fs";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import {
   ALL_PARTITIONS,
   asMeant,
   checkTopicName,
+  decodeText,
   DEFAULT_TOPIC,
   invalid,
+  misconfigured,
   parseMoment,
+  type PasswordOptions,
   ProglogError,
   UINT32_MAX,
 } from "#base";
@@ -25,6 +29,8 @@ export interface ConnectionOptions extends CommonOptions {
   readonly tlsCertFile?: string;
   readonly tlsKeyFile?: string;
   readonly tlsServerName?: string;
+  readonly username?: string;
+  readonly passwordFile?: string;
 }
 
 /** Options of the commands that connect to one cluster. */
@@ -186,7 +192,11 @@ export function timeoutOption(): Option {
 }
 
 export function connectOptionsOf(context: Context, options: ConnectionOptions): ConnectOptions {
-  return { timeoutMs: 1_000 * options.timeout, tls: tlsOf(context, options) };
+  return {
+    timeoutMs: 1_000 * options.timeout,
+    tls: tlsOf(context, options),
+    ...passwordOf(context, options),
+  };
 }
 
 export function connectTo(
@@ -249,6 +259,10 @@ const TLS_FLAGS: Readonly<Record<string, string>> = {
   "--tls-key-file <file>": "private key of --tls-cert-file, in PEM (default: PROGLOG_TLS_KEY_FILE)",
   "--tls-server-name <name>":
     "name in the server's certificate, if it differs from the address (default: PROGLOG_TLS_SERVER_NAME)",
+  "--username <name>":
+    "user, for servers that accept passwords; enables TLS (default: PROGLOG_USERNAME)",
+  "--password-file <file>":
+    "file with the password of the user (default: the password in PROGLOG_PASSWORD)",
 };
 
 export function addTlsOptions(command: Command): void {
@@ -271,4 +285,30 @@ function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefi
   };
   if (Object.values(files).every((file) => file === undefined)) return undefined;
   return { ...files, serverName: serverName || undefined };
+}
+
+/** A pipe can be read only once, and a command may open several clients. */
+const passwords = new WeakMap<Context, string>();
+
+/** No flag takes the password itself, because all users of a machine can read the arguments of a process. */
+function passwordOf(context: Context, options: ConnectionOptions): PasswordOptions {
+  const { env } = context;
+  const { passwordFile, username = variable(env, "PROGLOG_USERNAME") } = options;
+  if (passwordFile === undefined) {
+    const password = env["PROGLOG_PASSWORD"];
+    if (!username) return {};
+    if (password) return { username, password };
+    throw misconfigured("the user has no password: set PROGLOG_PASSWORD or --password-file");
+  }
+  const password = passwords.get(context) ?? readPassword(passwordFile);
+  passwords.set(context, password);
+  return { username, password };
+}
+
+function readPassword(file: string): string {
+  try {
+    return decodeText(readFileSync(typedPath(file)), file, "CONFIGURATION").replace(/\r?\n$/, "");
+  } catch (cause) {
+    throw misconfigured(`--password-file: ${ProglogError.from(cause).message}`, cause);
+  }
 }

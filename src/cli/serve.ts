@@ -117,7 +117,13 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   const hasUsers = config.kafkaUsersFile !== "";
   const hasTls = config.serverTlsCertFile !== "";
   const hasAuthority = config.serverTlsCaFile !== "";
-  if (hasPolicy && !hasAuthority) {
+  if (config.basicAuth) {
+    terminal.say(
+      hasPolicy
+        ? `${config.aclPolicyFile} says what clients may do`
+        : "no access list: every authenticated client has all permissions",
+    );
+  } else if (hasPolicy && !hasAuthority) {
     const needed = hasTls ? "--server-tls-ca-file" : "TLS";
     terminal.warn(
       hasUsers
@@ -138,7 +144,8 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   }
   if (!hasUsers) return;
   const certificate = hasAuthority ? "by a certificate, or " : "";
-  terminal.say(`Kafka clients authenticate ${certificate}as a user in ${config.kafkaUsersFile}`);
+  const clients = config.basicAuth ? "all clients" : "Kafka clients";
+  terminal.say(`${clients} authenticate ${certificate}as a user in ${config.kafkaUsersFile}`);
 }
 
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {

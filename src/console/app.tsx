@@ -7,8 +7,9 @@ import { GroupPage } from "./groups/group-page.tsx";
 import { GroupsPage } from "./groups/groups-page.tsx";
 import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
 import { OverviewPage } from "./overview/overview-page.tsx";
+import { SignIn } from "./sign-in.tsx";
 import { hrefOf, type Route, useRoute } from "./state/router.ts";
-import { isReachable, rpcAddress } from "./state/server.ts";
+import { isReachable, isSignedIn, needsPassword, rpcAddress, signOut } from "./state/server.ts";
 import { SessionProvider, useSession } from "./state/session.ts";
 import { useStore } from "./state/store.ts";
 import { isTopicPath, TopicPage } from "./topics/topic-page.tsx";
@@ -56,6 +57,7 @@ export function App(): VNode {
     main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [key]);
+  if (useStore(needsPassword)) return <SignIn />;
   return (
     <SessionProvider>
       <Sidebar section={section} isUp={isUp} />
@@ -115,10 +117,15 @@ function Sidebar(props: { readonly section: Place["section"]; readonly isUp: boo
       </nav>
       <div class="identity">
         {subject !== "" && (
-          <p class="row not-on-phone" title="The name in the certificate of this browser">
+          <p class="row not-on-phone" title="Your name in the access list">
             <Icon name="user" />
             <span class="truncated">{printable(subject)}</span>
           </p>
+        )}
+        {isSignedIn() && (
+          <Button small onClick={signOut}>
+            Sign out
+          </Button>
         )}
         <p class={`row with-dot ${props.isUp ? "good" : "danger"}`} title="The server of this page">
           <span class="truncated">{status ? printable(status.server) : location.host}</span>

@@ -58,6 +58,8 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   // Contradictions.
   ["single", "archive.credentials=aws", /its keys would replace the role .*: remove one/],
   ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
+  ["default", "config.basic-auth=true", /there are no users: set kafka\.existingSecret/],
+  ["nodeport", "config.basic-auth=true,kafka.existingSecret=x", /plaintext: use another tls\.mode/],
   ["default", "ports.kafka=8400", /ports\.kafka and ports\.rpc are both 8400/],
   ["nodeport", "tls.insecure=false", /tls\.mode: with disabled, .*: set tls\.insecure=true/],
   ["default", "tls.insecure=true", /tls\.insecure: true contradicts tls\.mode csi: remove it/],

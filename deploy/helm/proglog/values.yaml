@@ -39,6 +39,8 @@ config:
   # retention-total-bytes: 7GiB
   # Serves the console on the RPC port, under /console.
   # console: true
+  # Accepts the users of kafka.existingSecret on HTTP and gRPC too, and in the console.
+  # basic-auth: true
   log-level: info
   log-format: json
   access-log: "off"

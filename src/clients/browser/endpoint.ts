@@ -1,6 +1,9 @@
 import {
   ALL_PARTITIONS,
+  basicAuthorization,
   limits,
+  misconfigured,
+  type PasswordOptions,
   ProglogError,
   reading,
   type TopicPartition,
@@ -12,7 +15,7 @@ import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
 import { Retries } from "./retries.ts";
 
-export interface BrowserOptions {
+export interface BrowserOptions extends PasswordOptions {
   /** Replaces the global `fetch`, for example in tests, or to add headers for a proxy. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /** The maximum number of attempts of a call, or of a stream without progress. */
@@ -43,6 +46,7 @@ export class Endpoint {
   readonly #base: string;
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
+  readonly #authorization: string | undefined;
   /** How far the page has written, by topic and partition. The server of a later request may be behind. */
   readonly #ownEnds = new Map<string, Map<number, OwnEnd>>();
 
@@ -52,6 +56,10 @@ export class Endpoint {
     this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.#credentials = options.credentials;
+    this.#authorization = basicAuthorization(options);
+    if (this.#authorization !== undefined && protocolOf(url) !== "https:") {
+      throw misconfigured(`a password is sent only over TLS, and "${url}" is not an https: URL`);
+    }
   }
 
   hasAppendedTo(topic: string): boolean {
@@ -134,12 +142,14 @@ export class Endpoint {
   /** One attempt. Throws the error of a response that is not successful. */
   async request(
     path: string,
-    init: RequestInit,
+    init: RequestInit & { readonly headers?: Record<string, string> },
     signal: AbortSignal | undefined,
   ): Promise<Response> {
+    const authorization = this.#authorization;
     const response = await this.#fetch(`${this.#base}${path}`, {
       ...init,
       ...NOT_CACHED,
+      ...(authorization === undefined ? {} : { headers: { authorization, ...init.headers } }),
       ...(this.#credentials === undefined ? {} : { credentials: this.#credentials }),
       ...(signal === undefined ? {} : { signal }),
     });
@@ -165,12 +175,15 @@ export function queryOf(path: string): URLSearchParams {
   return new URLSearchParams(path.slice(path.indexOf("?")));
 }
 
+function protocolOf(url: string): string {
+  const { location } = globalThis as { readonly location?: { readonly href: string } };
+  return new URL(url, location?.href).protocol;
+}
+
 /** Validates the URL, and removes slashes at its end. */
 function checkedUrl(url: string): string {
-  const { location } = globalThis as { readonly location?: { readonly href: string } };
   try {
-    const { protocol } = new URL(url, location?.href);
-    if (/^https?:$/.test(protocol)) return url.replace(/\/+$/, "");
+    if (/^https?:$/.test(protocolOf(url))) return url.replace(/\/+$/, "");
   } catch {
     // The string is not a URL.
   }

@@ -104,6 +104,8 @@ const OPTIONS: Readonly<Record<keyof AnyBrowserOptions, true>> = {
   fetch: true,
   attemptsMax: true,
   credentials: true,
+  username: true,
+  password: true,
   partition: true,
 };
 

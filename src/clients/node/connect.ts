@@ -2,7 +2,7 @@ import { ALL_PARTITIONS, invalid, withFields } from "#base";
 import { unusableOption } from "#clients/core";
 import { ownTopic } from "./arguments.ts";
 import { Client, type WholeTopicClient } from "./client.ts";
-import { defaultAddress, defaultPartition, defaultTls } from "./environment.ts";
+import { defaultAddress, defaultPartition, defaultPassword, defaultTls } from "./environment.ts";
 import type { AnyConnectOptions, ConnectOptions, WholeTopicConnectOptions } from "./options.ts";
 import { warnings } from "./warnings.ts";
 
@@ -10,6 +10,8 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   timeoutMs: true,
   tls: true,
   credentials: true,
+  username: true,
+  password: true,
   topic: true,
   log: true,
   retry: true,
@@ -24,8 +26,8 @@ export function connect(address: string, options: WholeTopicConnectOptions): Who
 /**
  * Connects to the log at `PROGLOG_ADDRESS`, by default `127.0.0.1:8400`. The TLS files are those in
  * `PROGLOG_TLS_CA_FILE`, `PROGLOG_TLS_CERT_FILE` and `PROGLOG_TLS_KEY_FILE`, as for the command
- * line. The options `tls` and `credentials` replace them. `PROGLOG_PARTITION=all` sets the option
- * `partition`.
+ * line, and the user is that of `PROGLOG_USERNAME` and `PROGLOG_PASSWORD`. The options `tls` and
+ * `credentials` replace all of these. `PROGLOG_PARTITION=all` sets the option `partition`.
  */
 export function connect(options?: ConnectOptions): Client;
 /**
@@ -56,7 +58,9 @@ export function connect(
   checkOwnTopic(own);
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
   const address = defaultAddress();
-  const secured = hasSecurity ? own : withFields(own, { tls: defaultTls() });
+  const secured = hasSecurity
+    ? own
+    : withFields(own, { tls: defaultTls(), ...defaultPassword(own) });
   const partition = own.partition ?? defaultPartition();
   return new Client(address, partition ? withFields(secured, { partition }) : secured);
 }

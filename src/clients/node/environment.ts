@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { ALL_PARTITIONS, asMeant, pathAsMeant, ProglogError, withFields } from "#base";
+import type { PasswordOptions } from "#base";
 import { targetOf } from "./connection/addresses.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import { warnings } from "./warnings.ts";
@@ -37,6 +38,13 @@ export function defaultTls(): ClientTls | undefined {
   };
   if (Object.values(files).every((path) => path === undefined)) return undefined;
   return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
+}
+
+/** Completes the options from the variables. Spaces and quotes are a part of a password. */
+export function defaultPassword(given: PasswordOptions): PasswordOptions {
+  const username = given.username ?? variable("PROGLOG_USERNAME");
+  if (username === undefined) return {};
+  return { username, password: given.password ?? process.env["PROGLOG_PASSWORD"] };
 }
 
 /** `PROGLOG_PARTITION`. Another value is no error, because a program may use the name for itself. */

@@ -1,10 +1,11 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
+import type { PasswordOptions } from "#base";
 import type { Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetryPolicy } from "./retry.ts";
 
-export interface ConnectOptions {
+export interface ConnectOptions extends PasswordOptions {
   /**
    * Milliseconds, by default 30,000. The limit applies to a call with one response, including its
    * retries; to each batch of a producer; and to a stream that waits for records that already
@@ -13,7 +14,7 @@ export interface ConnectOptions {
   readonly timeoutMs?: number | undefined;
   /**
    * `{ caFile, certFile, keyFile }`, or PEM text. Default: plaintext. `{}` is TLS with the
-   * authorities that Node trusts.
+   * authorities that Node trusts, and the default with a password.
    */
   readonly tls?: ClientTls | undefined;
   /** Channel credentials made with `@grpc/grpc-js`, instead of `tls`. */

@@ -125,7 +125,8 @@ export type TextFieldProps = Omit<FieldProps, "children"> &
     "class" | "placeholder" | "autofocus" | "inputMode" | "required" | "min" | "max" | "step"
   > & {
     /** Default: text, which the browser does not complete or correct. */
-    readonly type?: "number" | "datetime-local";
+    readonly type?: "number" | "datetime-local" | "password";
+    readonly autocomplete?: "username" | "current-password";
     readonly value: string;
     readonly onChange: (value: string) => void;
   };

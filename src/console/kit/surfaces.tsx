@@ -185,7 +185,7 @@ export function isMissing({ code }: ProglogError): boolean {
 export function Missing({ what, error, href }: MissingProps): VNode {
   const isDenied = error.code === "PERMISSION_DENIED";
   const text = isDenied
-    ? "The access list gives the certificate of this browser no permission for it."
+    ? "The access list gives you no permission for it."
     : error.code === "INVALID_ARGUMENT"
       ? sentence(error.message)
       : "If a client creates it, it appears here.";

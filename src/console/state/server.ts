@@ -1,5 +1,7 @@
 /** The server that has sent the page. */
+import { basicAuthorization, type PasswordOptions } from "#base";
 import { connect, type HttpLog } from "#clients/browser";
+import * as limits from "../limits.ts";
 import { Store } from "./store.ts";
 
 /** False from a request without an answer until the next answer. */
@@ -17,12 +19,53 @@ function isOfProxy({ status, headers }: Response): boolean {
   return status >= 502 && status <= 504 && headers.get("content-type")?.includes("json") !== true;
 }
 
+/** True after the server has asked for a password. */
+export const needsPassword: Store<boolean> = new Store(false);
+
+/** Only this tab and this origin can read the item, and the browser adds it to no request. */
+const AUTHORIZATION_ITEM = "proglog.authorization";
+
+function tabStorage(): Storage | undefined {
+  try {
+    return sessionStorage;
+  } catch {
+    // The browser blocks the data of sites, so a password lasts until the page is loaded again.
+    return undefined;
+  }
+}
+
+let authorization = tabStorage()?.getItem(AUTHORIZATION_ITEM) ?? "";
+
+export function isSignedIn(): boolean {
+  return authorization !== "";
+}
+
+/** Rejects if the server does not accept the password. */
+export async function signIn(user: PasswordOptions): Promise<void> {
+  const signal = AbortSignal.timeout(limits.actionTimeoutMs);
+  await connect(location.origin, user).permissions({ signal });
+  authorization = basicAuthorization(user) ?? "";
+  tabStorage()?.setItem(AUTHORIZATION_ITEM, authorization);
+  needsPassword.set(false);
+}
+
+export function signOut(): void {
+  authorization = "";
+  tabStorage()?.removeItem(AUTHORIZATION_ITEM);
+  needsPassword.set(true);
+}
+
 let answers = 0;
 
 async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
   const answersBefore = answers;
   try {
-    const response = await fetch(input, init);
+    const sent = authorization;
+    const headers = new Headers(init?.headers);
+    if (sent !== "") headers.set("authorization", sent);
+    const response = await fetch(input, { ...init, headers });
+    const isAsked = response.headers.get("www-authenticate")?.startsWith("Password") === true;
+    if (isAsked && sent === authorization) signOut();
     answers += 1;
     isReachable.set(!isOfProxy(response));
     return response;

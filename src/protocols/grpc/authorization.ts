@@ -15,7 +15,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): Intercept
   return ({ path, requestStream, responseStream }, call) => {
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
-    const access = gate.accessOf(beginning?.connection.caller, permission, path);
+    const access = gate.accessOf(beginning?.caller, permission, path);
     // Headers name no topic or group, so the handlers check those.
     const refusal = access.refusalAtStart();
     if (refusal !== undefined) return new RefusedCall(call, refusal);

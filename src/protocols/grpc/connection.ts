@@ -82,6 +82,11 @@ export class GrpcConnection {
     this.answers = new AnswerRoom(account);
   }
 
+  /** The client for which the connection counts; undefined without a gate. */
+  get subject(): string | undefined {
+    return this.caller && this.account.subject;
+  }
+
   /** True if no call was open for a while. Closing such a connection hardly affects its client. */
   get isUnused(): boolean {
     return !this.#isDismissed && this.#unusedChecks >= limits.unusedChecksMin;

@@ -15,7 +15,7 @@ import type { Clock, Observer } from "#base";
 import { isGrpc } from "#protocols/http";
 import type { StreamEvent, StreamReceiver } from "#protocols/http";
 import { processMeter } from "#server/service";
-import type { Gate, Meter } from "#server/service";
+import type { Caller, Gate, Meter } from "#server/service";
 import { GrpcConnection } from "./connection.ts";
 import * as limits from "./limits.ts";
 import { attachCall, OpenCall } from "./open-call.ts";
@@ -95,10 +95,10 @@ export class GrpcConnections {
     assert(this.#injector !== undefined, "serve() must be called before accept()");
     const caller = this.#gate?.callerOf(socket);
     const account = this.#meter.open((reason) => {
-      reportLimit(this.#observer, "call_memory", caller?.subject);
+      reportLimit(this.#observer, "call_memory", connection.subject);
       this.#refuse(connection, reason);
     }, caller?.subject);
-    const connection = new GrpcConnection(socket, caller, account);
+    const connection: GrpcConnection = new GrpcConnection(socket, caller, account);
     this.#connections.add(connection);
     socket.once("close", () => {
       this.#connections.delete(connection);
@@ -150,13 +150,12 @@ export class GrpcConnections {
   #wrapStreamListener(http2: Http2Server): void {
     const library = http2.listeners("stream") as StreamListener[];
     http2.removeAllListeners("stream");
-    const guard: StreamListener = (stream, headers, flags, rawHeaders) => {
-      stream.on("error", ignore);
-      if (this.#http !== undefined && !isGrpc(headers)) {
-        this.#receive(this.#http, stream, headers, flags, rawHeaders);
-        return;
-      }
-      if (!this.#begin(stream, headers, rawHeaders)) return;
+    const dispatch = (
+      stream: ServerHttp2Stream,
+      headers: IncomingHttpHeaders,
+      flags: number,
+      rawHeaders: readonly string[],
+    ): void => {
       refuseCompression(stream, headers);
       limitDeadline(headers);
       try {
@@ -167,7 +166,39 @@ export class GrpcConnections {
         stream.close(constants.NGHTTP2_PROTOCOL_ERROR);
       }
     };
+    const guard: StreamListener = (stream, headers, flags, rawHeaders) => {
+      stream.on("error", ignore);
+      if (this.#http !== undefined && !isGrpc(headers)) {
+        this.#receive(this.#http, stream, headers, flags, rawHeaders);
+        return;
+      }
+      if (!this.#begin(stream, headers, rawHeaders)) return;
+      const call = this.#beginning;
+      const logins = this.#gate?.logins;
+      if (call === undefined || logins === undefined) dispatch(stream, headers, flags, rawHeaders);
+      else {
+        const { socket, account } = call.connection;
+        const login = logins.callerOf(socket, headers.authorization, account);
+        this.#afterLogin(call, login, dispatch.bind(undefined, stream, headers, flags, rawHeaders));
+      }
+    };
     http2.on("stream", guard);
+  }
+
+  /** Interceptors cannot wait, so grpc-js gets a call only when its password is checked. */
+  #afterLogin(call: OpenCall, login: Caller | Promise<Caller>, dispatch: () => void): void {
+    const { stream } = call;
+    if (login instanceof Promise) {
+      stream.pause();
+      void login.then((caller) => this.#afterLogin(call, caller, dispatch));
+      return;
+    }
+    if (stream.destroyed || stream.closed) return;
+    call.caller = login;
+    this.#beginning = call;
+    dispatch();
+    // A request without a message ends even while its stream is paused.
+    if (stream.readableEnded) stream.emit("end");
   }
 
   /** Passes a request of the HTTP API to its receiver. */
@@ -227,13 +258,13 @@ export class GrpcConnections {
   }
 
   /** Refused calls never reach an interceptor, so metrics and access log do not contain them. */
-  #logRefused({ account, caller }: GrpcConnection): void {
-    if (!account.isClosed) reportLimit(this.#observer, "calls", caller?.subject);
+  #logRefused({ account, subject }: GrpcConnection): void {
+    if (!account.isClosed) reportLimit(this.#observer, "calls", subject);
     const nowMs = this.#clock.monotonic();
     if (account.isClosed || nowMs - this.#refusedAtMs < limits.callsRefusedLogIntervalMs) return;
     this.#refusedAtMs = nowMs;
     const reason = "not enough memory for further calls on this connection";
-    this.#observer.log("warn", "calls.refused", { reason, subject: caller?.subject });
+    this.#observer.log("warn", "calls.refused", { reason, subject });
   }
 
   #check(): void {
@@ -251,7 +282,7 @@ export class GrpcConnections {
   #refuse(connection: GrpcConnection, reason: string): void {
     if (connection.socket.destroyed) return;
     this.#observer.count("connections_cut_total");
-    this.#observer.log("warn", "connection.cut", { reason, subject: connection.caller?.subject });
+    this.#observer.log("warn", "connection.cut", { reason, subject: connection.subject });
     // This may run within a callback of the session, which still uses what `destroy` would free.
     setImmediate(() => connection.destroy());
   }

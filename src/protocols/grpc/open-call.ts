@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { LOG_METHODS } from "#protocols/api";
 import { headersCost, Holding } from "#server/service";
-import type { CallAccess } from "#server/service";
+import type { CallAccess, Caller } from "#server/service";
 import { isUnrepeatable } from "./connection.ts";
 import type { GrpcConnection } from "./connection.ts";
 
@@ -18,6 +18,8 @@ export class OpenCall extends Holding {
   readonly stream: ServerHttp2Stream;
   /** The connection must stay open until the end of this call. */
   readonly isAwaited: boolean;
+  /** That of the connection, unless the call has a password. */
+  caller: Caller | undefined;
   /** Checks the topics and groups that its messages name; undefined without access control. */
   access: CallAccess | undefined;
   readonly #requests: RequestMeter;
@@ -31,6 +33,7 @@ export class OpenCall extends Holding {
     super(connection.account, CALL_BYTES + headersCost(rawHeaders));
     this.connection = connection;
     this.stream = stream;
+    this.caller = connection.caller;
     this.isAwaited = connection.begin(isUnrepeatable(path));
     this.#requests = new RequestMeter(path);
   }
@@ -67,7 +70,7 @@ export function openCallOf(call: Call): OpenCall | undefined {
 
 /** The name of the call's client; empty without a gate. */
 export function subjectOf(call: Call): string {
-  return openCallOf(call)?.connection.caller?.subject ?? "";
+  return openCallOf(call)?.caller?.subject ?? "";
 }
 
 /** Runs `make` when the call's connection has room for the answer. */

@@ -25,6 +25,7 @@ export interface HttpConnectionsOptions {
 
 /** A request, and the memory held for it until its response is closed. */
 export class OpenRequest extends Holding {
+  readonly account: Account;
   readonly answers: AnswerRoom;
   /** The connection, which identifies the client. */
   readonly socket: Duplex;
@@ -36,6 +37,7 @@ export class OpenRequest extends Holding {
     socket: Duplex = request.socket,
   ) {
     super(account, REQUEST_BYTES + headersCost(request.rawHeaders) + (request.url ?? "").length);
+    this.account = account;
     this.answers = answers;
     this.socket = socket;
   }
@@ -107,8 +109,8 @@ export class HttpConnections {
 
   #open(socket: Socket): Connection {
     const subject = this.#gate?.callerOf(socket).subject;
-    const account = this.#meter.open((reason) => {
-      reportLimit(this.#observer, "call_memory", subject);
+    const account: Account = this.#meter.open((reason) => {
+      reportLimit(this.#observer, "call_memory", subject && account.subject);
       this.#cut(socket, reason);
     }, subject);
     socket.once("close", () => account.close());

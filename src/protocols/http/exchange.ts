@@ -12,7 +12,7 @@ import type {
   Observer,
 } from "#base";
 import { failureOf } from "#server/service";
-import type { CallAccess } from "#server/service";
+import type { CallAccess, Caller } from "#server/service";
 import { checkBody, declaredLength, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
 import type { OpenRequest } from "./connections.ts";
@@ -23,17 +23,12 @@ import type { Headers } from "./origin.ts";
 
 export const JSON_TYPE = "application/json";
 
-/**
- * An answer with status 401 must name an authentication scheme (RFC 9110, section 11.6.1). Clients
- * authenticate with certificates, for which no scheme is registered.
- */
-const CHALLENGE = 'ClientCertificate realm="proglog"';
-
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
   readonly limits: HttpLimits;
   readonly observer: Observer;
   readonly calls: CallObserver;
+  readonly acceptsPasswords: boolean;
   kindOf(method: string, path: string): CallKind;
   /** The server is shutting down: each connection closes after its current answer. */
   readonly closing: boolean;
@@ -53,6 +48,8 @@ export class Exchange {
   proposed = false;
   /** The caller of the append; undefined without a gate. */
   origin: AppendOrigin | undefined;
+  /** Replaces the caller of the connection, if the server accepts passwords. */
+  caller: Caller | undefined;
   /** What the caller may use; undefined without a gate. */
   access: CallAccess | undefined;
   /** Headers of every answer. */
@@ -133,11 +130,12 @@ export class Exchange {
     const length = Buffer.byteLength(text);
     this.call.sent(length);
     this.open.holdAnswer(length);
-    const own = {
+    const own: OutgoingHttpHeaders = {
       "content-type": contentType,
       "content-length": length,
       "x-content-type-options": "nosniff",
     };
+    if (status === 401) own["www-authenticate"] = challengeOf(this.request, this.#host);
     response.writeHead(status, this.#completed(own, headers));
     if (this.#receivesBody) linger(this.request, response, text, this.#host.limits);
     else response.end(text);
@@ -209,7 +207,6 @@ export class Exchange {
     const nothing = failure.notAppended || (!this.proposed && this.request.method === "POST");
     const own: Record<string, string> = {};
     if (nothing) own[NOT_APPENDED_HEADER] = "1";
-    if (status === 401) own["www-authenticate"] = CHALLENGE;
     this.json(status, errorBody(failure), Object.assign(own, headers));
   }
 
@@ -237,6 +234,16 @@ export class Exchange {
     if (length === 0) return false;
     return this.#awaitsContinue || length === undefined || length > this.#host.limits.bodyBytesMax;
   }
+}
+
+/**
+ * An answer with status 401 must name a scheme (RFC 9110, section 11.6.1); none is registered for certificates.
+ * A browser is never asked for Basic: it would keep the password, and add it to the requests of other pages.
+ */
+function challengeOf({ headers }: IncomingMessage, { acceptsPasswords }: ExchangeHost): string {
+  if (!acceptsPasswords) return 'ClientCertificate realm="proglog"';
+  const isBrowser = "sec-fetch-site" in headers || /^Mozilla\//.test(headers["user-agent"] ?? "");
+  return isBrowser ? 'Password realm="proglog"' : 'Basic realm="proglog", charset="UTF-8"';
 }
 
 const signals = new WeakMap<Socket, AbortSignal>();

@@ -12,6 +12,7 @@ import {
 import type { CallObserver, Clock, Observer, ServerStatus } from "#base";
 import { permissionOfRoute, WorkCalls } from "#server/service";
 import type {
+  Caller,
   ClusterControl,
   Gate,
   Meter,
@@ -71,6 +72,7 @@ export class HttpGateway implements ExchangeHost {
   readonly limits: HttpLimits;
   readonly observer: Observer;
   readonly calls: CallObserver;
+  readonly acceptsPasswords: boolean;
   readonly kindOf: ExchangeHost["kindOf"] = kindOf;
   readonly #originCheck: OriginCheck;
   readonly #console: ConsoleFiles | undefined;
@@ -95,7 +97,14 @@ export class HttpGateway implements ExchangeHost {
     });
     this.calls = options.calls ?? silentCallObserver;
     this.#gate = options.gate;
-    this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts, ownHosts, hasTls });
+    const acceptsPasswords = (this.acceptsPasswords = options.gate?.logins !== undefined);
+    this.#originCheck = new OriginCheck({
+      allowedOrigins,
+      allowedHosts,
+      ownHosts,
+      hasTls,
+      acceptsPasswords,
+    });
     const { console: files = false } = options;
     if (files !== false)
       this.#console = new ConsoleFiles(files === true ? undefined : files.directory);
@@ -184,7 +193,7 @@ export class HttpGateway implements ExchangeHost {
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
       if (this.closing) throw shutdownError();
       if (open.isRefused) {
-        reportLimit(this.observer, "calls", this.#gate?.callerOf(open.socket).subject);
+        reportLimit(this.observer, "calls", this.#gate && open.account.subject);
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",
@@ -195,6 +204,12 @@ export class HttpGateway implements ExchangeHost {
         await this.#serveConsole(exchange, method);
         return;
       }
+      const login = this.#gate?.logins?.callerOf(
+        open.socket,
+        request.headers.authorization,
+        open.account,
+      );
+      exchange.caller = login instanceof Promise ? await this.#awaitLogin(login, exchange) : login;
       const route = ROUTES.get(path);
       if (route === undefined) {
         throw new ProglogError("UNKNOWN_METHOD", `the path ${quote(path)} does not exist`);
@@ -216,6 +231,14 @@ export class HttpGateway implements ExchangeHost {
     }
   }
 
+  async #awaitLogin(login: Promise<Caller>, { response }: Exchange): Promise<Caller> {
+    const caller = await login;
+    // A handler would wait for events that are over.
+    if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
+    if (this.closing) throw shutdownError();
+    return caller;
+  }
+
   async #serveConsole(exchange: Exchange, method: string): Promise<void> {
     if (this.#console === undefined) {
       const message = "the console is off: start the server with --console";
@@ -228,7 +251,7 @@ export class HttpGateway implements ExchangeHost {
   /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
   #enter(gate: Gate, exchange: Exchange, method: string): void {
     const { response, path } = exchange;
-    const caller = gate.callerOf(exchange.open.socket);
+    const caller = exchange.caller ?? gate.callerOf(exchange.open.socket);
     const permission = permissionOfRoute(method, path);
     const access = gate.accessOf(caller, permission, `${method} ${path}`);
     // The handlers check groups, and the topics of a list.

@@ -2,7 +2,7 @@ import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { NOT_APPENDED_HEADER, quote } from "#protocols/api";
-import { invalid, ProglogError } from "#base";
+import { invalid, isBasic, ProglogError } from "#base";
 
 export interface OriginOptions {
   /** Web origins that may call the API: exact ones such as `https://console.example`, or `*`. */
@@ -18,6 +18,7 @@ export interface OriginOptions {
    */
   readonly ownHosts?: ((host: string) => boolean) | undefined;
   readonly hasTls?: boolean | undefined;
+  readonly acceptsPasswords?: boolean | undefined;
 }
 
 const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "[::1]"]);
@@ -53,8 +54,11 @@ export class OriginCheck {
   readonly #allowedHosts: (host: string) => boolean;
   readonly #ownHosts: (host: string) => boolean;
   readonly #hasTls: boolean;
+  readonly #acceptsPasswords: boolean;
 
-  constructor({ allowedOrigins, allowedHosts, ownHosts, hasTls = false }: OriginOptions) {
+  constructor(options: OriginOptions) {
+    const { allowedOrigins, allowedHosts, ownHosts, hasTls = false } = options;
+    this.#acceptsPasswords = options.acceptsPasswords ?? false;
     this.#ownHosts = ownHosts ?? (() => false);
     this.#hasTls = hasTls;
     this.#origins = new Set(allowedOrigins.map((origin) => origin.toLowerCase()));
@@ -70,8 +74,10 @@ export class OriginCheck {
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
     const { origin } = request.headers;
+    // The browser may have added it, if a proxy has asked the user for it.
+    const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
     if (origin === undefined) {
-      if (!isOfOtherPage(request, socket)) return NO_HEADERS;
+      if (!isOfOtherPage(request, socket, hasPassword)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
         "requests from web pages of other sites are not allowed",
@@ -80,7 +86,7 @@ export class OriginCheck {
     if (this.#isOwn(request, origin)) return NO_HEADERS;
     if (purpose === "search" && this.#isOfHost(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
-    if (!isNamed && !this.#origins.has("*")) {
+    if (!isNamed && (hasPassword || !this.#origins.has("*"))) {
       const remedy = this.#isOfHost(request, origin)
         ? "if that is a name of this server, add its host with --http-allow-host"
         : "add it with --http-allow-origin";
@@ -157,15 +163,19 @@ function isAmong(
 /**
  * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
  * page of the same site, such as one on another port, may embed answers, which it cannot read. With the
- * user's certificate it may only link here, because it can tell whether an embedded answer was an error.
+ * user's credentials it may only link here, because it can tell whether an embedded answer was an error.
  */
-function isOfOtherPage({ headers }: IncomingMessage, socket: Duplex): boolean {
+function isOfOtherPage(
+  { headers }: IncomingMessage,
+  socket: Duplex,
+  hasPassword: boolean,
+): boolean {
   const site = headers["sec-fetch-site"];
   if (site !== "same-site") return site === "cross-site";
   // In the mode `cors` a browser sends `Origin`, so a proxy has removed it, and decides by itself.
   const isEmbedded =
     headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
-  return isEmbedded && (socket as Partial<TLSSocket>).authorized === true;
+  return isEmbedded && (hasPassword || (socket as Partial<TLSSocket>).authorized === true);
 }
 
 /** Whether it is a CORS preflight request. */

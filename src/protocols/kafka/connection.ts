@@ -123,7 +123,7 @@ export class KafkaConnection {
     });
     const unwatch = options.room.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
-    const timer = setTimeout(() => this.#checkLogin(), limits.kafkaLoginTimeoutMs);
+    const timer = setTimeout(() => this.#checkLogin(), limits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;
       forget();
@@ -365,7 +365,7 @@ export class KafkaConnection {
     this.#countForSubject();
     // The client needs time to read why.
     if (this.#login.hasFailed) {
-      setTimeout(() => this.#socket.destroy(), limits.kafkaLoginFailedMs);
+      setTimeout(() => this.#socket.destroy(), limits.loginFailedMs);
     }
   }
 

@@ -52,11 +52,8 @@ export const kafkaTimeoutLateMsMax = 100;
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */
 export const kafkaRefusalsLoggedMax = 100;
-/** The time in which a Kafka client must authenticate, and the size of its requests until then. */
-export const kafkaLoginTimeoutMs = 30_000;
+/** The size of the requests of a Kafka client until it has authenticated. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
-/** The time until a connection is closed after a wrong password, as in Kafka. */
-export const kafkaLoginFailedMs = 100;
 
 /** Partitions to which idempotent producers write over one connection, with batches in flight or refused. */
 export const kafkaProducersMax = 10_000;

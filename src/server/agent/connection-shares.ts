@@ -7,22 +7,28 @@ import * as limits from "./limits.ts";
 export class ConnectionShares {
   readonly #quota: Quota;
   readonly #observer: Observer;
+  readonly #releases = new WeakMap<Duplex, () => void>();
 
   constructor(connectionsMax: number, observer: Observer) {
     this.#quota = new Quota(connectionsMax, limits.clientShareOfFree);
     this.#observer = observer;
   }
 
-  /** Counts a connection until it is closed. Returns false if the caller must close it. */
+  /** Counts a connection until it is closed, or has another subject. Returns false if the caller must close it. */
   admit(socket: Duplex, subject: string): boolean {
     // The ports limit the connections of clients without names.
     if (subject === "" || socket.destroyed) return true;
+    this.#releases.get(socket)?.();
     if (!this.#quota.admits(subject, 1)) {
       reportLimit(this.#observer, "connections", subject);
       return false;
     }
     this.#quota.add(subject, 1);
-    socket.once("close", () => this.#quota.add(subject, -1));
+    const release = (): void => {
+      this.#releases.delete(socket.off("close", release));
+      this.#quota.add(subject, -1);
+    };
+    this.#releases.set(socket.on("close", release), release);
     return true;
   }
 }

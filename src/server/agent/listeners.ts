@@ -189,10 +189,12 @@ export class Listeners {
 
   /** The protocol, for connections within the share of their subject. */
   #shared(protocol: Protocol): Protocol {
-    const { gate } = this.#security;
+    const { gate, logins } = this.#security;
     if (gate === undefined) return protocol;
     const accept: Protocol["accept"] = (socket) => {
-      if (this.#shares.admit(socket, gate.callerOf(socket).subject)) protocol.accept(socket);
+      const admit = (subject: string): boolean => this.#shares.admit(socket, subject);
+      logins?.accept(socket, admit);
+      if (admit(gate.callerOf(socket).subject)) protocol.accept(socket);
       else socket.destroy();
     };
     return { ...protocol, accept };

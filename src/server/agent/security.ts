@@ -6,6 +6,7 @@ import type { SecureContextOptions } from "node:tls";
 import {
   ANY_PEER,
   Authorizer,
+  BasicLogins,
   DEFAULT_MODEL,
   ExpiryWatch,
   identityOf,
@@ -16,7 +17,7 @@ import {
   Users,
 } from "#server/auth";
 import type { IdentityRules, Policy, TlsMaterial } from "#server/auth";
-import { decodeText, ProglogError } from "#base";
+import { decodeText, ProglogError, systemClock } from "#base";
 import type { Observer } from "#base";
 import type { Authentication } from "#protocols/kafka";
 import { Gate } from "#server/service";
@@ -51,6 +52,8 @@ export class Security implements Disposable {
   readonly gate: Gate | undefined;
   /** Identifies Kafka's clients. Absent: they need no password. */
   readonly kafkaLogin: Authentication | undefined;
+  /** Absent: HTTP and gRPC accept no passwords. */
+  readonly logins: BasicLogins | undefined;
   readonly #authorizer: Authorizer;
   readonly #files: Files;
   readonly #clusterName: string;
@@ -75,10 +78,16 @@ export class Security implements Disposable {
     this.#hasOneCaFile = config.serverTlsCaFile === config.peerTlsCaFile;
     this.#rules = this.#readRules();
     this.#peerContext = this.#readPeerContext();
-    this.#authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy });
+    const users = config.basicAuth ? files.users : undefined;
+    const authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy, users });
+    this.#authorizer = authorizer;
     const hasOthers = config.startJoinAddrs.length > 0;
-    this.kafkaLogin =
-      files.users && authenticationBy(files.users, this.#authorizer, config, observer);
+    if (files.users !== undefined) {
+      const passwords = new Passwords(files.users, observer);
+      this.kafkaLogin = authenticationBy(passwords, authorizer, config);
+      this.logins =
+        users && new BasicLogins({ passwords, authorizer, observer, clock: systemClock });
+    }
     this.#warnIfNotAccepted(options, hasOthers);
     this.onRenewal(() => {
       this.#rules = this.#readRules();
@@ -90,9 +99,9 @@ export class Security implements Disposable {
         "every holder of the shared certificate's key can act as any server of the cluster";
       observer.log("warn", "peer.names-not-proved", { reason });
     }
-    if (files.policy === undefined && config.serverTlsCaFile === "") return;
+    if (files.policy === undefined && config.serverTlsCaFile === "" && !config.basicAuth) return;
     const auditAll = config.aclAudit === "all";
-    this.gate = new Gate({ authorizer: this.#authorizer, observer, auditAll });
+    this.gate = new Gate({ authorizer, logins: this.logins, observer, auditAll });
   }
 
   /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
@@ -134,7 +143,13 @@ export class Security implements Disposable {
     const { context } = this;
     if (context === undefined) return undefined;
     const peer = this.#files.peer === undefined ? undefined : () => this.#peerContext ?? context;
-    return { context, asksForCertificate: context.ca !== undefined, peerContext: peer };
+    return {
+      context,
+      asksForCertificate: context.ca !== undefined,
+      // The protocol between servers checks the certificate itself, with `peerOf`.
+      isCertificateOptional: this.logins !== undefined,
+      peerContext: peer,
+    };
   }
 
   /** For the port of Kafka's clients: those with a password need no certificate. */
@@ -267,12 +282,10 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
 }
 
 function authenticationBy(
-  users: Reloaded<Users>,
+  passwords: Passwords,
   authorizer: Authorizer,
   config: AgentConfig,
-  observer: Observer,
 ): Authentication {
-  const passwords = new Passwords(users, observer);
   return {
     certified: (socket) => {
       const caller = authorizer.callerOf(socket);

@@ -15,7 +15,12 @@ export interface AuthorizerOptions {
   readonly rules: () => IdentityRules;
   /** If absent, every client may do everything. */
   readonly policy?: Current<Policy> | undefined;
+  /** Given if all ports accept passwords. Then TLS admits anonymous clients, and they may do nothing. */
+  readonly users?: Current<unknown> | undefined;
 }
+
+/** Why a caller may do nothing now, whatever the policy says. */
+type LoginRefusal = () => ProglogError | undefined;
 
 /** Decisions about one list of actions, by topic. */
 type Decisions = Map<string, ProglogError | undefined>;
@@ -31,12 +36,19 @@ export class AuthorizedCaller {
   readonly #policy: Current<Policy> | undefined;
   /** Decisions of one version of the policy, by list of actions. */
   readonly #decisions = new Map<readonly Action[], Decisions>();
+  readonly #loginRefusal: LoginRefusal | undefined;
   #version = 0;
 
-  constructor(identity: Identity, peer: string, policy: Current<Policy> | undefined) {
+  constructor(
+    identity: Identity,
+    peer: string,
+    policy: Current<Policy> | undefined,
+    loginRefusal?: LoginRefusal,
+  ) {
     this.identity = identity;
     this.peer = peer;
     this.#policy = policy;
+    this.#loginRefusal = loginRefusal;
   }
 
   /**
@@ -54,6 +66,8 @@ export class AuthorizedCaller {
    * which must not change.
    */
   refusal(actions: readonly Action[], log: string): ProglogError | undefined {
+    const ofLogin = this.#loginRefusal?.();
+    if (ofLogin !== undefined && actions.length > 0) return ofLogin;
     const version = this.#policy?.version ?? 0;
     if (version !== this.#version) {
       this.#version = version;
@@ -139,6 +153,7 @@ export class AuthorizedCaller {
     const policy = this.#policy?.value;
     const { kind, subject } = this.identity;
     if (policy === undefined || kind !== "client") return undefined;
+    if (this.#loginRefusal?.() !== undefined) return undefined;
     // If a policy allows everything that no line denies, a policy without the newer action
     // `monitor` could not deny it.
     const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
@@ -174,14 +189,36 @@ export class Authorizer {
     const known = this.#callers.get(socket);
     if (known !== undefined) return known;
     const peer = addressOf(socket);
-    const caller = new AuthorizedCaller(this.#identify(socket), peer, this.#options.policy);
+    const { policy, users } = this.#options;
+    const identity = this.#identify(socket);
+    const needsLogin = users !== undefined && identity.kind === "anonymous";
+    const caller = new AuthorizedCaller(identity, peer, policy, needsLogin ? noLogin : undefined);
     this.#callers.set(socket, caller);
     return caller;
   }
 
-  /** A client that has authenticated by a password on this connection. */
-  callerNamed(socket: Duplex, subject: string): AuthorizedCaller {
-    return this.callerAt(subject, addressOf(socket));
+  /** A client that has authenticated by a password on this connection. It has permissions while `isCurrent`. */
+  callerNamed(socket: Duplex, subject: string, isCurrent?: () => boolean): AuthorizedCaller {
+    const refusal: LoginRefusal = () =>
+      isCurrent?.() === false
+        ? refused("UNAUTHENTICATED", `the user ${subject} was removed, or has another password`)
+        : undefined;
+    return new AuthorizedCaller(
+      { kind: "client", subject },
+      addressOf(socket),
+      this.#options.policy,
+      refusal,
+    );
+  }
+
+  /** A client whose password was not accepted. */
+  callerRefused(socket: Duplex, error: ProglogError): AuthorizedCaller {
+    return new AuthorizedCaller(
+      anonymous(error.message),
+      addressOf(socket),
+      this.#options.policy,
+      () => error,
+    );
   }
 
   /** A client by its `AuthorizedCaller.subject`, which another server has verified. */
@@ -191,10 +228,12 @@ export class Authorizer {
   }
 
   /**
-   * Calls the listener after each change of the policy. Returns a function that unsubscribes it.
+   * Calls the listener after each change of the policy or the users. Returns a function that unsubscribes it.
    */
   onChange(listener: () => void): () => void {
-    return this.#options.policy?.onChange(listener) ?? ((): void => undefined);
+    const { policy, users } = this.#options;
+    const ends = [policy?.onChange(listener), users?.onChange(listener)];
+    return () => ends.forEach((end) => end?.());
   }
 
   #identify(socket: Duplex): Identity {
@@ -208,6 +247,10 @@ export class Authorizer {
 function addressOf(socket: Duplex): string {
   const { remoteAddress = "unknown", remotePort = 0 } = socket as Partial<Socket>;
   return formatAddress(remoteAddress, remotePort);
+}
+
+function noLogin(): ProglogError {
+  return refused("UNAUTHENTICATED", "the client has sent neither a password nor a certificate");
 }
 
 function anonymous(reason: string): Identity {

@@ -1,7 +1,7 @@
 /**
  * # server/auth: identity and permissions
  *
- * A caller is identified by its certificate, or on the Kafka port by a password (SASL). A Casbin model
+ * A caller is identified by its certificate, or by a password (SASL, or Basic). A Casbin model
  * and its policy decide what it may do. Certificates, users and the policy are read again when their
  * files change. Clusters without an authority of their own can issue certificates here.
  *
@@ -16,6 +16,7 @@
  * (issue short-lived certificates, and remove the name from the policy), and tokens.
  */
 export { Authorizer } from "./authorizer.ts";
+export { BasicLogins } from "./basic-logins.ts";
 export {
   createAuthority,
   issueCertificate,

@@ -10,6 +10,10 @@ export const scramIterationsMax = 1_000_000;
 export const passwordChecksMax = 1;
 export const passwordChecksWaitingMax = 1_000;
 export const passwordBytesMax = 1_024;
+/** The header `Authorization`, with the longest name and password in base64. */
+export const authorizationCharsMax = 2_048;
+/** Passwords whose result a connection of HTTP or gRPC keeps. It is closed if it sends more wrong ones. */
+export const connectionPasswordsMax = 8;
 /** A configuration file. A larger one is probably a wrong path. */
 export const configFileBytesMax: number = 1 * MiB;
 /** A warning is logged for certificates that expire within this time. */

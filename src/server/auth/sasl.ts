@@ -1,5 +1,5 @@
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { reportLimit, Semaphore, silentObserver } from "#base";
+import { ProglogError, reportLimit, Semaphore, silentObserver } from "#base";
 import type { Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
@@ -20,8 +20,8 @@ export interface SaslExchange {
   /** The user that the client claims to be; empty before the first message. */
   readonly claimed: string;
   /**
-   * Rejects with `UNAUTHENTICATED`. The message is for the log, because it says more than a client may
-   * know.
+   * Rejects with `UNAUTHENTICATED`, or `UNAVAILABLE` if too many checks wait. The message is for the log,
+   * because it says more than a client may know.
    */
   next(message: Uint8Array): Promise<SaslStep>;
   /** Whether the user still exists with the same password. */
@@ -66,7 +66,7 @@ export class Passwords {
   async #inTurn<T>(work: () => Promise<T>, name: string): Promise<T> {
     if (!this.#turns.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
-      throw refused("too many passwords are being checked");
+      throw new ProglogError("UNAVAILABLE", "too many passwords are being checked");
     }
     return this.#turns.run(work, name);
   }

@@ -1,4 +1,4 @@
-import { createHmac, pbkdf2, randomBytes } from "node:crypto";
+import { createHash, createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { invalid, misconfigured } from "#base";
 import { isClientName } from "./identity.ts";
@@ -67,12 +67,13 @@ export class Users {
   readonly #users: ReadonlyMap<string, User>;
   readonly #all: readonly User[];
   /** Only the server knows it, and all servers with the same file have the same one. */
-  readonly #secret: string;
+  readonly #secret: Buffer;
 
   private constructor(users: ReadonlyMap<string, User>, secret: string) {
     this.#users = users;
     this.#all = [...users.values()];
-    this.#secret = secret;
+    // HMAC would hash the whole file again for each login.
+    this.#secret = createHash("sha512").update(secret).digest();
   }
 
   /** Throws `CONFIGURATION` with the file and the number of the first line that cannot be used. */

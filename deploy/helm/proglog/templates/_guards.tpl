@@ -90,8 +90,15 @@ solution.
 {{- if and (eq $tls.mode "disabled") (include "proglog.hasPolicy" .) -}}
 {{- fail "acl: without TLS, clients have no identity, and the access list would reject all of them: use another tls.mode, or remove the access list" -}}
 {{- end -}}
-{{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) -}}
-{{- fail "kafka.existingSecret is set, but there is no port for Kafka clients: set ports.kafka=9092, or remove the Secret" -}}
+{{- $basicAuth := get (.Values.config | default dict) "basic-auth" -}}
+{{- if and $basicAuth (not (include "proglog.kafkaUsers" .)) -}}
+{{- fail "config.basic-auth is set, but there are no users: set kafka.existingSecret" -}}
+{{- end -}}
+{{- if and $basicAuth (eq .Values.tls.mode "disabled") -}}
+{{- fail "config.basic-auth: without TLS, passwords would be sent in plaintext: use another tls.mode" -}}
+{{- end -}}
+{{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) (not $basicAuth) -}}
+{{- fail "kafka.existingSecret is set, but there is no port for Kafka clients: set ports.kafka=9092 or config.basic-auth=true, or remove the Secret" -}}
 {{- end -}}
 {{- if and .Values.acl.policy .Values.acl.existingConfigMap -}}
 {{- fail "acl: policy and existingConfigMap are both set: remove one of them" -}}

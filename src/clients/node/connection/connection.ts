@@ -10,7 +10,14 @@ import {
 } from "@grpc/grpc-js";
 import { context, propagation, type TextMapSetter } from "@opentelemetry/api";
 import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#protocols/api";
-import { abortError, onAbort, ProglogError } from "#base";
+import {
+  abortError,
+  basicAuthorization,
+  misconfigured,
+  onAbort,
+  type PasswordOptions,
+  ProglogError,
+} from "#base";
 import type { ControlMethodName } from "#protocols/methods";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
@@ -22,6 +29,7 @@ import {
   secureCredentials,
   type TlsMaterial,
   tlsNameOf,
+  withAuthorization,
 } from "./credentials.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { type Route, type Routing, setRouting } from "./route.ts";
@@ -66,8 +74,8 @@ export interface UnaryOptions extends CallOptions {
 /** These calls change nothing and have short answers, so they need not wait for a server that hangs. */
 const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
 
-/** Set at most one of them. Without either, the connection is plaintext. */
-export interface SecurityOptions {
+/** Set at most one of them. Without either, and without a password, the connection is plaintext. */
+export interface SecurityOptions extends PasswordOptions {
   readonly tls?: ClientTls | undefined;
   readonly credentials?: ChannelCredentials | undefined;
 }
@@ -76,6 +84,7 @@ export interface SecurityOptions {
 export interface DirectAccess {
   readonly addresses: readonly string[];
   readonly tls: (TlsMaterial & Pick<ClientTls, "serverName">) | undefined;
+  readonly authorization?: string | undefined;
 }
 
 /** A gRPC channel that tracks its open calls and converts every failure to a `ProglogError`. */
@@ -93,7 +102,14 @@ export class Connection {
    * Throws `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS material that
    * cannot be used.
    */
-  constructor(address: string, { tls, credentials }: SecurityOptions = {}) {
+  constructor(address: string, options: SecurityOptions = {}) {
+    const authorization = basicAuthorization(options);
+    const { credentials } = options;
+    const tls: ClientTls | undefined =
+      options.tls ?? (authorization === undefined ? undefined : {});
+    if (authorization !== undefined && credentials !== undefined) {
+      throw misconfigured('a password cannot be used with the option "credentials": use "tls"');
+    }
     if (tls === undefined || credentials !== undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
@@ -104,7 +120,7 @@ export class Connection {
     const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
       openChannel(
         address,
-        secureCredentials(material, tls),
+        withAuthorization(secureCredentials(material, tls), authorization),
         tlsOptions(address, tls),
         material.cert === undefined ? {} : { [CERTIFICATE_OPTION]: 1 },
         more,
@@ -112,11 +128,11 @@ export class Connection {
     const first = TlsFiles.read(tls);
     this.#grpc = open(first);
     const { serverName } = tls;
-    this.directAccess = directAccessOf(address, { serverName, ...first });
+    this.directAccess = directAccessOf(address, { serverName, ...first }, authorization);
     this.#files = new TlsFiles(tls, first, (material) => {
       const before = this.#grpc;
       this.#grpc = open(material, { [RENEWED_OPTION]: 1 });
-      this.directAccess = directAccessOf(address, { serverName, ...material });
+      this.directAccess = directAccessOf(address, { serverName, ...material }, authorization);
       // `close` rejects new calls and calls without a connection. Running calls continue on their
       // connections.
       before.close();
@@ -317,9 +333,13 @@ function tlsOptions(address: string, { serverName }: ClientTls): ChannelOptions 
   return isIP(host) === 0 ? {} : { "grpc.ssl_target_name_override": tlsNameOf(host) };
 }
 
-function directAccessOf(address: string, tls: DirectAccess["tls"]): DirectAccess | undefined {
+function directAccessOf(
+  address: string,
+  tls: DirectAccess["tls"],
+  authorization?: string,
+): DirectAccess | undefined {
   if (!targetOf(address).isCluster) return undefined;
-  return { addresses: parseSeeds(address).map(formatHostPort), tls };
+  return { addresses: parseSeeds(address).map(formatHostPort), tls, authorization };
 }
 
 /** The address that a call goes to, for messages; before there is a connection, "the server". */

@@ -1,6 +1,6 @@
 import { checkServerIdentity, createSecureContext, type PeerCertificate } from "node:tls";
 import { isIP } from "node:net";
-import { ChannelCredentials, credentials as grpcCredentials } from "@grpc/grpc-js";
+import { ChannelCredentials, credentials as grpcCredentials, Metadata } from "@grpc/grpc-js";
 import { readAuthorities, readPair, type PemSource } from "#server/auth";
 import { ProglogError } from "#base";
 import { formatHostPort, parseSeeds, SCHEME } from "./addresses.ts";
@@ -60,6 +60,19 @@ export function secureCredentials(
     ...(authorities === undefined ? {} : { ca: authorities.map((one) => one.toString()) }),
   });
   return grpcCredentials.createFromSecureContext(context, { checkServerIdentity: checkIdentity });
+}
+
+/** Adds the header to every call, also to those with which the client finds the servers. */
+export function withAuthorization(
+  secure: ChannelCredentials,
+  authorization: string | undefined,
+): ChannelCredentials {
+  if (authorization === undefined) return secure;
+  const metadata = new Metadata();
+  metadata.set("authorization", authorization);
+  return secure.compose(
+    grpcCredentials.createFromMetadataGenerator((_call, done) => done(null, metadata)),
+  );
 }
 
 function source(file: string | undefined, option: string, pem: Pem): PemSource {

@@ -33,7 +33,7 @@ const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
     const { path, WORDS, total, blockedLeasesMax, answerBytesMax } = workerData;
 
-    async function call(address, tls, request, timeoutMs) {
+    async function call(address, { tls, authorization }, request, timeoutMs) {
       const [{ connect }, { checkServerIdentity }] = [await import("node:http2"), await import("node:tls")];
       const session = connect((tls ? "https://" : "http://") + address, tls && {
         ...tls,
@@ -43,6 +43,7 @@ const SOURCE = `
       session.on("error", () => {});
       try {
         const headers = { ":method": "POST", ":path": path, "content-type": "application/grpc", te: "trailers" };
+        if (authorization) headers.authorization = authorization;
         const stream = session.request(headers, { signal: AbortSignal.timeout(timeoutMs) });
         const prefix = Buffer.alloc(5);
         prefix.writeUInt32BE(request.length, 1);
@@ -73,7 +74,7 @@ const SOURCE = `
         if (leases < 2 || afterMs > leaseMs * Math.min(leases / 2, blockedLeasesMax)) return;
         // Counted first, so that the next call does not wait for a server that hangs.
         const at = turn++ % access.addresses.length;
-        const response = await call(access.addresses[at], access.tls, request, leaseMs).catch(() => undefined);
+        const response = await call(access.addresses[at], access, request, leaseMs).catch(() => undefined);
         if (response === undefined) return;
         turn = at;
         port.postMessage({ serial, afterMs, response });

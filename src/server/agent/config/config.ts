@@ -42,6 +42,8 @@ const OTHER_VARIABLES = new Set([
   "PROGLOG_TLS_CERT_FILE",
   "PROGLOG_TLS_KEY_FILE",
   "PROGLOG_TLS_SERVER_NAME",
+  "PROGLOG_USERNAME",
+  "PROGLOG_PASSWORD",
   // Makes tests fail if optional programs are missing.
   "PROGLOG_REQUIRE_ALL",
 ]);

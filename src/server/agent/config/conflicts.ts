@@ -14,6 +14,8 @@ const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
   ["peerTlsKeyFile", "peerTlsCertFile"],
   ["peerTlsCaFile", "peerTlsCertFile"],
   ["peerTlsCertFile", "serverTlsCaFile"],
+  ["basicAuth", "kafkaUsersFile"],
+  ["basicAuth", "serverTlsCertFile"],
   ["aclModelFile", "aclPolicyFile"],
   ["archiveEndpoint", "archive"],
   ["archiveRegion", "archive"],
@@ -32,7 +34,7 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
     );
   }
   for (const [name, needed] of REQUIRED_WITH) {
-    if (config[name] === "" || config[needed] !== "") continue;
+    if (config[name] === "" || config[name] === false || config[needed] !== "") continue;
     yield `--${keyOf(name)} is given without --${keyOf(needed)}: set both`;
   }
   // Without TLS, clients have no names, so the access list denies all their calls. It does not apply to other
@@ -47,8 +49,8 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
       "--acl-policy-file"
     );
   }
-  if (config.kafkaUsersFile !== "" && config.kafkaPort === 0) {
-    yield "--kafka-users-file is given without --kafka-port: set both";
+  if (config.kafkaUsersFile !== "" && config.kafkaPort === 0 && !config.basicAuth) {
+    yield "--kafka-users-file is given without --kafka-port: set both, or --basic-auth";
   }
   if (config.kafkaSessionTimeoutMin > config.kafkaSessionTimeoutMax) {
     yield (

@@ -41,6 +41,8 @@ export interface AgentConfig {
   readonly kafkaTransactionTimeoutMax: number;
   /** Empty: Kafka's clients need no password. */
   readonly kafkaUsersFile: string;
+  /** Accept those users on the ports for HTTP and gRPC too. */
+  readonly basicAuth: boolean;
   /** Accept passwords in clear text beyond loopback. */
   readonly insecurePasswords: boolean;
   /** Serve the console under `/console`. */
@@ -307,6 +309,9 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   insecurePasswords: flag(
     "accept passwords in clear text beyond loopback, where every machine on the network path can " +
       "read and reuse them",
+  ),
+  basicAuth: flag(
+    "accept the users of --kafka-users-file on HTTP and gRPC too, over TLS; every client then needs a password or a certificate",
   ),
   aclAudit: choice(
     "decisions of the access list to log: only denied calls, or all calls",

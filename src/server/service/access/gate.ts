@@ -2,6 +2,7 @@ import type { Duplex } from "node:stream";
 import { PendingMap, ProglogError, silentObserver, sourcesOf } from "#base";
 import type { Observer, TopicLookup } from "#base";
 import * as limits from "../limits.ts";
+import type { Account } from "../memory/meter.ts";
 import type { Topics } from "../topics.ts";
 import { CallAccess } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
@@ -18,10 +19,21 @@ export interface Authorizer {
   onChange(listener: () => void): () => void;
 }
 
+/** Maps requests to callers by their header `Authorization`. Implemented by `auth`. */
+export interface Logins {
+  /** A promise only while a password is checked. It never rejects. `account` is that of the connection. */
+  callerOf(
+    socket: Duplex,
+    authorization: string | undefined,
+    account: Account,
+  ): Caller | Promise<Caller>;
+}
+
 type GateTopics = TopicLookup & Partial<Pick<Topics, "partition">>;
 
 export interface GateOptions {
   readonly authorizer: Authorizer;
+  readonly logins?: Logins | undefined;
   readonly observer?: Observer | undefined;
   /** Log allowed calls too, not only denied ones. */
   readonly auditAll?: boolean | undefined;
@@ -32,6 +44,8 @@ export interface GateOptions {
  * permissions change, it ends open calls that are no longer allowed.
  */
 export class Gate {
+  /** Undefined: HTTP and gRPC accept no passwords, so all requests of a connection have its caller. */
+  readonly logins: Logins | undefined;
   readonly #authorizer: Authorizer;
   readonly #observer: Observer;
   readonly #context: AccessContext;
@@ -44,6 +58,7 @@ export class Gate {
 
   constructor(options: GateOptions) {
     this.#authorizer = options.authorizer;
+    this.logins = options.logins;
     this.#observer = options.observer ?? silentObserver;
     this.#context = {
       auditAll: options.auditAll ?? false,

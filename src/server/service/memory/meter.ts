@@ -138,8 +138,8 @@ export class Meter {
 /** The memory held for one connection. Nothing is counted after `close`. */
 export class Account {
   readonly meter: Meter;
-  /** Empty for the server itself, and for clients without a name. It may change while no call is counted. */
-  subject: string;
+  /** Empty for the server itself, and for clients without a name. */
+  #subject: string;
   readonly #onCut: () => void;
   #calls = 0;
   #callsBytes = 0;
@@ -152,10 +152,22 @@ export class Account {
   onSent: (() => void) | undefined;
 
   constructor(meter: Meter, onCut: () => void, subject: string) {
-    this.subject = subject;
+    this.#subject = subject;
     this.meter = meter;
     this.#onCut = onCut;
     this.movedAt = meter.changes;
+  }
+
+  get subject(): string {
+    return this.#subject;
+  }
+
+  /** The open calls move to the new subject. */
+  set subject(subject: string) {
+    if (this.#isClosed) return;
+    this.meter.changeCalls(this.#subject, -this.#calls, -this.#callsBytes);
+    this.meter.changeCalls(subject, this.#calls, this.#callsBytes);
+    this.#subject = subject;
   }
 
   /** The growth of the connection's calls in bytes, including answers. */

@@ -1,0 +1,26 @@
+/** The header `Authorization` with the scheme Basic (RFC 7617). */
+import { misconfigured } from "./errors.ts";
+
+/** A user of `--kafka-users-file`, for servers with `--basic-auth`. A password is sent only over TLS. */
+export interface PasswordOptions {
+  readonly username?: string | undefined;
+  readonly password?: string | undefined;
+}
+
+/** The scheme allows no colon in a name. No user has a percent sign. */
+export const ESCAPED_COLON = "%3A";
+
+/** The value of the header; undefined without a user. Throws `CONFIGURATION` if one of the two is missing. */
+export function basicAuthorization({ username, password }: PasswordOptions): string | undefined {
+  if (username === undefined && password === undefined) return undefined;
+  if (!username || !password) {
+    const missing = username ? "password" : "username";
+    throw misconfigured(`the ${missing} of the client is missing: give a username and a password`);
+  }
+  const bytes = new TextEncoder().encode(`${username.replaceAll(":", ESCAPED_COLON)}:${password}`);
+  return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""))}`;
+}
+
+export function isBasic(authorization: string | undefined): authorization is string {
+  return authorization !== undefined && /^basic /i.test(authorization);
+}

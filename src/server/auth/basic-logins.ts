@@ -1,0 +1,150 @@
+import type { Duplex } from "node:stream";
+import { ESCAPED_COLON, isBasic, ProglogError, sleep } from "#base";
+import type { Clock, Observer } from "#base";
+import type { AuthorizedCaller, Authorizer } from "./authorizer.ts";
+import * as limits from "./limits.ts";
+import type { Passwords } from "./sasl.ts";
+
+export interface BasicLoginsOptions {
+  readonly passwords: Passwords;
+  readonly authorizer: Authorizer;
+  readonly observer: Observer;
+  readonly clock: Clock;
+}
+
+/** The check of one value of the header. */
+interface Attempt {
+  readonly caller: AuthorizedCaller | Promise<AuthorizedCaller>;
+  readonly isAccepted: boolean;
+  /** False if another check could have another result. */
+  isCurrent(): boolean;
+}
+
+interface Connection {
+  readonly socket: Duplex;
+  readonly attempts: Map<string, Attempt>;
+  /** Undefined once the connection counts for a client. */
+  admit: ((subject: string) => boolean) | undefined;
+}
+
+/** The memory of a connection, which counts for a subject. */
+interface Account {
+  subject: string;
+}
+
+/**
+ * Authenticates the requests of HTTP and gRPC by their header `Authorization`, with the check of SASL PLAIN.
+ * Each request has its own caller, because pools and proxies use one connection for several users.
+ *
+ * Only the connection remembers the results. A cache for the whole server would answer guesses without the
+ * limits of `Passwords`.
+ */
+export class BasicLogins {
+  readonly #options: BasicLoginsOptions;
+  readonly #connections = new WeakMap<Duplex, Connection>();
+  #usersVersion = 0;
+
+  constructor(options: BasicLoginsOptions) {
+    this.#options = options;
+    options.passwords.onChange(() => (this.#usersVersion += 1));
+  }
+
+  /**
+   * Registers a new connection. Without a client's certificate, it counts for its first user, and is closed
+   * if it has none in time, or if `admit` refuses that user.
+   */
+  accept(socket: Duplex, admit: (subject: string) => boolean): void {
+    const { authorizer, clock } = this.#options;
+    const connection: Connection = { socket, attempts: new Map(), admit: undefined };
+    this.#connections.set(socket, connection);
+    if (authorizer.callerOf(socket).identity.kind === "client") return;
+    const cancel = clock.after(limits.loginTimeoutMs, () => socket.destroy());
+    socket.once("close", cancel);
+    connection.admit = (subject) => {
+      cancel();
+      return admit(subject);
+    };
+  }
+
+  /** The caller of a request. After a wrong password, it has no permission. Never rejects. */
+  callerOf(
+    socket: Duplex,
+    authorization: string | undefined,
+    account: Account,
+  ): AuthorizedCaller | Promise<AuthorizedCaller> {
+    const { authorizer } = this.#options;
+    const connection = this.#connections.get(socket);
+    if (connection === undefined || !isBasic(authorization)) return authorizer.callerOf(socket);
+    if (authorization.length > limits.authorizationCharsMax) {
+      return authorizer.callerRefused(socket, wrongPassword());
+    }
+    const { attempts } = connection;
+    const known = attempts.get(authorization);
+    if (known?.isCurrent() === true) return known.caller;
+    if (known === undefined && !makeRoom(attempts)) {
+      // This can run within a callback of HTTP/2, which still uses what `destroy` would free.
+      setImmediate(() => socket.destroy());
+      return authorizer.callerRefused(socket, busy());
+    }
+    const caller = this.#check(connection, authorization, account).then((attempt) => {
+      attempts.set(authorization, attempt);
+      return attempt.caller;
+    });
+    attempts.set(authorization, { caller, isAccepted: false, isCurrent: () => true });
+    return caller;
+  }
+
+  async #check(connection: Connection, authorization: string, account: Account): Promise<Attempt> {
+    const { passwords, authorizer, observer, clock } = this.#options;
+    const { socket } = connection;
+    const version = this.#usersVersion;
+    const exchange = passwords.begin("PLAIN");
+    try {
+      await exchange.next(plainMessageOf(authorization));
+    } catch (caught) {
+      const { code, message: reason, retryable } = ProglogError.from(caught);
+      const caller = authorizer.callerRefused(socket, retryable ? busy() : wrongPassword());
+      const subject = exchange.claimed.slice(0, limits.errorTextCharsMax);
+      const { peer } = caller;
+      observer.log("warn", "access.denied", { subject, peer, method: "Basic", code, reason });
+      await sleep(clock, limits.loginFailedMs);
+      const isCurrent = (): boolean => !retryable && version === this.#usersVersion;
+      return { caller, isAccepted: false, isCurrent };
+    }
+    const isCurrent = (): boolean => exchange.isCurrent();
+    const caller = authorizer.callerNamed(socket, exchange.claimed, isCurrent);
+    const { admit } = connection;
+    connection.admit = undefined;
+    if (admit?.(caller.subject) === false) {
+      socket.destroy();
+      return { caller: authorizer.callerRefused(socket, busy()), isAccepted: false, isCurrent };
+    }
+    if (admit !== undefined) account.subject = caller.subject;
+    return { caller, isAccepted: true, isCurrent };
+  }
+}
+
+/** Only accepted passwords give way, so a connection has a limited number of guesses. */
+function makeRoom(attempts: Map<string, Attempt>): boolean {
+  if (attempts.size < limits.connectionPasswordsMax) return true;
+  const [oldest] = [...attempts].find(([, { isAccepted }]) => isAccepted) ?? [];
+  return oldest !== undefined && attempts.delete(oldest);
+}
+
+/** Without a colon the message is malformed, so that no password is logged as a name. */
+function plainMessageOf(authorization: string): Buffer {
+  const text = Buffer.from(authorization.slice("Basic ".length), "base64").toString();
+  const [, name = "", password = ""] = /^([^:]*):(.*)$/s.exec(text) ?? [];
+  return Buffer.from(`\0${name.replaceAll(ESCAPED_COLON, ":")}\0${password}`);
+}
+
+/** The reason would show whether the user exists. */
+function wrongPassword(): ProglogError {
+  const message = "the user or the password is wrong";
+  return new ProglogError("UNAUTHENTICATED", message, { notAppended: true });
+}
+
+function busy(): ProglogError {
+  const message = "too many passwords are being checked: retry later";
+  return new ProglogError("UNAVAILABLE", message, { notAppended: true });
+}
