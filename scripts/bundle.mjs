@@ -65,6 +65,7 @@ const INSTALLED = [
 ];
 const SCHEMAS = path.join(source, "protocols", "api", "schemas.ts");
 const BUILT_CONSOLE = path.join(source, "protocols", "http", "console-built.ts");
+const SCHEMA_THREAD = path.join(source, "schemas", "formats", "thread");
 const REAL_TIMERS = path.join(source, "clients", "test-server", "real-timers.ts");
 
 /** The names of the files in `bundle/`, by their sources. Layers import each other only through these. */
@@ -123,6 +124,15 @@ const CONSOLE_FROM_MODULE = `export async function builtConsole() {
   const files = require("console-files");
   return new Map(files.map(([name, text]) => [name, Buffer.from(text, "base64")]));
 }`;
+
+/** Sources that read files of the checkout, and what the package has instead. */
+const REPLACED = new Map([
+  [BUILT_CONSOLE, CONSOLE_FROM_MODULE],
+  [
+    path.join(SCHEMA_THREAD, "program.ts"),
+    'export async function threadProgram() { return require("schema-thread"); }',
+  ],
+]);
 
 /** A source has this line to load a library on use. Without it, esbuild follows the calls. */
 const OWN_REQUIRE = "const require = createRequire(import.meta.url);";
@@ -205,7 +215,7 @@ function linking(up) {
   const resolvePackage = ({ path: name, importer, kind }) => {
     if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
     if (INSTALLED.includes(importer)) return { external: true };
-    if (name === "real-timers" || name === "console-files") return linked(name);
+    if (["real-timers", "console-files", "schema-thread"].includes(name)) return linked(name);
     if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
       return linked("shared-opentelemetry-api");
     }
@@ -235,10 +245,7 @@ function linking(up) {
       resolveDir: root,
     }));
     plugin.onLoad({ filter: /\.ts$/ }, ({ path: file }) => ({
-      contents:
-        file === BUILT_CONSOLE
-          ? CONSOLE_FROM_MODULE
-          : fs.readFileSync(file, "utf8").replace(OWN_REQUIRE, ""),
+      contents: REPLACED.get(file) ?? fs.readFileSync(file, "utf8").replace(OWN_REQUIRE, ""),
       loader: "ts",
     }));
   };
@@ -355,6 +362,16 @@ const results = await Promise.all([
   buildConsole(dist).then((result) => {
     const files = [...result.files].map(([name, bytes]) => [name, bytes.toString("base64")]);
     write(path.join(out, "console-files.js"), `module.exports = ${JSON.stringify(files)};\n`);
+    return result;
+  }),
+  build({
+    ...forNode,
+    entryPoints: [path.join(SCHEMA_THREAD, "main.ts")],
+    minify: true,
+    write: false,
+  }).then((result) => {
+    const text = JSON.stringify(result.outputFiles[0].text);
+    write(path.join(out, "schema-thread.js"), `module.exports = ${text};\n`);
     return result;
   }),
   // esbuild has printed its errors.

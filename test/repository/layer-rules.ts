@@ -16,6 +16,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "cluster/replica": ["base", "storage/log", "cluster/raft"],
   "cluster/membership": ["base", "cluster/gossip"],
   "cluster/transport": ["base", "cluster/raft", "cluster/gossip"],
+  "schemas/formats": ["base", "storage/compression"],
   "server/service": ["base", "storage/compression", "protocols/methods", "protocols/api"],
   "protocols/http": [
     "base",

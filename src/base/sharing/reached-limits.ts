@@ -16,6 +16,7 @@ const REMEDIES = {
   password_checks: "Correct clients that log in again and again, or let them use SCRAM.",
   pending_appends: "Let the client append more slowly, or use faster disks.",
   compressed_appends: "Let the client send fewer compressed batches at once.",
+  schema_checks: "Let the client send larger batches and fewer at once, or simplify its schemas.",
   forwarded_commands: "Let the client run fewer commands at once, or send them to the leader.",
   forwarded_streams: "Let the client reuse its connections, or send its appends to the leader.",
   peer_calls: "Find out why the called server answers slowly: look at its disk and its load.",

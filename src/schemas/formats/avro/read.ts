@@ -1,0 +1,174 @@
+/** Avro's binary encoding. One walk validates and decodes, so that both accept the same records. */
+import { readZigzag, skip, skipText } from "../binary.ts";
+import { checkDepth, refuse, within } from "../format.ts";
+import type { Payload } from "../format.ts";
+import * as limits from "../limits.ts";
+import type { AvroSchema, AvroType } from "./schema.ts";
+
+/** The bytes and the scale of a decimal that is shown with its digits. */
+const DECIMAL_SIZE_MAX = 1_000;
+
+export function checkAvro({ root }: AvroSchema, payload: Payload): void {
+  new Reader(payload, undefined).readAll(root);
+}
+
+export function decodeAvro({ root }: AvroSchema, payload: Payload): string {
+  const output = new Output();
+  new Reader(payload, output).readAll(root);
+  return output.text;
+}
+
+class Output {
+  text = "";
+
+  add(text: string): void {
+    this.text += text;
+    if (this.text.length > limits.decodedCharsMax) refuse("its JSON is too long");
+  }
+}
+
+class Reader {
+  readonly #input: Payload;
+  /** Without it, the arguments of `add` are not computed. */
+  readonly #output: Output | undefined;
+  #values = 0;
+
+  constructor(input: Payload, output: Output | undefined) {
+    this.#input = input;
+    this.#output = output;
+  }
+
+  readAll(type: AvroType): void {
+    const input = this.#input;
+    // Confluent's serializers write the schema "bytes" without a length.
+    if (type.kind === "bytes") this.#readBytes(type, input.end - input.at);
+    else this.#read(type, 0);
+    if (input.at < input.end) refuse(`${input.end - input.at} bytes follow the end of the data`);
+  }
+
+  #read(type: AvroType, depth: number): void {
+    const input = this.#input;
+    const output = this.#output;
+    const { bytes, at } = input;
+    if (++this.#values > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+    switch (type.kind) {
+      case "string":
+        return this.#readString();
+      case "int":
+      case "long": {
+        const value = readZigzag(input);
+        if (type.kind === "int" && value !== (value | 0)) refuse("an int has more than 32 bits");
+        return output?.add(
+          input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)),
+        );
+      }
+      case "record":
+        return this.#readFields(type, depth + 1);
+      case "union":
+        return this.#read(
+          type.members[readZigzag(input)] ?? refuse("the union has no such branch"),
+          depth,
+        );
+      case "null":
+        return output?.add("null");
+      case "boolean":
+        if ((bytes[skip(input, 1)] as number) > 1) refuse("a boolean is neither 0 nor 1");
+        return output?.add(String(bytes[at] === 1));
+      case "float":
+        skip(input, 4);
+        return output?.add(numberToJson(shortestFloat(bytes.readFloatLE(at))));
+      case "double":
+        skip(input, 8);
+        return output?.add(numberToJson(bytes.readDoubleLE(at)));
+      case "enum": {
+        const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
+        if (symbol === undefined) refuse(`the enum ${type.name} has no such symbol`);
+        return output?.add(`"${symbol}"`);
+      }
+      case "bytes":
+        return this.#readBytes(type, readZigzag(input));
+      case "fixed":
+        return this.#readBytes(type, type.json["size"] as number);
+      case "array":
+      case "map":
+        return this.#readBlocks(type.members[0] as AvroType, type.kind === "map", depth + 1);
+    }
+  }
+
+  #readString(): void {
+    const input = this.#input;
+    const start = skipText(input, readZigzag(input));
+    this.#output?.add(JSON.stringify(input.bytes.toString("utf8", start, input.at)));
+  }
+
+  #readBytes(type: AvroType, length: number): void {
+    const start = skip(this.#input, length);
+    this.#output?.add(`"${bytesToText(type, this.#input.bytes.subarray(start, start + length))}"`);
+  }
+
+  #readFields({ fields }: AvroType, depth: number): void {
+    checkDepth(depth, limits.valueDepthMax);
+    this.#output?.add("{");
+    for (const field of fields) {
+      this.#output?.add(`${field === fields[0] ? "" : ","}"${field.name}":`);
+      try {
+        this.#read(field.type, depth);
+      } catch (caught) {
+        throw within(field.name, caught);
+      }
+    }
+    this.#output?.add("}");
+  }
+
+  #readBlocks(item: AvroType, isMap: boolean, depth: number): void {
+    checkDepth(depth, limits.valueDepthMax);
+    const input = this.#input;
+    this.#output?.add(isMap ? "{" : "[");
+    for (let index = 0, count = readZigzag(input); count !== 0; count = readZigzag(input)) {
+      // A negative count is followed by the size of the block, by which other readers skip it.
+      const end = count < 0 ? readZigzag(input) + input.at : undefined;
+      try {
+        for (const last = index + Math.abs(count); index < last; index++) {
+          if (index > 0) this.#output?.add(",");
+          if (isMap) {
+            this.#readString();
+            this.#output?.add(":");
+          }
+          this.#read(item, depth);
+        }
+      } catch (caught) {
+        throw within(index, caught);
+      }
+      if (end !== undefined && end !== input.at) refuse("a block has a wrong size");
+    }
+    this.#output?.add(isMap ? "}" : "]");
+  }
+}
+
+/** A string if `JSON.parse` would round the number. */
+function longToJson(varint: Buffer): string {
+  const zigzag = varint.reduceRight((high, byte) => (high << 7n) | BigInt(byte & 127), 0n);
+  const value = (zigzag >> 1n) ^ -(zigzag & 1n);
+  return Number.isSafeInteger(Number(value)) ? String(value) : `"${value}"`;
+}
+
+function numberToJson(value: number): string {
+  return Number.isFinite(value) ? String(value) : `"${value}"`;
+}
+
+/** 0.1 instead of 0.10000000149011612. */
+function shortestFloat(value: number): number {
+  const rounded = [6, 7, 8, 9].map((digits) => Number(value.toPrecision(digits)));
+  return rounded.find((each) => Math.fround(each) === value) ?? value;
+}
+
+function bytesToText({ json }: AvroType, bytes: Buffer): string {
+  const scale = (json["scale"] ?? 0) as number;
+  const isDecimal = json["logicalType"] === "decimal" && Number.isInteger(scale) && scale >= 0;
+  if (!isDecimal) return bytes.toString("base64");
+  if (Math.max(scale, bytes.length) > DECIMAL_SIZE_MAX) refuse("a decimal is too long");
+  const value = BigInt.asIntN(8 * bytes.length, BigInt(`0x0${bytes.toString("hex")}`));
+  const digits = String(value < 0 ? -value : value).padStart(scale + 1, "0");
+  const text = scale === 0 ? digits : `${digits.slice(0, -scale)}.${digits.slice(-scale)}`;
+  return value < 0 ? `-${text}` : text;
+}

@@ -1,0 +1,83 @@
+/** What the three formats have in common. */
+import * as limits from "./limits.ts";
+
+export type SchemaType = "AVRO" | "JSON" | "PROTOBUF";
+
+/** Threads recognize a schema by the identity of this object, and parse it once. */
+export interface Schema {
+  readonly type: SchemaType;
+  readonly text: string;
+  readonly references: readonly { readonly name: string; readonly schema: Schema }[];
+}
+
+/** A key or value without its prefix. Readers move `at`. */
+export interface Payload {
+  readonly bytes: Buffer;
+  at: number;
+  readonly end: number;
+  /** What follows the GUID, if a header names the schema: Protobuf's message indexes. */
+  readonly indexes?: Uint8Array | undefined;
+}
+
+/** Functions throw a `Refusal` for invalid input. */
+export interface Format<Parsed> {
+  parse(schema: Schema): Parsed;
+  /** The canonical text. Sorted, it does not depend on any order that has no meaning. */
+  print(parsed: Parsed, isSorted: boolean): string;
+  /** Why the reader cannot read all that the writer can write. */
+  compare(reader: Parsed, writer: Parsed, isLenient: boolean): string[];
+  check(parsed: Parsed, payload: Payload): void;
+  /** Returns JSON text. */
+  decode(parsed: Parsed, payload: Payload): string;
+}
+
+/** The names of fields, and the positions in lists. */
+export type Path = (string | number)[];
+
+export class Refusal extends Error {
+  path: Path = [];
+}
+
+export function refuse(reason: string): never {
+  throw new Refusal(reason);
+}
+
+/** Adds to the path while the stack unwinds, so that valid records cost no path. */
+export function within(step: string | number, caught: unknown): unknown {
+  if (caught instanceof Refusal) caught.path.unshift(step);
+  return caught;
+}
+
+export function pathText(path: Path): string {
+  const steps = path.map((step) => (typeof step === "number" ? `[${step}]` : `.${step}`));
+  return steps.join("").replace(/^\./, "");
+}
+
+export function reasonAt(path: Path, reason: string): string {
+  return path.length === 0 ? reason : `field "${pathText(path)}": ${reason}`;
+}
+
+export function checkDepth(depth: number, depthMax: number = limits.schemaDepthMax): void {
+  if (depth > depthMax) refuse(`it has more than ${depthMax} levels of nesting`);
+}
+
+export function checkUnique(what: string, names: readonly (string | number)[]): void {
+  const seen = new Set<string | number>();
+  for (const name of names) {
+    if (seen.has(name)) refuse(`the ${what} ${JSON.stringify(name)} is used twice`);
+    seen.add(name);
+  }
+}
+
+/** Remembers a value for two types, so that the comparison of recursive types ends. */
+export class Pairs<Value> {
+  readonly #values = new Map<object, Map<object, Value>>();
+
+  /** While `compute` runs, the pair has the value `assumed`. */
+  once(first: object, second: object, assumed: Value, compute: () => Value): Value {
+    const values = this.#values.get(first) ?? new Map<object, Value>();
+    this.#values.set(first, values);
+    if (!values.has(second)) values.set(second, assumed).set(second, compute());
+    return values.get(second) as Value;
+  }
+}

@@ -1,0 +1,12 @@
+/**
+ * # schemas/formats: Avro, JSON Schema and Protobuf
+ *
+ * Parses and compares schemas, and validates and decodes records. Clients supply the schemas, so none
+ * becomes code, none is fetched, and all work with them runs in threads with a deadline. The folders
+ * `avro`, `json` and `protobuf` are loaded only there.
+ */
+export type { Schema, SchemaType } from "./format.ts";
+export type { RecordPart } from "./payloads.ts";
+export { SchemaFormats } from "./schema-formats.ts";
+export type { DecodedPart, FindSchema, InvalidRecord } from "./schema-formats.ts";
+export type { Turn } from "./thread/threads.ts";

@@ -1,0 +1,71 @@
+/** The text of schemas that are written in JSON. */
+import { randomUUID } from "node:crypto";
+import { checkDepth, refuse } from "./format.ts";
+import * as limits from "./limits.ts";
+
+export type JsonObject = Record<string, unknown>;
+
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** Begins a string that stands for a number. Clients cannot guess it. */
+const NUMBER_MARK = randomUUID();
+const MARKED_NUMBER = new RegExp(`"${NUMBER_MARK}([^"]+)"`, "g");
+
+export function isObject(value: unknown): value is JsonObject {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+export function isList(value: unknown): value is unknown[] {
+  return Array.isArray(value);
+}
+
+export function isStrings(value: unknown): value is string[] {
+  return isList(value) && value.every((item) => typeof item === "string");
+}
+
+/** Refuses text that would fill the heap or the stack. `JSON.parse` cannot be interrupted. */
+export function checkJsonSize(text: string, depthMax: number): void {
+  for (let at = 0, depth = 0, values = 0; at < text.length; at++) {
+    const char = text[at];
+    if (char === '"') {
+      for (at++; at < text.length && text[at] !== '"'; at++) if (text[at] === "\\") at++;
+    } else if (char === "]" || char === "}") depth--;
+    else if (char === "[" || char === "{" || char === ",") {
+      if (char !== ",") checkDepth(++depth, depthMax);
+      if (++values > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+    }
+  }
+}
+
+export function parseJson(text: string): unknown {
+  // One level of a schema takes up to three levels of JSON.
+  checkJsonSize(text, 4 * limits.schemaDepthMax);
+  try {
+    return JSON.parse(text);
+  } catch (caught) {
+    return refuse(`it is not JSON: ${(caught as Error).message}`);
+  }
+}
+
+/** Keeps the digits of numbers beyond 2^53 for `printJson`, such as the default of a long. */
+export function parseExactly(text: string): unknown {
+  const plain = parseJson(text);
+  const marked = text.replace(STRING_OR_NUMBER, (token) =>
+    Math.abs(Number(token)) > Number.MAX_SAFE_INTEGER ? `"${NUMBER_MARK}${token}"` : token,
+  );
+  return marked === text ? plain : JSON.parse(marked);
+}
+
+export function isLargeNumber(value: unknown): boolean {
+  return typeof value === "string" && value.startsWith(NUMBER_MARK);
+}
+
+export function printJson(value: unknown): string {
+  return JSON.stringify(value ?? null).replace(MARKED_NUMBER, "$1");
+}
+
+export function withSortedKeys(value: unknown): unknown {
+  if (isList(value)) return value.map(withSortedKeys);
+  if (!isObject(value)) return value;
+  const keys = Object.keys(value).sort();
+  return Object.fromEntries(keys.map((key) => [key, withSortedKeys(value[key])]));
+}

@@ -1,0 +1,298 @@
+/** Reads JSON Schema of the drafts 4 to 2020-12 into the terms of the newest, with resolved references. */
+import { checkDepth, refuse, within } from "../format.ts";
+import type { Schema } from "../format.ts";
+import { isList, isObject, isStrings, parseJson, printJson, withSortedKeys } from "../json-text.ts";
+import type { JsonObject } from "../json-text.ts";
+
+export type Bound =
+  `${"min" | "max"}${"imum" | "Length" | "Items" | "Properties"}` | `exclusive${"Min" | "Max"}imum`;
+type Single =
+  | "$ref"
+  | "not"
+  | "if"
+  | "then"
+  | "else"
+  | "items"
+  | "contains"
+  | "propertyNames"
+  | "additionalProperties"
+  | `unevaluated${"Items" | "Properties"}`;
+
+/** The keywords of a schema that restrict values. */
+export type Rules = Partial<
+  Record<Bound | "multipleOf" | "minContains" | "maxContains", number> &
+    // `enum` and `const` have the results of `identityOf`.
+    Record<"type" | "required" | "enum" | "const", readonly string[]>
+> & { [Key in Single]?: Rules } & {
+  [Key in "allOf" | "anyOf" | "oneOf" | "prefixItems"]?: readonly Rules[];
+} & {
+  [Key in "properties" | "patternProperties" | "dependentSchemas"]?: ReadonlyMap<string, Rules>;
+} & { pattern?: string; uniqueItems?: boolean };
+
+export interface JsonSchema {
+  readonly text: string;
+  readonly root: Rules;
+  readonly withDefault: ReadonlySet<Rules>;
+}
+
+export const ANYTHING: Rules = {};
+export const NOTHING: Rules = { type: [] };
+export const TYPES: readonly string[] = [
+  "null",
+  "boolean",
+  "object",
+  "array",
+  "number",
+  "integer",
+  "string",
+];
+
+/** Equal for equal values. */
+export function identityOf(value: unknown): string {
+  return JSON.stringify(withSortedKeys(value));
+}
+
+/** Patterns from other languages often have escapes such as `\_`, which the flag `u` forbids. */
+export function patternOf(source: string): RegExp {
+  try {
+    return new RegExp(source, "u");
+  } catch {
+    return new RegExp(source);
+  }
+}
+
+interface Place {
+  readonly base: string;
+  /** 4, 6, 7, 2019 or 2020. Without `$schema`, the keywords of all drafts apply. */
+  readonly draft: number | undefined;
+  readonly owner: Schema;
+  readonly depth: number;
+}
+
+/** Only resolves relative names. Nothing is fetched. */
+const ROOT_URL = "schema://registry/";
+const SINCE_2019 = /^(dependent|unevaluated|prefixItems|m..Contains)/;
+
+export function parseJsonSchema(schema: Schema): JsonSchema {
+  const parser = new Parser();
+  const { json, place } = parser.load(schema, ROOT_URL);
+  parser.resolveReferences();
+  return { text: schema.text, root: parser.parse(json, place), withDefault: parser.withDefault };
+}
+
+interface Located {
+  readonly json: unknown;
+  readonly place: Place;
+}
+
+class Parser {
+  readonly withDefault = new Set<Rules>();
+  readonly #documents = new Map<Schema, Located>();
+  readonly #byUrl = new Map<string, Located>();
+  readonly #parsed = new Map<unknown, { rules: Rules; place: Place }>();
+  readonly #references: { rules: Rules; target: string; place: Place }[] = [];
+
+  load(owner: Schema, base: string): Located {
+    let document = this.#documents.get(owner);
+    if (document === undefined) {
+      document = {
+        json: parseJson(owner.text),
+        place: { base, draft: undefined, owner, depth: 0 },
+      };
+      this.#documents.set(owner, document);
+      this.parse(document.json, document.place);
+      const own = this.#parsed.get(document.json)?.place.base ?? base;
+      for (const { name, schema } of owner.references) {
+        this.load(schema, urlOf(name, URL.canParse(name, own) ? own : base)[0]);
+      }
+    }
+    if (!this.#byUrl.has(base)) this.#byUrl.set(base, document);
+    return document;
+  }
+
+  resolveReferences(): void {
+    // The list grows if a target is under an unknown keyword.
+    for (const { rules, target, place } of this.#references) rules.$ref = this.#find(target, place);
+    const finished = new Map<Rules, boolean>();
+    const visit = (rules: Rules | undefined): void => {
+      if (rules === undefined || finished.get(rules) === true) return;
+      if (finished.has(rules)) refuse('a "$ref" leads back to itself for the same value');
+      finished.set(rules, false);
+      const { $ref, not, allOf, anyOf, oneOf } = rules;
+      [$ref, not, rules.if, allOf, anyOf, oneOf].flat().forEach(visit);
+      finished.set(rules, true);
+    };
+    for (const { rules } of this.#references) visit(rules);
+  }
+
+  #find(target: string, from: Place): Rules {
+    const missing = (): never =>
+      refuse(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
+    const [path] = target.split("#");
+    const named = from.owner.references.find(({ name }) => name === path)?.schema;
+    const [url, fragment] = urlOf(target, named === undefined ? from.base : ROOT_URL);
+    let { json, place } = (named ? this.#documents.get(named) : this.#byUrl.get(url)) ?? missing();
+    if (/^[^/]/.test(fragment)) {
+      const { base } = this.#parsed.get(json)?.place ?? place;
+      return this.parse((this.#byUrl.get(`${base}#${fragment}`) ?? missing()).json, place);
+    }
+    for (const step of fragment.split("/").slice(1)) {
+      const key = step.replaceAll("~1", "/").replaceAll("~0", "~");
+      place = this.#parsed.get(json)?.place ?? place;
+      json = Object.hasOwn(json ?? {}, key) ? (json as JsonObject)[key] : missing();
+    }
+    return this.parse(json, place);
+  }
+
+  parse(json: unknown, outer: Place): Rules {
+    if (typeof json === "boolean") return json ? ANYTHING : NOTHING;
+    if (!isObject(json)) refuse(`a schema must be an object or a boolean, not ${printJson(json)}`);
+    const known = this.#parsed.get(json);
+    if (known !== undefined) return known.rules;
+    checkDepth(outer.depth);
+    const draft = draftOf(json["$schema"]) ?? outer.draft;
+    const isOld = draft !== undefined && draft <= 7;
+    const { $ref } = json;
+    const isOnlyReference = isOld && $ref !== undefined;
+    const place = { ...outer, draft, depth: outer.depth + 1 };
+    if (!isOnlyReference || outer.depth === 0) this.#identify(json, place);
+    const read: JsonObject = {};
+    for (const [key, value] of Object.entries(json)) {
+      if (isOld && SINCE_2019.test(key)) continue;
+      try {
+        const result = this.#readKeyword(key, value, place);
+        if (result !== undefined) read[key] = result;
+      } catch (caught) {
+        throw within(key, caught);
+      }
+    }
+    const rules = isOnlyReference ? {} : modernized(read);
+    this.#parsed.set(json, { rules, place });
+    if (typeof $ref === "string") this.#references.push({ rules, target: $ref, place });
+    if (json["default"] !== undefined) this.withDefault.add(rules);
+    return rules;
+  }
+
+  /** Registers the URLs of a schema, and sets the base for those within it. */
+  #identify(json: JsonObject, place: Place & { base: string }): void {
+    const id = json[place.draft === 4 ? "id" : "$id"];
+    const [base, fragment] = typeof id === "string" ? urlOf(id, place.base) : [place.base, ""];
+    if (base !== place.base && !this.#byUrl.has(base)) this.#byUrl.set(base, { json, place });
+    place.base = base;
+    for (const anchor of [fragment, json["$anchor"], json["$dynamicAnchor"]]) {
+      if (typeof anchor === "string") this.#byUrl.set(`${base}#${anchor}`, { json, place });
+    }
+  }
+
+  /** Checks what the metaschemas demand. Returns undefined for a keyword that restricts nothing. */
+  #readKeyword(key: string, value: unknown, place: Place): unknown {
+    const must = (isValid: boolean, what: string): unknown =>
+      isValid ? value : refuse(`must be ${what}`);
+    const child = (json: unknown, step: string | number): Rules => {
+      try {
+        const isNames = isStrings(json) && /^dependen(cies|tRequired)$/.test(key);
+        if (key === "patternProperties") patternOf(step as string);
+        return isNames ? { required: json } : this.parse(json, place);
+      } catch (caught) {
+        throw within(step, caught);
+      }
+    };
+    if (key === "items" && isList(value)) return value.map(child);
+    if (
+      /^(not|if|then|else|items|contains|propertyNames|(additional|unevaluated)(Items|Properties))$/.test(
+        key,
+      )
+    ) {
+      return this.parse(value, place);
+    }
+    if (/^((all|any|one)Of|prefixItems)$/.test(key)) {
+      return (must(isList(value) && value.length > 0, "a list of schemas") as unknown[]).map(child);
+    }
+    if (
+      /^(properties|patternProperties|dependen(cies|tSchemas|tRequired)|definitions|\$defs)$/.test(
+        key,
+      )
+    ) {
+      const entries = Object.entries(must(isObject(value), "an object") as JsonObject);
+      const children = new Map(entries.map(([name, json]) => [name, child(json, name)]));
+      return key === "definitions" || key === "$defs" ? undefined : children;
+    }
+    if (/^(min|max)(Length|Items|Properties|Contains)$/.test(key)) {
+      return must(Number.isInteger(value) && (value as number) >= 0, "a whole number from 0");
+    }
+    if (/^(m|exclusiveM)(in|ax)imum$/.test(key)) {
+      const mayBeFlag = key.startsWith("exclusive") && (place.draft ?? 4) === 4;
+      return must(
+        typeof value === "number" || (mayBeFlag && typeof value === "boolean"),
+        "a number",
+      );
+    }
+    if (/^(\$ref|\$id|\$schema|\$anchor|title|description|format|pattern)$/.test(key)) {
+      must(typeof value === "string", "a string");
+    }
+    switch (key) {
+      case "type": {
+        const types = [value].flat() as string[];
+        must(
+          types.length > 0 && types.every((type) => TYPES.includes(type)),
+          `one of ${TYPES.join(", ")}`,
+        );
+        return types;
+      }
+      case "pattern":
+        return patternOf(value as string).source;
+      case "multipleOf":
+        return must(Number.isFinite(value) && (value as number) > 0, "a number above 0");
+      case "required":
+        return must(isStrings(value), "a list of names");
+      case "uniqueItems":
+        return must(typeof value === "boolean", "true or false") === true ? true : undefined;
+      case "enum":
+        return (must(isList(value), "a list") as unknown[]).map(identityOf);
+      case "const":
+        return [identityOf(value)];
+      case "$dynamicRef":
+      case "$recursiveRef":
+        return refuse('this keyword is not supported; use "$ref"');
+      default:
+        return undefined;
+    }
+  }
+}
+
+function modernized({
+  additionalItems,
+  dependencies,
+  dependentRequired,
+  ...read
+}: JsonObject): Rules {
+  if (isList(read["items"]))
+    [read["prefixItems"], read["items"]] = [read["items"], additionalItems];
+  for (const [flag, bound] of [
+    ["exclusiveMinimum", "minimum"],
+    ["exclusiveMaximum", "maximum"],
+  ] as const) {
+    if (typeof read[flag] === "boolean") read[flag] = read[flag] ? read[bound] : undefined;
+  }
+  const rules: Rules = Object.fromEntries(
+    Object.entries(read).filter(([, value]) => value !== undefined),
+  );
+  for (const more of [dependencies, dependentRequired] as Rules["dependentSchemas"][]) {
+    if (more === undefined) continue;
+    if (rules.dependentSchemas === undefined) rules.dependentSchemas = more;
+    else rules.allOf = [...(rules.allOf ?? []), { dependentSchemas: more }];
+  }
+  return rules;
+}
+
+function draftOf(url: unknown): number | undefined {
+  const found = typeof url === "string" ? /json-schema\.org\/draft[-/](\d+)/.exec(url) : null;
+  if (found === null) return undefined;
+  return Number(found[1]) >= 4 ? Number(found[1]) : refuse("drafts before 4 are not supported");
+}
+
+function urlOf(reference: string, base: string): [url: string, fragment: string] {
+  const [path = "", fragment = ""] = reference.split("#");
+  if (path !== "" && !URL.canParse(path, base)) refuse(`"${reference}" is not a valid URL`);
+  return [path === "" ? base : new URL(path, base).href, decodeURIComponent(fragment)];
+}

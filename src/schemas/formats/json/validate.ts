@@ -1,0 +1,280 @@
+/** Validates JSON. Each schema becomes a list of closures, so a value pays only for the keywords in use. */
+import { skipText } from "../binary.ts";
+import { Refusal, refuse } from "../format.ts";
+import type { Path, Payload } from "../format.ts";
+import { checkJsonSize, isList, isObject } from "../json-text.ts";
+import * as limits from "../limits.ts";
+import { identityOf, patternOf } from "./schema.ts";
+import type { Bound, JsonSchema, Rules } from "./schema.ts";
+
+/** Not thrown, because the branches of valid records fail too. */
+interface Failure {
+  readonly path: Path;
+  readonly reason: string;
+}
+
+/** The properties or items that have been evaluated. Only `unevaluated…` asks for them. */
+type Seen = Set<string | number> | undefined;
+type Check = (value: unknown, seen?: Seen) => Failure | undefined;
+
+const checks = new WeakMap<Rules, Check>();
+
+export function readJson(payload: Payload): { text: string; value: unknown } {
+  const { bytes, at, end } = payload;
+  const text = bytes.toString("utf8", at, end);
+  if (text.includes("\ufffd")) skipText(payload, end - at);
+  if (text.length > 2 * limits.valueDepthMax) checkJsonSize(text, limits.valueDepthMax);
+  try {
+    return { text, value: JSON.parse(text) };
+  } catch {
+    // The parser's message quotes the record, which must not get into logs.
+    return refuse("it is not JSON");
+  }
+}
+
+export function checkJson({ root }: JsonSchema, payload: Payload): void {
+  const failure = checkOf(root)(readJson(payload).value);
+  if (failure !== undefined)
+    throw Object.assign(new Refusal(failure.reason), { path: failure.path });
+}
+
+export function checkOf(rules: Rules): Check {
+  let check = checks.get(rules);
+  if (check === undefined) {
+    check = withUnevaluated(
+      rules,
+      all([
+        ...valueChecks(rules),
+        ...objectChecks(rules),
+        ...arrayChecks(rules),
+        ...combinedChecks(rules),
+      ]),
+    );
+    checks.set(rules, check);
+  }
+  return check;
+}
+
+function fail(reason: string, ...path: Path): Failure {
+  return { path, reason };
+}
+
+function all(list: readonly Check[]): Check {
+  if (list.length === 1) return list[0] as Check;
+  return (value, seen) => {
+    for (const check of list) {
+      const failure = check(value, seen);
+      if (failure !== undefined) return failure;
+    }
+    return undefined;
+  };
+}
+
+function checkMember(
+  check: Check | undefined,
+  value: unknown,
+  step: string | number,
+  seen: Seen,
+): Failure | undefined {
+  if (check === undefined) return undefined;
+  seen?.add(step);
+  const failure = check(value);
+  failure?.path.unshift(step);
+  return failure;
+}
+
+function typeOf(value: unknown): string {
+  return value === null ? "null" : isList(value) ? "array" : typeof value;
+}
+
+/** The type to which each bound applies. */
+export const BOUNDS: Readonly<Record<Bound, string>> = {
+  minimum: "number",
+  maximum: "number",
+  exclusiveMinimum: "number",
+  exclusiveMaximum: "number",
+  minLength: "string",
+  maxLength: "string",
+  minItems: "array",
+  maxItems: "array",
+  minProperties: "object",
+  maxProperties: "object",
+};
+
+function sizeOf(value: unknown): number {
+  if (typeof value === "number") return value;
+  if (typeof value === "string")
+    return value.replace(/[\ud800-\udbff][\udc00-\udfff]/g, "_").length;
+  return (isList(value) ? value : Object.keys(value as object)).length;
+}
+
+/** In decimal, because 19.99 / 0.01 is not a whole number in binary. */
+export function isMultiple(value: number, divisor: number): boolean {
+  if (!Number.isFinite(value)) return false;
+  if (Number.isSafeInteger(value) && Number.isInteger(divisor)) return value % divisor === 0;
+  const split = (number: number): [digits: bigint, exponent: number] => {
+    const [digits = "", exponent] = Math.abs(number).toExponential().replace(".", "").split("e");
+    return [BigInt(digits), Number(exponent) - digits.length];
+  };
+  const [[a, aExponent], [b, bExponent]] = [split(value), split(divisor)];
+  const scale = 10n ** BigInt(Math.abs(aExponent - bExponent));
+  return (aExponent > bExponent ? (a * scale) % b : a % (b * scale)) === 0n;
+}
+
+function* valueChecks(rules: Rules): Generator<Check> {
+  const { type, multipleOf, pattern } = rules;
+  if (type !== undefined) {
+    const takesIntegers = type.includes("integer");
+    yield (value) => {
+      if ((takesIntegers && Number.isInteger(value)) || type.includes(typeOf(value)))
+        return undefined;
+      return fail(
+        type.length === 0 ? "is not allowed" : `must be ${type.join(" or ")}, not ${typeOf(value)}`,
+      );
+    };
+  }
+  for (const values of [rules.enum, rules.const]) {
+    if (values === undefined) continue;
+    const [allowed, reason] = [new Set(values), `must be ${values.join(" or ")}`];
+    yield (value) => (allowed.has(identityOf(value)) ? undefined : fail(reason));
+  }
+  for (const [key, boundType] of Object.entries(BOUNDS)) {
+    const bound = rules[key as Bound];
+    if (bound === undefined) continue;
+    const [isLower, isInclusive] = [/min/i.test(key), !key.startsWith("exclusive")];
+    yield (value) => {
+      if (typeOf(value) !== boundType) return undefined;
+      const size = sizeOf(value);
+      const fits = size === bound ? isInclusive : size > bound === isLower;
+      return fits ? undefined : fail(`violates "${key}": ${bound}`);
+    };
+  }
+  if (multipleOf !== undefined) {
+    const reason = `must be a multiple of ${multipleOf}`;
+    yield (value) =>
+      typeof value !== "number" || isMultiple(value, multipleOf) ? undefined : fail(reason);
+  }
+  if (pattern !== undefined) {
+    const [expression, reason] = [patternOf(pattern), `must match ${pattern}`];
+    yield (value) =>
+      typeof value !== "string" || expression.test(value) ? undefined : fail(reason);
+  }
+}
+
+function* objectChecks(rules: Rules): Generator<Check> {
+  const { required = [], properties = [], patternProperties = [], dependentSchemas = [] } = rules;
+  for (const [name, dependent] of dependentSchemas) {
+    const check = checkOf(dependent);
+    yield (value, seen) =>
+      isObject(value) && Object.hasOwn(value, name) ? check(value, seen) : undefined;
+  }
+  const named = new Map([...properties].map(([name, each]) => [name, checkOf(each)]));
+  const patterns = [...patternProperties].map(
+    ([source, each]) => [patternOf(source), checkOf(each)] as const,
+  );
+  const [others, names] = [rules.additionalProperties, rules.propertyNames].map(
+    (each) => each && checkOf(each),
+  );
+  if (required.length + named.size + patterns.length === 0 && !others && !names) return;
+  yield (value, seen) => {
+    if (!isObject(value)) return undefined;
+    for (const name of required) if (!Object.hasOwn(value, name)) return fail("is required", name);
+    for (const name in value) {
+      if (names?.(name) !== undefined) return fail("has a name that is not allowed", name);
+      let check = named.get(name);
+      for (const [pattern, more] of patterns) {
+        if (pattern.test(name)) check = check === undefined ? more : all([check, more]);
+      }
+      const failure = checkMember(check ?? others, value[name], name, seen);
+      if (failure !== undefined) return failure;
+    }
+    return undefined;
+  };
+}
+
+function* arrayChecks(rules: Rules): Generator<Check> {
+  const { prefixItems = [], items, contains, minContains = 1, maxContains = Infinity } = rules;
+  if (prefixItems.length > 0 || items !== undefined) {
+    const [first, others] = [prefixItems.map(checkOf), items && checkOf(items)];
+    yield (value, seen) => {
+      let failure: Failure | undefined;
+      for (let at = 0; isList(value) && at < value.length && failure === undefined; at++) {
+        failure = checkMember(first[at] ?? others, value[at], at, seen);
+      }
+      return failure;
+    };
+  }
+  if (contains !== undefined) {
+    const check = checkOf(contains);
+    yield (value, seen) => {
+      if (!isList(value)) return undefined;
+      const found = [...value.keys()].filter((at) => check(value[at]) === undefined);
+      for (const at of found) seen?.add(at);
+      const fits = found.length >= minContains && found.length <= maxContains;
+      return fits ? undefined : fail(`has ${found.length} items that match "contains"`);
+    };
+  }
+  if (rules.uniqueItems === true) {
+    yield (value) =>
+      isList(value) && new Set(value.map(identityOf)).size < value.length
+        ? fail("has equal items")
+        : undefined;
+  }
+}
+
+/** What a branch has evaluated counts only if it succeeds. */
+function attempt(check: Check, value: unknown, seen: Seen): Failure | undefined {
+  const own: Seen = seen && new Set();
+  const failure = check(value, own);
+  if (failure === undefined) own?.forEach((step) => seen?.add(step));
+  return failure;
+}
+
+function* combinedChecks(rules: Rules): Generator<Check> {
+  const { $ref, allOf = [] } = rules;
+  let target: Check | undefined;
+  // At first use, because references can form a cycle.
+  if ($ref !== undefined) yield (value, seen) => (target ??= checkOf($ref))(value, seen);
+  yield* allOf.map(checkOf);
+  for (const key of ["anyOf", "oneOf"] as const) {
+    const branches = rules[key]?.map(checkOf);
+    if (branches === undefined) continue;
+    yield (value, seen) => {
+      let matches = 0;
+      let deepest: Failure | undefined;
+      for (const branch of branches) {
+        const failure = attempt(branch, value, seen);
+        if (failure === undefined) matches += 1;
+        else if (failure.path.length > (deepest?.path.length ?? 0)) deepest = failure;
+        if (matches > 0 && key === "anyOf" && seen === undefined) break;
+      }
+      if (matches === 0) return deepest ?? fail(`matches no schema of "${key}"`);
+      return matches > 1 && key === "oneOf"
+        ? fail('matches several schemas of "oneOf"')
+        : undefined;
+    };
+  }
+  const [not, condition, then, otherwise] = [rules.not, rules.if, rules.then, rules.else].map(
+    (each) => each && checkOf(each),
+  );
+  if (not) yield (value) => (not(value) ? undefined : fail('matches the schema of "not"'));
+  if (condition)
+    yield (value, seen) => (attempt(condition, value, seen) ? otherwise : then)?.(value, seen);
+}
+
+function withUnevaluated(rules: Rules, check: Check): Check {
+  const [items, properties] = [rules.unevaluatedItems, rules.unevaluatedProperties].map(
+    (each) => each && checkOf(each),
+  );
+  if (items === undefined && properties === undefined) return check;
+  return (value, seen) => {
+    const own: Seen = new Set();
+    let failure = check(value, own);
+    const members = isList(value) ? value.entries() : isObject(value) ? Object.entries(value) : [];
+    for (const [step, member] of members) {
+      if (own.has(step)) seen?.add(step);
+      else failure ??= checkMember(isList(value) ? items : properties, member, step, seen);
+    }
+    return failure;
+  };
+}

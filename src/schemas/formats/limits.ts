@@ -1,0 +1,36 @@
+const MiB = 1024 * 1024;
+
+/** The text of a schema and of all that it refers to. */
+export const schemaBytesMax: number = 1 * MiB;
+/** Types within types, and references within references. */
+export const schemaDepthMax = 64;
+/** The nesting of a record. Protobuf's own libraries have the same limit. */
+export const valueDepthMax = 100;
+/** The values in a record. In Avro, they can take no bytes at all. */
+export const valuesMax = 1_000_000;
+/** The JSON text of one key or value. A slice also ends when it has made this much. */
+export const decodedCharsMax: number = 1 * MiB;
+/** The reasons in the result of a comparison, and the length of a reason or of a field's path. */
+export const reasonsMax = 20;
+export const reasonCharsMax = 400;
+
+/** A client with a name uses one thread at a time, so the other is free while its schema is slow. */
+export const threadsMax = 2;
+export const threadHeapMiBMax = 256;
+/** The schemas that a thread keeps parsed, and their text. */
+export const threadSchemasMax = 512;
+export const threadSchemaBytesMax: number = 4 * MiB;
+export const threadIdleMs = 60_000;
+export const waitingJobsMax = 4_096;
+/** Decompressed batches that wait for a thread. */
+export const inflatedBatchesMax = 4;
+/** For one schema, comparison or record. */
+export const deadlineMs = 2_000;
+/** For all records of a batch, in deadlines. */
+export const batchDeadlinesMax = 5;
+/** After this time, a thread begins no further record before other clients have had their turns. */
+export const sliceMs = 20;
+/** What a thread gets at once. */
+export const sliceBytesMax: number = 1 * MiB;
+export const sliceRecordsMax = 8_192;
+export const sliceSchemasMax = 16;

@@ -1,0 +1,106 @@
+/** Finds the keys and values in a batch, and the schemas that they name in Confluent's wire format. */
+import type { RecordCursor } from "#base";
+import * as limits from "./limits.ts";
+
+export type RecordPart = "key" | "value";
+
+export interface SchemaName {
+  readonly part: RecordPart;
+  /** An id or a GUID. Undefined if the record names none, and null if its header is invalid. */
+  readonly name: number | string | undefined | null;
+  readonly indexes: Uint8Array | undefined;
+}
+
+export const SCHEMA_HEADERS: Readonly<Record<RecordPart, string>> = {
+  key: "__key_schema_id",
+  value: "__value_schema_id",
+};
+/** The byte 0 and an id, or the byte 1 and a GUID. */
+const ID_BYTES = 5;
+const GUID_BYTES = 17;
+
+/** The payloads of consecutive records, as many as a thread gets at once. */
+export class Payloads {
+  readonly names: SchemaName[] = [];
+  /** See `ReadJob`. */
+  readonly spans: number[] = [];
+  /** The record of each payload. */
+  readonly positions: number[] = [];
+  /** The position of the first record after these. */
+  readonly end: number;
+  readonly #batch: Buffer;
+  readonly #start: number;
+  readonly #length: number;
+  readonly #known = { key: new Map<unknown, number>(), value: new Map<unknown, number>() };
+
+  /** Moves the cursor, whose next record has the position `first`. It stops before the position `to`. */
+  constructor(cursor: RecordCursor, parts: readonly RecordPart[], first: number, to: number) {
+    const { buffer, byteOffset, length } = cursor.bytes;
+    this.#batch = Buffer.from(buffer, byteOffset, length);
+    this.#start = cursor.contentEnd;
+    let position = first;
+    while (
+      position < Math.min(to, first + limits.sliceRecordsMax) &&
+      cursor.contentEnd - this.#start < limits.sliceBytesMax &&
+      this.names.length < limits.sliceSchemasMax &&
+      cursor.next()
+    ) {
+      for (const part of parts) this.#add(cursor, part, position);
+      position += 1;
+    }
+    this.end = position;
+    this.#length = cursor.contentEnd - this.#start;
+  }
+
+  /** A message to a thread would copy the whole buffer behind a view. */
+  copyBytes(): Uint8Array {
+    return new Uint8Array(this.#batch.subarray(this.#start, this.#start + this.#length));
+  }
+
+  nameOf(payload: number): SchemaName {
+    return this.names[this.spans[3 * payload + 2] as number] as SchemaName;
+  }
+
+  #add(cursor: RecordCursor, part: RecordPart, position: number): void {
+    let start = part === "key" ? cursor.keyStart : cursor.valueStart;
+    const end = part === "key" ? cursor.keyEnd : cursor.valueEnd;
+    if (start < 0) return;
+    const header = cursor.headerCount === 0 ? undefined : this.#headerOf(cursor, part);
+    let id: number | undefined;
+    if (header === undefined && end - start >= ID_BYTES && this.#batch[start] === 0) {
+      id = this.#batch.readInt32BE(start + 1);
+      start += ID_BYTES;
+    }
+    let index = this.#known[part].get(header ?? id);
+    if (index === undefined) {
+      index = this.names.length;
+      this.names.push(
+        header === undefined ? { part, name: id, indexes: undefined } : readHeader(part, header),
+      );
+      this.#known[part].set(header ?? id, index);
+    }
+    this.spans.push(start - this.#start, end - this.#start, index);
+    this.positions.push(position);
+  }
+
+  /** The last one counts, as for Kafka's `lastHeader`. */
+  #headerOf(cursor: RecordCursor, part: RecordPart): string | undefined {
+    const [bytes, key] = [this.#batch, SCHEMA_HEADERS[part]];
+    let value: string | undefined;
+    cursor.forEachHeader((keyStart, keyEnd, start, end) => {
+      if (keyEnd - keyStart !== key.length || bytes.toString("latin1", keyStart, keyEnd) !== key)
+        return;
+      value = start < 0 ? undefined : bytes.toString("latin1", start, end);
+    });
+    return value;
+  }
+}
+
+function readHeader(part: RecordPart, header: string): SchemaName {
+  const bytes = Buffer.from(header, "latin1");
+  const length = [ID_BYTES, GUID_BYTES][bytes[0] ?? 0] ?? Infinity;
+  if (bytes.length < length) return { part, name: null, indexes: undefined };
+  const guid = bytes.toString("hex", 1, length).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+  const name = length === ID_BYTES ? bytes.readInt32BE(1) : guid;
+  return { part, name, indexes: new Uint8Array(bytes.subarray(length)) };
+}

@@ -1,0 +1,70 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { jobs, readerOf, reasons, schemaOf } from "../testing/direct.ts";
+import { PROTO2, PROTO3 } from "../testing/samples.ts";
+
+const proto = (text: string) => schemaOf("PROTOBUF", text);
+const message = (body: string) => proto(`syntax = "proto3"; message M { ${body} }`);
+
+test("text and descriptor have one canonical text, which has the same descriptor", () => {
+  for (const schema of [proto(PROTO2), proto(PROTO3)]) {
+    const [texts, descriptor] = [jobs.parse(schema), jobs.serialize(schema)];
+    assert.deepEqual(jobs.parse(proto(descriptor)), texts);
+    assert.equal(jobs.serialize(proto(texts.canonical)), descriptor);
+  }
+  const { normalized } = jobs.parse(message(".M b=2;int32 a=1;"));
+  assert.equal(normalized, 'syntax = "proto3";\n\nmessage M {\n  int32 a = 1;\n  M b = 2;\n}\n');
+});
+
+test("invalid .proto files are refused", () => {
+  for (const [body, reason] of [
+    ["int32 a = 1; int32 b = 1;", /twice/],
+    ["int32 a = 1; int32 a = 2;", /twice/],
+    ["int32 a = 19000;", /valid number/],
+    ["reserved 1; int32 a = 1;", /reserved/],
+    ["N a = 1;", /"N" is not defined/],
+    ["\nint32 a = 1", /line 2: expected ";"/],
+    ["enum E { A = 1; }", /begin with 0/],
+    ["message M {".repeat(70), /64 levels/],
+  ] as const)
+    assert.throws(() => jobs.parse(message(body)), reason);
+  assert.throws(() => jobs.parse(proto('import "a.proto";')), /not among the references/);
+});
+
+test("Protobuf's rules of compatibility name the field, also in a reference", () => {
+  for (const [reader, writer, expected] of [
+    ["int64 renamed = 1; M c = 3;", "bool a = 1; M b = 2;", /^$/],
+    ["sint32 a = 1;", "int32 a = 1;", /^field "M.a": int32 cannot be read as sint32$/],
+    ["int32 a = 1;", "repeated int32 a = 1;", /"M.a".*packed/],
+    ["oneof o { M a = 1; M b = 2; }", "M a = 1;", /^$/],
+    ["oneof o { M a = 1; M b = 2; }", "M a = 1; M b = 2;", /"M.b".*oneof/],
+    ["oneof o { M a = 1; }", "oneof o { M a = 1; M b = 2; }", /"M.b".*lacks/],
+    ["", "message N {}", /lacks the message M.N/],
+  ] as const)
+    assert.match(reasons(message(reader), message(writer)), expected);
+  const using = (body: string) =>
+    schemaOf("PROTOBUF", 'import "m"; message O { optional M m = 1; }', { m: message(body) });
+  assert.match(reasons(using("string a = 1;"), using("float a = 1;")), /"M.a"/);
+});
+
+test("Protobuf is read by its message indexes, or without them", () => {
+  const reader = readerOf(proto(PROTO3));
+  assert.equal(
+    reader.decode([4, 0, 0, 16, ...Array<number>(9).fill(255), 1]),
+    '{"sku":"","count":"-9223372036854775808"}',
+  );
+  assert.equal(reader.decode([2, 2]), "{}");
+  for (const index of [2, 4]) assert.equal(reader.decode([4, 0, index]), '{"text":""}');
+  assert.equal(reader.decode([10, 1, 65]), reader.decode([0, 10, 1, 65]));
+});
+
+test("invalid Protobuf is refused with its field", () => {
+  const [order, old] = [readerOf(proto(PROTO3)), readerOf(proto(PROTO2))];
+  assert.match(order.problem([0, 8, 1]), /^id: .*wire type 0/);
+  assert.match(order.problem([0, 18, 5, 18, 3, 10, 1, 200]), /^by_sku.value.sku: .*UTF-8/);
+  assert.match(order.problem([0, 74, 3, 0, 0, 0]), /^weights: .*too early/);
+  assert.match(order.problem([0, 120, 1]), /number 15/);
+  assert.match(old.problem([0]), /^id: is required/);
+  assert.match(old.problem([0, 8, 1, 40, 3]), /^kind: /);
+  assert.equal(old.problem([0, 8, 1, 40, 1, 160, 6, 1]), "");
+});

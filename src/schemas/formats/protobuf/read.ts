@@ -1,0 +1,180 @@
+/** Checks Protobuf's binary encoding, which the library reads without looking at wire types. */
+import { fromBinary, ScalarType, toJsonString } from "@bufbuild/protobuf";
+import type { DescField, DescMessage } from "@bufbuild/protobuf";
+import { FieldDescriptorProto_Label as Label } from "@bufbuild/protobuf/wkt";
+import { readVarint, readZigzag, skip, skipText } from "../binary.ts";
+import { checkDepth, Refusal, refuse, within } from "../format.ts";
+import type { Payload } from "../format.ts";
+import * as limits from "../limits.ts";
+import type { ProtoSchema } from "./link.ts";
+
+const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
+
+/** A message, or the entry of a map. */
+interface Layout {
+  readonly fields: Map<number, Field>;
+  readonly required: Field[];
+  readonly extensions: readonly { start: number; end: number }[];
+}
+
+interface Field {
+  readonly name: string;
+  readonly wireType: number;
+  readonly isList: boolean;
+  readonly isText: boolean;
+  readonly layout: Layout | undefined;
+  /** The values of an enum of proto2. Those of proto3 allow all numbers. */
+  readonly values: ReadonlySet<number> | undefined;
+}
+
+const layouts = new WeakMap<DescMessage, Layout>();
+
+export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
+  checkMessage(layoutOf(messageOf(schema, payload)), payload, 1);
+}
+
+export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
+  const type = messageOf(schema, payload);
+  const bytes = payload.bytes.subarray(payload.at, payload.end);
+  checkMessage(layoutOf(type), payload, 1);
+  const options = { registry: schema.registry, useProtoFieldName: true, alwaysEmitImplicit: true };
+  return toJsonString(type, fromBinary(type, bytes), options);
+}
+
+/** Reads the message indexes. kafkajs writes none, so invalid ones are the start of the first message. */
+function messageOf(schema: ProtoSchema, payload: Payload): DescMessage {
+  const { indexes, at, end } = payload;
+  const first = schema.file.messages[0] ?? refuse("the schema has no message");
+  if (indexes !== undefined) {
+    if ((indexes[0] ?? 0) === 0) return first;
+    const input = { bytes: Buffer.from(indexes), at: 0, end: indexes.length };
+    return readIndexes(schema, input) ?? refuse("its header names no message of the schema");
+  }
+  const found = at < end ? readIndexes(schema, payload) : undefined;
+  if (found === undefined) payload.at = at;
+  return found ?? first;
+}
+
+function readIndexes({ file }: ProtoSchema, input: Payload): DescMessage | undefined {
+  const count = readZigzag(input);
+  if (count === 0) return file.messages[0];
+  let found: DescMessage | undefined;
+  for (let level = 0; level < count; level++) {
+    if (input.at === input.end) return undefined;
+    const index = readZigzag(input);
+    const messages = found?.nestedMessages ?? file.messages;
+    // Descriptors count the entries of maps as nested messages. Confluent's JavaScript client does not.
+    const counted = found?.proto.nestedType[index];
+    found = messages.find(({ proto }) => proto === counted) ?? messages[index];
+    if (found === undefined) return undefined;
+  }
+  return found;
+}
+
+function layoutOf(type: DescMessage): Layout {
+  let layout = layouts.get(type);
+  if (layout !== undefined) return layout;
+  layout = { fields: new Map(), required: [], extensions: type.proto.extensionRange };
+  layouts.set(type, layout);
+  for (const each of type.fields) {
+    let field = fieldOf(each.name, each);
+    if (each.fieldKind === "map") {
+      const fields = new Map([
+        [1, fieldOf("key", { scalar: each.mapKey })],
+        [2, fieldOf("value", each)],
+      ]);
+      field = fieldOf(each.name, {}, { fields, required: [], extensions: [] });
+    }
+    layout.fields.set(each.number, field);
+    if (each.proto.label === Label.REQUIRED) layout.required.push(field);
+  }
+  return layout;
+}
+
+function fieldOf(
+  name: string,
+  of: Partial<Pick<DescField, "fieldKind" | "scalar" | "message" | "enum">>,
+  layout = of.message && layoutOf(of.message),
+): Field {
+  const type = of.scalar === undefined ? "" : ScalarType[of.scalar];
+  const isDelimited = layout !== undefined || type === "STRING" || type === "BYTES";
+  const width = /FIXED64|DOUBLE/.test(type)
+    ? FIXED64
+    : /FIXED32|FLOAT/.test(type)
+      ? FIXED32
+      : VARINT;
+  const values =
+    of.enum?.open === false ? new Set(of.enum.values.map(({ number }) => number)) : undefined;
+  return {
+    name,
+    wireType: isDelimited ? DELIMITED : width,
+    isList: of.fieldKind === "list",
+    isText: type === "STRING",
+    layout,
+    values,
+  };
+}
+
+function checkMessage(
+  { fields, required, extensions }: Layout,
+  input: Payload,
+  depth: number,
+): void {
+  checkDepth(depth, limits.valueDepthMax);
+  const missing = required.length === 0 ? undefined : new Set(required);
+  while (input.at < input.end) {
+    const tag = readVarint(input);
+    const number = Math.floor(tag / 8);
+    const wireType = tag & 7;
+    const field = fields.get(number);
+    if (field === undefined) {
+      // A record names the schema with which it was written. Without this, almost any message would pass.
+      if (!isInRanges(extensions, number))
+        refuse(`the schema has no field with the number ${number}`);
+      skipValue(wireType, input);
+      continue;
+    }
+    missing?.delete(field);
+    try {
+      if (wireType === field.wireType) checkValue(field, input, depth);
+      else if (wireType === DELIMITED && field.isList) {
+        for (const list = delimited(input); list.at < list.end;) checkValue(field, list, depth);
+      } else refuse(`has the wire type ${wireType} instead of ${field.wireType}`);
+    } catch (caught) {
+      throw within(field.name, caught);
+    }
+  }
+  if (missing) for (const { name } of missing) throw within(name, new Refusal("is required"));
+}
+
+function isInRanges(ranges: Layout["extensions"], number: number): boolean {
+  return ranges.some(({ start, end }) => number >= start && number < end);
+}
+
+function checkValue(
+  { wireType, isText, layout, values }: Field,
+  input: Payload,
+  depth: number,
+): void {
+  const start = input.at;
+  if (isText) skipText(input, readVarint(input));
+  else if (layout !== undefined) checkMessage(layout, delimited(input), depth + 1);
+  else skipValue(wireType, input);
+  if (values === undefined) return;
+  const int32 = input.bytes
+    .subarray(start, input.at)
+    .reduceRight((high, byte) => (high << 7) | (byte & 127), 0);
+  if (!values.has(int32)) refuse("the enum has no such value");
+}
+
+function skipValue(wireType: number, input: Payload): void {
+  if (wireType === VARINT) readVarint(input);
+  else if (wireType === DELIMITED) skip(input, readVarint(input));
+  else if (wireType === FIXED32 || wireType === FIXED64) skip(input, wireType === FIXED32 ? 4 : 8);
+  else refuse(`the wire type ${wireType} is not supported`);
+}
+
+function delimited(input: Payload): Payload {
+  const at = skip(input, readVarint(input));
+  return { bytes: input.bytes, at, end: input.at, indexes: undefined };
+}

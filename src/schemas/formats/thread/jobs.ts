@@ -1,0 +1,149 @@
+/** What a thread does. */
+import { compareAvro } from "../avro/compare.ts";
+import { checkAvro, decodeAvro } from "../avro/read.ts";
+import { parseAvro, printAvro } from "../avro/schema.ts";
+import { pathText, Refusal, refuse } from "../format.ts";
+import type { Format, Schema, SchemaType } from "../format.ts";
+import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
+import { compareJson } from "../json/compare.ts";
+import { parseJsonSchema } from "../json/schema.ts";
+import { checkJson, readJson } from "../json/validate.ts";
+import * as limits from "../limits.ts";
+import { compareProtobuf } from "../protobuf/compare.ts";
+import { parseProtobuf, serializeProtobuf } from "../protobuf/link.ts";
+import { printProtobuf } from "../protobuf/print.ts";
+import { checkProtobuf, decodeProtobuf } from "../protobuf/read.ts";
+
+export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
+  AVRO: {
+    parse: parseAvro,
+    print: printAvro,
+    compare: compareAvro,
+    check: checkAvro,
+    decode: decodeAvro,
+  },
+  JSON: {
+    parse: parseJsonSchema,
+    print: ({ text }: { text: string }, isSorted) =>
+      printJson(isSorted ? withSortedKeys(parseExactly(text)) : parseExactly(text)),
+    compare: compareJson,
+    check: checkJson,
+    decode: (_, payload) => readJson(payload).text,
+  },
+  PROTOBUF: {
+    parse: parseProtobuf,
+    print: printProtobuf,
+    compare: compareProtobuf,
+    check: checkProtobuf,
+    decode: decodeProtobuf,
+  },
+};
+
+export interface Problem {
+  readonly field: string;
+  readonly reason: string;
+}
+
+export interface ReadJob {
+  readonly goal: "first problem" | "all problems" | "json";
+  readonly bytes: Uint8Array;
+  /** For each payload: its start, its end, and its index in `schemas`. */
+  readonly spans: Int32Array;
+  readonly from: number;
+  /** A text is the problem of all payloads that name this schema. */
+  readonly schemas: readonly (
+    { readonly key: number; readonly indexes: Uint8Array | undefined } | string
+  )[];
+}
+
+export interface ReadResult {
+  /** The first payload that was not read. */
+  readonly next: number;
+  readonly outcomes: readonly (readonly [payload: number, outcome: Problem | string])[];
+}
+
+/** Every failure counts as a refusal: libraries throw plain errors, and input can exhaust the stack. */
+export function problemOf(caught: unknown): Problem {
+  const field = caught instanceof Refusal ? pathText(caught.path) : "";
+  return { field: shortened(field), reason: shortened((caught as Error).message) };
+}
+
+function shortened(text: string): string {
+  return text.length > limits.reasonCharsMax ? `${text.slice(0, limits.reasonCharsMax)}…` : text;
+}
+
+interface Loaded {
+  readonly format: Format<unknown>;
+  readonly parsed: unknown;
+}
+
+export class Jobs {
+  readonly #loaded: Loaded[] = [];
+  readonly #progress: Int32Array;
+
+  /** `progress` is shared with the server, and has the payload that is being read. */
+  constructor(progress: Int32Array) {
+    this.#progress = progress;
+  }
+
+  /** Returns the key by which other jobs name the schema. */
+  load(schema: Schema): number {
+    const format = FORMATS[schema.type];
+    return this.#loaded.push({ format, parsed: format.parse(schema) }) - 1;
+  }
+
+  unloadAll(): void {
+    this.#loaded.length = 0;
+  }
+
+  parse(schema: Schema): { canonical: string; normalized: string } {
+    const format = FORMATS[schema.type];
+    const text = format.print(format.parse(schema), false);
+    // The canonical text is stored, so it must be valid itself. A descriptor can say what text cannot.
+    const parsed = format.parse({ ...schema, text });
+    return { canonical: format.print(parsed, false), normalized: format.print(parsed, true) };
+  }
+
+  serialize(schema: Schema): string {
+    return serializeProtobuf(parseProtobuf(schema));
+  }
+
+  compare(readerKey: number, writerKey: number, isLenient: boolean): string[] {
+    const { format, parsed } = this.#loaded[readerKey] as Loaded;
+    const reasons = format.compare(parsed, this.#loaded[writerKey]?.parsed, isLenient);
+    return reasons.slice(0, limits.reasonsMax).map(shortened);
+  }
+
+  read({ goal, spans, from, schemas, bytes: { buffer } }: ReadJob): ReadResult {
+    const bytes = Buffer.from(buffer);
+    const outcomes: [number, Problem | string][] = [];
+    const endsAtMs = performance.now() + limits.sliceMs;
+    let next = from;
+    for (let chars = 0; 3 * next < spans.length && chars < limits.decodedCharsMax;) {
+      const index = (this.#progress[0] = next++);
+      const schema = schemas[spans[3 * index + 2] as number] as ReadJob["schemas"][number];
+      if (typeof schema === "string" && goal === "json") continue;
+      try {
+        if (typeof schema === "string") refuse(schema);
+        const { format, parsed } = this.#loaded[schema.key] as Loaded;
+        const payload = {
+          bytes,
+          at: spans[3 * index] as number,
+          end: spans[3 * index + 1] as number,
+          indexes: schema.indexes,
+        };
+        if (goal !== "json") format.check(parsed, payload);
+        else if (payload.end - payload.at <= limits.decodedCharsMax) {
+          const json = format.decode(parsed, payload);
+          if (json.length <= limits.decodedCharsMax) outcomes.push([index, json]);
+          chars += json.length;
+        }
+      } catch (caught) {
+        outcomes.push([index, problemOf(caught)]);
+        if (goal === "first problem") break;
+      }
+      if (performance.now() >= endsAtMs) break;
+    }
+    return { next, outcomes };
+  }
+}
