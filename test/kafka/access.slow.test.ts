@@ -13,6 +13,7 @@ import { encodeBatch, silentObserver } from "../../src/base/index.ts";
 import type { Observer } from "../../src/base/index.ts";
 import {
   API_VERSIONS,
+  DESCRIBE_USER_SCRAM_CREDENTIALS,
   FETCH,
   HEARTBEAT,
   LEAVE_GROUP,
@@ -28,6 +29,7 @@ import {
 import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
 import { completeConfig } from "../../src/server/agent/index.ts";
 import { Security } from "../../src/server/agent/security.ts";
+import { scramIterations } from "../../src/server/auth/limits.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
@@ -253,6 +255,22 @@ describe("a connection with SASL", () => {
     assert.equal(errorCode, 0);
     return client;
   }
+
+  test("sees the users with their mechanisms, if it may administer the cluster", async (t) => {
+    const server = await secured(t, { aclPolicyFile: "", aclModelFile: "" });
+    using client = await loggedIn(server, "root");
+    const { results } = await client.ask(DESCRIBE_USER_SCRAM_CREDENTIALS, 0, { users: null });
+    const credentialInfos = [1, 2].map((mechanism) => ({ mechanism, iterations: scramIterations }));
+    assert.deepEqual(
+      results,
+      Object.keys(PASSWORDS).map((user) => ({
+        user,
+        errorCode: 0,
+        errorMessage: null,
+        credentialInfos,
+      })),
+    );
+  });
 
   test("does not get records that are appended after its permission was revoked", async (t) => {
     const server = await secured(t);

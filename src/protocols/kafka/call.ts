@@ -43,6 +43,8 @@ export interface KafkaServices {
   readonly gate: Gate | undefined;
   /** Undefined: clients need not authenticate, except as TLS and the gate require. */
   readonly authentication: Authentication | undefined;
+  /** The lines of the access list: subject, object and action. Undefined unless it has the built-in model. */
+  readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
   /** Counts a connection for its subject until it is closed. Returns false if that has too many. */
   readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
@@ -59,6 +61,8 @@ export interface ConnectionState {
   readonly order: ProducerOrder;
   readonly timeouts: Timeouts;
   readonly ahead: ReadAhead;
+  /** Resolves when the group has got the latest OffsetCommit. */
+  lastCommit: Promise<void> | undefined;
   /** The client sends nothing more. */
   hasEnded: boolean;
 }

@@ -67,7 +67,7 @@ const kinds = new Map<Handler, CallKind>(
 
 /**
  * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
- * processed at a time, apart from consecutive Produce requests, which share an fsync.
+ * processed at a time, apart from consecutive Produce or OffsetCommit requests, which share an fsync.
  *
  * The server takes a request from the socket only when it could begin, and when there is room for it
  * (`request-memory.ts`). It takes none while the client does not read its answers.
@@ -111,6 +111,7 @@ export class KafkaConnection {
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),
+      lastCommit: undefined,
       hasEnded: false,
     };
     this.#outbox = new Outbox(socket, () => this.#proceed());
@@ -228,7 +229,7 @@ export class KafkaConnection {
     return this.#socket.destroyed || this.#ending.signal.aborted || this.#login.hasFailed;
   }
 
-  /** Whether a further request could begin, if it is a Produce request. */
+  /** Whether a further request could begin, if it is of the same kind as the last one. */
   get #mayTake(): boolean {
     if (this.#isOver || this.#outbox.isBehind) return false;
     const last = this.#exchanges.peekLast();
@@ -307,7 +308,8 @@ export class KafkaConnection {
     const last = this.#exchanges.peekLast();
     if (last?.state !== "waiting" || this.#isOver) return false;
     const { handler, header } = last;
-    if (this.#exchanges.length > 1 && !handler.isPipelined) return false;
+    // Offsets must not be committed before the records that the client has sent ahead of them.
+    if (this.#exchanges.peek()?.handler !== handler) return false;
     const refusal = this.#options.services.topics.readRefusal?.();
     if (refusal !== undefined) {
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
@@ -396,7 +398,7 @@ export class KafkaConnection {
       begun = this.#tryToBegin(exchange, header);
       assert(begun.hasRoom, "a request keeps the room that it has waited for");
     }
-    // The next Produce request may begin only now, so that the batches keep their order.
+    // The next request may begin only now, so that batches and offsets keep their order.
     if (hasWaited) this.#proceed();
     const write = await begun.answer;
     if (write === undefined) return undefined;

@@ -59,3 +59,5 @@ export const kafkaLoginBytesMax: number = 64 * KiB;
 export const kafkaProducersMax = 10_000;
 /** Elements of an answer that are encoded in one turn of the event loop. */
 export const kafkaElementsPerTurn = 1_000;
+/** The partitions, and the topics, in one answer to DescribeTopicPartitions; Kafka's default. */
+export const kafkaPagePartitionsMax = 2_000;

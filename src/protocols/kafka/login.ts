@@ -20,6 +20,12 @@ export interface SaslExchange {
   isCurrent(): boolean;
 }
 
+/** What operators may see of a user. */
+interface ListedUser {
+  readonly name: string;
+  readonly keys: Readonly<Record<`SCRAM-SHA-${256 | 512}`, { readonly iterations: number }>>;
+}
+
 /** Identifies clients. Implemented by `auth`, connected by the agent. */
 export interface Authentication {
   /** The client that the certificate of the connection identifies. */
@@ -28,6 +34,7 @@ export interface Authentication {
   named(socket: Socket, user: string): Caller;
   mechanisms(socket: Socket): readonly string[];
   begin(mechanism: string): SaslExchange;
+  users(): ReadonlyMap<string, ListedUser>;
   /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
 }
@@ -80,6 +87,12 @@ export class Login {
   /** The next message is one of the mechanism, without a header. */
   get isBare(): boolean {
     return this.#isBare && this.#state === "begun";
+  }
+
+  /** Kafka's name for the security of this port. */
+  get securityProtocol(): string {
+    const transport = "encrypted" in this.#socket ? "SSL" : "PLAINTEXT";
+    return this.#options.authentication === undefined ? transport : `SASL_${transport}`;
   }
 
   get requestBytesMax(): number {

@@ -133,6 +133,7 @@ export class Listeners {
       },
       gate,
       authentication: options.security.kafkaLogin,
+      accessLines: () => options.security.accessLines,
       observer,
       admit: (socket, subject) => this.#shares.admit(socket, subject),
       calls: calls ?? silentCallObserver,

@@ -138,6 +138,11 @@ export class Security implements Disposable {
     return /^\w[\w.-]*$/.test(host) && certificate?.checkHost(host) !== undefined;
   }
 
+  /** See `Policy.plainLines`. Undefined without an access list too. */
+  get accessLines(): Policy["plainLines"] {
+    return this.#files.policy?.value.plainLines;
+  }
+
   /** For listeners; undefined without TLS. */
   get tls(): TlsListenerOptions | undefined {
     const { context } = this;
@@ -294,6 +299,7 @@ function authenticationBy(
     named: (socket, user) => authorizer.callerNamed(socket, user),
     mechanisms: (socket) => passwords.mechanisms(maySendPassword(socket, config)),
     begin: (mechanism) => passwords.begin(mechanism),
+    users: () => users.value.byName,
     onChange: (listener) => passwords.onChange(listener),
   };
 }

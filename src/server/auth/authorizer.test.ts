@@ -171,6 +171,7 @@ describe("authorizer", () => {
     const value = {
       isAllowOnly: true,
       matchesObjectByPattern: false,
+      plainLines: undefined,
       namesMonitor: false,
       allows,
       allowsSomewhere: allows,

@@ -110,6 +110,10 @@ export class Users {
     return this.#all.length === 0;
   }
 
+  get byName(): ReadonlyMap<string, User> {
+    return this.#users;
+  }
+
   find(name: string): User | undefined {
     return this.#users.get(name);
   }

@@ -287,6 +287,12 @@ async function askToCommit(it: Case): Promise<void> {
   await it.ask("by states", it.list({ stateFilters: ["Ongoing", "Dead", "ongoing"] }, 0));
   await it.ask("by another state", it.list({ stateFilters: ["Empty"] }));
   await it.ask("by a duration", it.list({ durationFilter: 3_600_000 }));
+  for (const transactionalIdPattern of ["", "txn.*", "txn", "("]) {
+    await it.ask(
+      `by the pattern "${transactionalIdPattern}"`,
+      it.list({ transactionalIdPattern }, 2),
+    );
+  }
   await it.ask("to commit", it.end(true));
   await it.ended();
   for (const version of [0, 4]) await it.ask("to commit again", it.end(true, version));

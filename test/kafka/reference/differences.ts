@@ -20,8 +20,18 @@ function versions(question: string, from: number, to: number): string[] {
 
 const CONNECTIONS: readonly Reason[] = [
   {
-    reason: "There are no share groups, quotas, delegation tokens and inner APIs.",
+    reason: "There are no share groups, delegation tokens and inner APIs.",
     differences: each(versions("ApiVersions", 0, 5), { others: [ANY, []] }),
+  },
+  {
+    reason: "There are no quotas, and users are in a file.",
+    differences: each([...versions("AlterClientQuotas", 0, 1), "AlterUserScramCredentials"], {
+      errorCode: [0, 44],
+    }),
+  },
+  {
+    reason: "Kafka's text only repeats the code.",
+    differences: each(versions("ElectLeaders", 0, 2), { errorMessage: ["a text", null] }),
   },
   {
     reason: "The names of clients are not used, so they are not checked.",

@@ -5,6 +5,7 @@ import {
   askAsStaticMember,
   askAsTwoMembers,
 } from "./ask-groups.ts";
+import { askAsOperator, askForPages } from "./ask-operators.ts";
 import { askAsProducer, askForOffsets, askToFetch, askToProduce } from "./ask-records.ts";
 import {
   askAboutSettings,
@@ -39,6 +40,8 @@ const PARTS: readonly ((interview: Interview) => Promise<void>)[] = [
   askAboutSettings,
   askAboutSpellings,
   askAboutTools,
+  askForPages,
+  askAsOperator,
   askWithOddBytes,
   askAboutOddRecords,
   askAboutOddTopics,

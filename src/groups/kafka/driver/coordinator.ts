@@ -67,6 +67,8 @@ export class Coordinator {
   readonly #consumers: ConsumerNames;
   readonly #state: LeaderState<GroupLog>;
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
+  /** The latest commit of each group that waits for the log. Commits are stored in their order. */
+  readonly #lastCommits = new Map<string, Promise<unknown>>();
   readonly #offsetsUsage: TableUsage;
   readonly #membersUsage: TableUsage;
   /** The same object for the same ids, because permissions are remembered by it. */
@@ -130,16 +132,17 @@ export class Coordinator {
 
   /**
    * Passes a request to the group, if the client may use the group. Resolves with its answer, which can
-   * wait for other members.
+   * wait for other members. A request that begins after `onPassed` reaches the group after this one.
    */
   async handle<Kind extends GroupRequest["kind"]>(
     groupId: string,
     unnumbered: Unnumbered<Extract<GroupRequest, { readonly kind: Kind }>>,
     { subject, access }: GroupClient,
+    onPassed?: () => void,
   ): Promise<ReplyTo<Kind>> {
     const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
     if (this.#isUndecided(groupId)) await this.#consumers.load();
-    if (access === undefined) return this.#pass(groupId, request, subject);
+    if (access === undefined) return this.#pass(groupId, request, subject, onPassed);
     const isConsumer =
       request.kind === "join" && request.protocolType === CONSUMER && access.allowsSomething;
     const own = isConsumer
@@ -151,7 +154,9 @@ export class Coordinator {
     // No other request may change the group between this check and the request.
     const isDenied = (): boolean =>
       access.groupRefusal(groupId, this.#claimsOf(groupId), own) !== undefined;
-    const reply = isDenied() ? undefined : await this.#pass<Kind>(groupId, request, subject);
+    const reply = isDenied()
+      ? undefined
+      : await this.#pass<Kind>(groupId, request, subject, onPassed);
     // This answer has the subscriptions of members that have joined meanwhile.
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
@@ -160,19 +165,37 @@ export class Coordinator {
       : reply;
   }
 
-  #pass<Kind>(groupId: string, request: GroupRequest, subject: string): Promise<ReplyTo<Kind>> {
+  #pass<Kind>(
+    groupId: string,
+    request: GroupRequest,
+    subject: string,
+    onPassed: (() => void) | undefined,
+  ): Promise<ReplyTo<Kind>> {
     this.#state.follow();
     const isOther = this.table !== undefined && !this.has(groupId);
     const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
     if (errorCode !== undefined) {
       return Promise.resolve(refusalOf(request, errorCode) as ReplyTo<Kind>);
     }
-    return new Promise((resolve) => {
+    const reply = new Promise<ReplyTo<Kind>>((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
       const canGrow = request.kind === "commit" || request.kind === "join";
       if (canGrow && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
       this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
+    if (request.kind === "commit" && this.#replies.has(request.request)) {
+      this.#lastCommits.set(groupId, reply);
+      void reply.then(
+        () => this.#lastCommits.get(groupId) === reply && this.#lastCommits.delete(groupId),
+      );
+    }
+    onPassed?.();
+    return reply;
+  }
+
+  /** Resolves when the commits that the group has got so far are answered; undefined if they are. */
+  commitsOf(groupId: string): Promise<unknown> | undefined {
+    return this.#lastCommits.get(groupId);
   }
 
   /** Whether Kafka's clients have the name. Only valid while there is a `table`. */

@@ -6,6 +6,7 @@ import * as offsets from "./offsets.ts";
 import * as produce from "./produce.ts";
 import * as reassignments from "./reassignments.ts";
 import * as sasl from "./sasl.ts";
+import * as tools from "./tools.ts";
 import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
 import * as versions from "./versions.ts";
@@ -19,6 +20,7 @@ const FAMILIES: readonly Readonly<Record<string, Api>>[] = [
   produce,
   reassignments,
   sasl,
+  tools,
   topics,
   transactions,
   versions,

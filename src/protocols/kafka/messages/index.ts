@@ -8,6 +8,7 @@ export * from "./offsets.ts";
 export * from "./produce.ts";
 export * from "./reassignments.ts";
 export * from "./sasl.ts";
+export * from "./tools.ts";
 export * from "./topics.ts";
 export * from "./transactions.ts";
 export * from "./versions.ts";

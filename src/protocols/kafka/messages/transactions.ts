@@ -166,14 +166,14 @@ const listTransactions = {
   key: 66,
   name: "ListTransactions",
   min: 0,
-  /** Version 2 has a regular expression, and `RegExp` could block the leader. */
-  max: 1,
+  max: 2,
   flexibleFrom: 0,
   request: {
     stateFilters: { array: "string" },
     producerIdFilters: { array: "int64" },
     /** Only transactions that began longer ago, in milliseconds. Negative: all. */
     durationFilter: { type: "int64", since: 1, default: -1 },
+    transactionalIdPattern: { type: "string", since: 2, nullableSince: 2, default: null },
   },
   response: {
     throttleTimeMs: { type: "int32", default: 0 },

@@ -10,6 +10,7 @@ import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import type {
   ADD_PARTITIONS_TO_TXN,
+  ALTER_REPLICA_LOG_DIRS,
   CREATE_TOPICS,
   DELETE_TOPICS,
   DESCRIBE_CONFIGS,
@@ -17,6 +18,7 @@ import type {
   DESCRIBE_LOG_DIRS,
   DESCRIBE_PRODUCERS,
   DESCRIBE_TRANSACTIONS,
+  ELECT_LEADERS,
   LIST_GROUPS,
   LIST_TRANSACTIONS,
   METADATA,
@@ -30,6 +32,8 @@ import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 const ROW_BYTES = 160;
 /** A replica stands in two lists of a partition. */
 const REPLICA_BYTES = 8;
+/** Those of a line with `administer` for the cluster. */
+const LINE_BINDINGS_MAX = 5;
 /** A character of a text has at most three bytes of UTF-8. */
 const CHAR_BYTES = 3;
 /** Each setting of a topic is shown with its synonyms, which repeat the value. */
@@ -60,6 +64,36 @@ export function describeLogDirs(
 ): Promise<number> {
   if (topics === null) return allTopics(call);
   return sumEach(call, topics, ({ topic }) => partitionsOf(call, topic));
+}
+
+/** A page can have any of the topics. */
+export function describeTopicPartitions(): number {
+  return limits.kafkaPagePartitionsMax * (limits.kafkaElementBytes + ROW_BYTES);
+}
+
+export function listConfigResources(_request: unknown, call: KafkaCall): Promise<number> {
+  return sumEach(call, call.topics.listed.names, ({ length }) => ROW_BYTES + length);
+}
+
+export function electLeaders({ topicPartitions }: RequestOf<typeof ELECT_LEADERS>): number {
+  const topics = topicPartitions ?? [];
+  return ROW_BYTES * checkElementCount("ElectLeaders", topics, (each) => each.partitions.length);
+}
+
+export function alterReplicaLogDirs({ dirs }: RequestOf<typeof ALTER_REPLICA_LOG_DIRS>): number {
+  const topics = dirs.flatMap((each) => each.topics);
+  return (
+    ROW_BYTES * checkElementCount("AlterReplicaLogDirs", topics, (each) => each.partitions.length)
+  );
+}
+
+export function describeAcls(_request: unknown, call: KafkaCall): Promise<number> {
+  const lines = call.services.accessLines?.() ?? [];
+  return sumEach(call, lines, (line) => LINE_BINDINGS_MAX * (ROW_BYTES + textBytes(...line)));
+}
+
+export function describeUsers(_request: unknown, call: KafkaCall): number {
+  return (call.services.authentication?.users().size ?? 0) * limits.kafkaElementBytes;
 }
 
 function allTopics(call: KafkaCall): Promise<number> {

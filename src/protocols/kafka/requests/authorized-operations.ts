@@ -7,8 +7,8 @@ import { permissionOfKafka } from "#server/service";
 import type { CallAccess, KafkaApiName } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 
-/** The positions of the bits. */
-const OPERATION = {
+/** Kafka's numbers of the operations, which are the positions of their bits. */
+export const OPERATION = {
   read: 3,
   write: 4,
   create: 5,

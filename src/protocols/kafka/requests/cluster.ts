@@ -2,16 +2,17 @@ import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type {
-  CREATE_ACLS,
-  DELETE_ACLS,
-  DESCRIBE_ACLS,
+  ALTER_REPLICA_LOG_DIRS,
   DESCRIBE_CLUSTER,
   DESCRIBE_LOG_DIRS,
+  ELECT_LEADERS,
 } from "../messages/index.ts";
 import { clusterOperations } from "./authorized-operations.ts";
-import { answerEach } from "./elements.ts";
+import { answerEach, answerPartitions } from "./elements.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
+/** Stands for the data directory, whose path clients do not get. */
+const LOG_DIRECTORY = "/proglog";
 
 export function describeCluster(
   { includeClusterAuthorizedOperations, endpointType }: RequestOf<typeof DESCRIBE_CLUSTER>,
@@ -68,28 +69,61 @@ export async function describeLogDirs(
     const partitions = sizes.filter((_, at) => topics === null || wanted.has(at));
     return partitions.length === 0 ? [] : [{ name, partitions }];
   });
-  const log = { errorCode: KAFKA_ERROR.none, logDir: "/proglog", topics: described.flat() };
+  const log = { errorCode: KAFKA_ERROR.none, logDir: LOG_DIRECTORY, topics: described.flat() };
   return { results: [log] };
 }
 
-/** Tools hide their pages about permissions after this error. */
-const NO_ACLS = {
-  errorCode: KAFKA_ERROR.securityDisabled,
-  errorMessage: "the access list of proglog is kept in a file",
-} as const;
-
-export function describeAcls(): ResponseOf<typeof DESCRIBE_ACLS> {
-  return { ...NO_ACLS, resources: [] };
+/** A server has one directory. The answer has no field for a text, so the reason is logged. */
+export async function alterReplicaLogDirs(
+  { dirs }: RequestOf<typeof ALTER_REPLICA_LOG_DIRS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ALTER_REPLICA_LOG_DIRS>> {
+  const isOperator = call.isAllowedSomewhere;
+  if (isOperator && dirs.some(({ path }) => path !== LOG_DIRECTORY)) {
+    const reason =
+      "a server keeps all partitions in --data-dir: to move them, stop it and move that directory";
+    call.services.observer.log("warn", "kafka.move-refused", { reason });
+  }
+  const errorOf = (path: string, topic: string, partition: number): number => {
+    if (!isOperator) return KAFKA_ERROR.clusterDenied;
+    if (path !== LOG_DIRECTORY) return KAFKA_ERROR.unknownLogDirectory;
+    return partitionError(call, topic, partition) ?? KAFKA_ERROR.none;
+  };
+  const asked = dirs.flatMap(({ path, topics }) =>
+    topics.map(({ name: topicName, partitions }) => ({ path, topicName, partitions })),
+  );
+  const results = await answerPartitions(call, asked, (partitionIndex, { path, topicName }) => ({
+    partitionIndex,
+    errorCode: errorOf(path, topicName, partitionIndex),
+  }));
+  return { results };
 }
 
-export function createAcls({
-  creations,
-}: RequestOf<typeof CREATE_ACLS>): ResponseOf<typeof CREATE_ACLS> {
-  return { results: creations.map(() => NO_ACLS) };
+/** The leader is the first replica of each partition, and so already the preferred one. */
+export async function electLeaders(
+  { topicPartitions }: RequestOf<typeof ELECT_LEADERS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ELECT_LEADERS>> {
+  const denial = call.isAllowedSomewhere ? undefined : KAFKA_ERROR.clusterDenied;
+  const ofKnown =
+    call.brokers.leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.electionNotNeeded;
+  // An answer about all partitions omits those that need no election.
+  const topics = await answerPartitions(call, topicPartitions ?? [], (partitionId, { topic }) => ({
+    partitionId,
+    errorCode: denial ?? partitionError(call, topic, partitionId) ?? ofKnown,
+  }));
+  return {
+    errorCode: denial ?? KAFKA_ERROR.none,
+    replicaElectionResults: topics.map(({ topic, partitions }) => ({
+      topic,
+      partitionResult: partitions,
+    })),
+  };
 }
 
-export function deleteAcls({
-  filters,
-}: RequestOf<typeof DELETE_ACLS>): ResponseOf<typeof DELETE_ACLS> {
-  return { filterResults: filters.map(() => ({ ...NO_ACLS, matchingAcls: [] })) };
+/** A line of the access list can hide a topic from an operator too. */
+function partitionError(call: KafkaCall, topic: string, partition: number): number | undefined {
+  if (call.access("Metadata")?.allows(topic) === false) return KAFKA_ERROR.topicDenied;
+  const isKnown = call.topics.partition({ topic, partition }) !== undefined;
+  return isKnown ? undefined : KAFKA_ERROR.unknownTopicOrPartition;
 }

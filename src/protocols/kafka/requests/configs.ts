@@ -1,4 +1,11 @@
-import { isTopicName, settingItems, settingOf, shownExpiry, unknownTopic } from "#base";
+import {
+  formatAddress,
+  isTopicName,
+  settingItems,
+  settingOf,
+  shownExpiry,
+  unknownTopic,
+} from "#base";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
@@ -10,9 +17,11 @@ import type {
   ALTER_CONFIGS,
   DESCRIBE_CONFIGS,
   INCREMENTAL_ALTER_CONFIGS,
+  LIST_CONFIG_RESOURCES,
 } from "../messages/index.ts";
 import { inSyncMin, isListConfig, TOPIC_CONFIGS, visibleNames } from "../topic-configs.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, withoutRepeats } from "./elements.ts";
+import { ANSWER_ELEMENTS_MAX, answerEach, checkElementCount, withoutRepeats } from "./elements.ts";
+import { shownNames } from "./metadata.ts";
 import {
   attemptEach,
   checkMayChange,
@@ -96,6 +105,27 @@ export async function describeConfigs(
   return { results };
 }
 
+/** What DescribeConfigs has settings for. Version 0 asks only for metrics of clients, which do not exist here. */
+export async function listConfigResources(
+  { resourceTypes }: RequestOf<typeof LIST_CONFIG_RESOURCES>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof LIST_CONFIG_RESOURCES>> {
+  if (!call.isAllowedSomewhere)
+    return { errorCode: KAFKA_ERROR.clusterDenied, configResources: [] };
+  checkElementCount("ListConfigResources", [resourceTypes], ({ length }) => length);
+  if (!resourceTypes.every((type) => KINDS.has(type))) {
+    return { errorCode: KAFKA_ERROR.unsupportedVersion, configResources: [] };
+  }
+  const kinds = call.version > 0 && resourceTypes.length === 0 ? KINDS : new Set(resourceTypes);
+  const topics = kinds.has(RESOURCE.topic) ? await shownNames(call) : [];
+  const brokers = kinds.has(RESOURCE.broker) ? call.brokers.list : [];
+  const configResources = [
+    ...topics.map((resourceName) => ({ resourceType: RESOURCE.topic, resourceName })),
+    ...brokers.map(({ nodeId }) => ({ resourceType: RESOURCE.broker, resourceName: `${nodeId}` })),
+  ];
+  return { errorCode: KAFKA_ERROR.none, configResources };
+}
+
 interface Resource {
   readonly resourceType: number;
   readonly resourceName: string;
@@ -147,15 +177,24 @@ export function topicConfigs(
 
 /** Tools derive what a cluster can do from some of them. */
 function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
-  const { partitions, settings } = call.services.newTopics;
+  const { name: server, addressOf, newTopics, timeoutsMs } = call.services;
+  const { partitions, settings } = newTopics;
+  const own = addressOf(server);
   const values = {
+    "advertised.listeners":
+      own === undefined
+        ? null
+        : `${call.login.securityProtocol}://${formatAddress(own.host, own.port)}`,
     "auto.create.topics.enable": String(call.services.createsTopics),
     "default.replication.factor": String(votersCount),
     "delete.topic.enable": "true",
+    "group.max.session.timeout.ms": String(timeoutsMs.sessionMax),
+    "group.min.session.timeout.ms": String(timeoutsMs.sessionMin),
     "inter.broker.protocol.version": "3.9-IV0",
     "log.retention.bytes": settingOf(settings, "retention.bytes"),
     "log.retention.ms": settingOf(settings, "retention.ms"),
     "num.partitions": String(partitions),
+    "transaction.max.timeout.ms": String(timeoutsMs.transactionMax),
   };
   const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
   return Object.entries(values).map(([name, value]) => ({ name, value, ...rest }));

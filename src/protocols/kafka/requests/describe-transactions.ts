@@ -1,11 +1,13 @@
 /** What Kafka's tools ask about transactions and producers. */
-import { systemClock } from "#base";
+import { ProglogError, systemClock } from "#base";
 import type { PartitionProducer, TransactionInfo } from "#base";
+import { compileNamePattern } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
+import { ownTurn } from "../long-steps.ts";
 import type {
   DESCRIBE_PRODUCERS,
   DESCRIBE_TRANSACTIONS,
@@ -72,7 +74,12 @@ function described(info: TransactionInfo, call: KafkaCall): Described {
 }
 
 export async function listTransactions(
-  { stateFilters, producerIdFilters, durationFilter }: RequestOf<typeof LIST_TRANSACTIONS>,
+  {
+    stateFilters,
+    producerIdFilters,
+    durationFilter,
+    transactionalIdPattern,
+  }: RequestOf<typeof LIST_TRANSACTIONS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_TRANSACTIONS>> {
   const { topics, transactions } = call.services;
@@ -96,11 +103,31 @@ export async function listTransactions(
     const row = { transactionalId, producerId: producer.id, transactionState: STATES[state] };
     return isWanted(info) ? [row] : [];
   });
+  const transactionStates = await matching(listed.flat(), transactionalIdPattern ?? "", call);
+  if (transactionStates === undefined) return { errorCode: KAFKA_ERROR.invalidPattern };
   return {
     errorCode: KAFKA_ERROR.none,
     unknownStateFilters: [...states].filter((state) => !KNOWN_STATES.has(state)),
-    transactionStates: listed.flat(),
+    transactionStates,
   };
+}
+
+/** Undefined if the pattern cannot be used. An empty one matches all ids. */
+async function matching<Row extends { readonly transactionalId: string }>(
+  rows: Row[],
+  text: string,
+  call: KafkaCall,
+): Promise<Row[] | undefined> {
+  if (text === "") return rows;
+  // Compiling is a long step.
+  await ownTurn(call.subject);
+  try {
+    const pattern = await compileNamePattern(text);
+    return await pattern.filter(rows, ({ transactionalId }) => transactionalId);
+  } catch (caught) {
+    if (ProglogError.from(caught).code !== "INVALID_ARGUMENT") throw caught;
+    return undefined;
+  }
 }
 
 /** A repeated partition is answered without producers, because the first answer can be long. */

@@ -21,6 +21,7 @@ import {
   DESCRIBE_GROUPS,
   DESCRIBE_LOG_DIRS,
   DESCRIBE_PRODUCERS,
+  ELECT_LEADERS,
   FETCH,
   FIND_COORDINATOR,
   INCREMENTAL_ALTER_CONFIGS,
@@ -114,6 +115,7 @@ async function ask<T extends ApiTable>(
   const coordinator = {
     table: {},
     knows: () => true,
+    commitsOf: () => undefined,
     offsetsOf,
     handle,
     describe: describeGroup,
@@ -169,6 +171,7 @@ const LONG: readonly (readonly [api: Api, request: object])[] = [
   [DESCRIBE_LOG_DIRS, { topics: names.map((topic) => ({ topic, partitions: [0] })) }],
   [ADD_PARTITIONS_TO_TXN, { topics: [{ name: "t", partitions: [...names.keys()] }] }],
   [DESCRIBE_PRODUCERS, { topics: [{ name: "t", partitionIndexes: [...names.keys()] }] }],
+  [ELECT_LEADERS, { topicPartitions: [{ topic: "t", partitions: [...names.keys()] }] }],
   [FETCH, named({ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 })],
   [LIST_OFFSETS, named({ partitionIndex: 0, timestamp: 0 })],
   [OFFSET_FOR_LEADER_EPOCH, named({ partition: 0, leaderEpoch: 0 })],

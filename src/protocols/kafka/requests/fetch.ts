@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { batchBaseOffset, batchEndOffset, isGapBatch, onAbort, ProglogError } from "#base";
 import type { Isolation } from "#base";
 import type { CallAccess, PartitionReader } from "#server/service";
@@ -38,6 +39,7 @@ export async function fetch(request: Request, call: KafkaCall): Promise<Response
     return { errorCode: KAFKA_ERROR.unknownFetchSession, responses: [] };
   }
   const reads = await Reads.open(request, call);
+  const isCommittedOnly = isolationOf(request.isolationLevel) === "committed";
   const endMs = call.room.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
   try {
     for (;;) {
@@ -48,6 +50,8 @@ export async function fetch(request: Request, call: KafkaCall): Promise<Response
         return reads.answer();
       }
       await reads.nextCommit(leftMs);
+      // As in Kafka, EndTxn is answered first: the handler of a record may use the same producer.
+      if (isCommittedOnly && call.services.transactions.hasIds) await nextTurn();
     }
   } finally {
     reads.unsubscribe();

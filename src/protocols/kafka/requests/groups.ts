@@ -165,6 +165,23 @@ export async function offsetCommit(
   request: RequestOf<typeof OFFSET_COMMIT>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_COMMIT>> {
+  // The checks of a long request take several turns, in which a later commit must not overtake it.
+  const { lastCommit } = call.connection;
+  let letNextBegin = (): void => undefined;
+  call.connection.lastCommit = new Promise((resolve) => (letNextBegin = resolve));
+  try {
+    await lastCommit;
+    return await commitOffsets(request, call, letNextBegin);
+  } finally {
+    letNextBegin();
+  }
+}
+
+async function commitOffsets(
+  request: RequestOf<typeof OFFSET_COMMIT>,
+  call: KafkaCall,
+  onPassed: () => void,
+): Promise<ResponseOf<typeof OFFSET_COMMIT>> {
   const { groupId, groupInstanceId, memberId, generationIdOrMemberEpoch, topics } = request;
   if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
   const { allowed, denied } = await byPermission(call, topics);
@@ -180,6 +197,7 @@ export async function offsetCommit(
       offsets,
     },
     call.client,
+    onPassed,
   );
   return { topics: [...withErrors(allowed, errorCodes), ...denied] };
 }
@@ -242,6 +260,10 @@ export async function offsetFetch(
       : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
   const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
   const readable = await answerEach(call, asked, async (each) => {
+    // Programs read offsets right after a commit that they do not await. In Kafka, it needs no fsync.
+    const commits =
+      errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
+    if (commits !== undefined) await commits;
     const refusal =
       errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
     if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };

@@ -5,6 +5,7 @@ import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import * as apis from "../messages/index.ts";
 import type { WireReader, WireWriter } from "../wire.ts";
+import * as acls from "./acls.ts";
 import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
@@ -19,9 +20,12 @@ import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
 import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
+import { describeQuorum } from "./quorum.ts";
 import { alterPartitionReassignments, listPartitionReassignments } from "./reassignments.ts";
+import { describeTopicPartitions } from "./topic-pages.ts";
 import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
+import * as users from "./users.ts";
 import { FEATURES, identityError } from "./versions.ts";
 
 /** Writes the response, in steps between which other work can run. */
@@ -30,7 +34,7 @@ export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
 export interface Handler {
   readonly api: Api;
   readonly name: KafkaApiName;
-  /** Later requests of the connection may begin before this one is answered. */
+  /** Later requests of the same kind on the connection may begin before this one is answered. */
   readonly isPipelined: boolean;
   /** The time until the answer depends on the client, and says nothing about the server. */
   readonly isWaiting: boolean;
@@ -135,7 +139,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(apis.SYNC_GROUP, groups.syncGroup, { isWaiting: true, isHandedOver: true }),
     handler(apis.HEARTBEAT, groups.heartbeat),
     handler(apis.LEAVE_GROUP, groups.leaveGroup),
-    handler(apis.OFFSET_COMMIT, groups.offsetCommit),
+    handler(apis.OFFSET_COMMIT, groups.offsetCommit, { isPipelined: true }),
     handler(apis.OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
     handler(apis.OFFSET_DELETE, groups.offsetDelete),
     handler(apis.DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
@@ -165,9 +169,26 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(apis.DESCRIBE_LOG_DIRS, cluster.describeLogDirs, {
       answerBytes: sizes.describeLogDirs,
     }),
-    handler(apis.DESCRIBE_ACLS, cluster.describeAcls),
-    handler(apis.CREATE_ACLS, cluster.createAcls),
-    handler(apis.DELETE_ACLS, cluster.deleteAcls),
+    handler(apis.DESCRIBE_ACLS, acls.describeAcls, { answerBytes: sizes.describeAcls }),
+    handler(apis.CREATE_ACLS, acls.createAcls),
+    handler(apis.DELETE_ACLS, acls.deleteAcls),
+    handler(apis.DESCRIBE_USER_SCRAM_CREDENTIALS, users.describeUserScramCredentials, {
+      answerBytes: sizes.describeUsers,
+    }),
+    handler(apis.ALTER_USER_SCRAM_CREDENTIALS, users.alterUserScramCredentials),
+    handler(apis.DESCRIBE_CLIENT_QUOTAS, users.describeClientQuotas),
+    handler(apis.ALTER_CLIENT_QUOTAS, users.alterClientQuotas),
+    handler(apis.DESCRIBE_TOPIC_PARTITIONS, describeTopicPartitions, {
+      answerBytes: sizes.describeTopicPartitions,
+    }),
+    handler(apis.LIST_CONFIG_RESOURCES, configs.listConfigResources, {
+      answerBytes: sizes.listConfigResources,
+    }),
+    handler(apis.DESCRIBE_QUORUM, describeQuorum),
+    handler(apis.ELECT_LEADERS, cluster.electLeaders, { answerBytes: sizes.electLeaders }),
+    handler(apis.ALTER_REPLICA_LOG_DIRS, cluster.alterReplicaLogDirs, {
+      answerBytes: sizes.alterReplicaLogDirs,
+    }),
   ].map((each) => [each.api.key, each]),
 );
 

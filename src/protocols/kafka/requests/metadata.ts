@@ -16,7 +16,7 @@ import { createMissing } from "./auto-create-topics.ts";
 import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
-type Topic = Response["topics"][number];
+export type Topic = Response["topics"][number];
 
 /** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
 export async function metadata(
@@ -29,7 +29,9 @@ export async function metadata(
   if (asked !== undefined && allowAutoTopicCreation) await createMissing(asked.names, call);
   const { brokers } = call;
   const found =
-    asked === undefined ? await allTopics(call, brokers) : await named(asked.names, call, brokers);
+    asked === undefined
+      ? await allTopics(call, brokers)
+      : await answerEach(call, asked.names, (name) => topicNamed(name, call, brokers));
   const described = request.includeTopicAuthorizedOperations
     ? await withOperations(found, call)
     : found;
@@ -46,7 +48,7 @@ export async function metadata(
   };
 }
 
-function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
+export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
   const operationsOf = topicOperations(call);
   return answerEach(call, topics, (topic) =>
     topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
@@ -84,21 +86,25 @@ function unnamed(topicId: string, errorCode: number): Topic {
   return { errorCode, name: null, topicId, partitions: [] };
 }
 
-function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
+export function topicNamed(name: string, call: KafkaCall, brokers: Brokers): Topic {
+  if (!isTopicName(name)) return refusedTopic(name, KAFKA_ERROR.invalidTopic);
+  if (!isAllowed(call.access(), name)) return refusedTopic(name, KAFKA_ERROR.topicDenied);
+  const topic = call.topics.named(name);
+  if (topic === undefined) return refusedTopic(name, KAFKA_ERROR.unknownTopicOrPartition);
+  return topicOf(topic, call, brokers);
+}
+
+export function refusedTopic(name: string, errorCode: number): Topic {
+  return { errorCode, name, topicId: NO_TOPIC_ID, partitions: [] };
+}
+
+/** The names of the topics in a list for this client. */
+export async function shownNames(call: KafkaCall): Promise<string[]> {
   const access = call.access();
-  return answerEach(call, names, (name) => {
-    const refuse = (errorCode: number): Topic => ({
-      errorCode,
-      name,
-      topicId: NO_TOPIC_ID,
-      partitions: [],
-    });
-    if (!isTopicName(name)) return refuse(KAFKA_ERROR.invalidTopic);
-    if (!isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
-    const topic = call.topics.named(name);
-    if (topic === undefined) return refuse(KAFKA_ERROR.unknownTopicOrPartition);
-    return topicOf(topic, call, brokers);
-  });
+  const allowed = await answerEach(call, shownTopics(call.topics), ({ name }) =>
+    access?.allows(name) === false ? [] : [name],
+  );
+  return allowed.flat();
 }
 
 async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {

@@ -1,3 +1,5 @@
+import type { PolicyModel } from "./model.ts";
+
 /** The model of the book: subject, object and action must each be equal. */
 export const DEFAULT_MODEL = `[request_definition]
 r = sub, obj, act
@@ -11,3 +13,9 @@ e = some(where (p.eft == allow))
 [matchers]
 m = r.sub == p.sub && r.obj == p.obj && r.act == p.act
 `;
+
+/** Also if it comes from a file, as in the book. */
+export function isDefaultModel({ request, fields, matcher, isAllowOnly }: PolicyModel): boolean {
+  const hasParts = [...request, ...fields].join() === "r_sub,r_obj,r_act,p_sub,p_obj,p_act";
+  return hasParts && isAllowOnly && matcher === "r_sub==p_sub&&r_obj==p_obj&&r_act==p_act";
+}

@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { misconfigured, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
+import { isDefaultModel } from "./default-model.ts";
 import { PolicyEnforcer } from "./enforcer.ts";
 import { isOnlyMatchedByPattern } from "./expression-checks.ts";
 import type { Action } from "./fields.ts";
@@ -28,6 +29,8 @@ export interface Policy {
   readonly matchesObjectByPattern: boolean;
   /** A line names the action `monitor`, which is newer than the others. */
   readonly namesMonitor: boolean;
+  /** The subject, object and action of each line, if the model is the built-in one. */
+  readonly plainLines: readonly (readonly string[])[] | undefined;
   /** What Casbin decides. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
   allows(subject: string, object: string, action: Action): boolean;
   /** See `PolicyEnforcer` for these four. They throw like `allows`. */
@@ -49,6 +52,7 @@ const DENY_ALL: Policy = {
   isAllowOnly: true,
   matchesObjectByPattern: false,
   namesMonitor: false,
+  plainLines: [],
   allows: () => false,
   allowsSomewhere: () => false,
   allowsByName: () => false,
@@ -149,6 +153,7 @@ class CasbinPolicy implements Policy {
   readonly isAllowOnly: boolean;
   readonly matchesObjectByPattern: boolean;
   readonly namesMonitor: boolean;
+  readonly plainLines: Policy["plainLines"];
   readonly unmatchedLines: Policy["unmatchedLines"];
   readonly #enforcer: PolicyEnforcer;
   readonly #decisions = new Map<
@@ -163,6 +168,9 @@ class CasbinPolicy implements Policy {
     this.unmatchedLines = (log) => findUnmatchedLines(model, lines, namesOf(log, this));
     this.namesMonitor = isMonitorNamed(model, lines);
     this.isAllowOnly = isAllowOnly;
+    this.plainLines = isDefaultModel(model)
+      ? lines.filter(({ section }) => section === "p").map(({ fields }) => fields)
+      : undefined;
     this.matchesObjectByPattern = isOnlyMatchedByPattern(matcher, request[1]);
     this.#enforcer = enforcer;
   }

@@ -1,0 +1,83 @@
+import { systemClock } from "#base";
+import type { ClusterMember, ClusterStatus } from "#base";
+import { NO_TOPIC_ID } from "#server/service";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import { brokerId } from "../brokers.ts";
+import type { KafkaCall } from "../call.ts";
+import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
+import type { DESCRIBE_QUORUM } from "../messages/index.ts";
+import { answerPartitions } from "./elements.ts";
+
+type Response = ResponseOf<typeof DESCRIBE_QUORUM>;
+type Quorum = Response["topics"][number]["partitions"][number];
+
+/** Kafka's name for the log that its controllers replicate by Raft. */
+const RAFT_TOPIC = "__cluster_metadata";
+
+/** The state of Raft as the leader knows it. Indexes begin at 1, so the last one is an end offset. */
+export async function describeQuorum(
+  { topics }: RequestOf<typeof DESCRIBE_QUORUM>,
+  call: KafkaCall,
+): Promise<Response> {
+  if (!call.isAllowedSomewhere) {
+    const errorMessage = "the client needs the permission to monitor the cluster";
+    return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, topics: [] };
+  }
+  const refuse = async (errorCode: number, errorMessage: string): Promise<Response> => ({
+    errorCode: KAFKA_ERROR.none,
+    topics: await answerPartitions(call, topics, ({ partitionIndex }) => ({
+      partitionIndex,
+      errorCode,
+      errorMessage,
+    })),
+  });
+  const asked =
+    topics.length === 1 && topics[0]?.topicName === RAFT_TOPIC ? topics[0].partitions : [];
+  if (asked.length !== 1 || asked[0]?.partitionIndex !== 0) {
+    return refuse(KAFKA_ERROR.unknownTopicOrPartition, `ask only for partition 0 of ${RAFT_TOPIC}`);
+  }
+  let status: ClusterStatus;
+  try {
+    status = await call.services.control.ask("GetStatus", {}, call.access());
+  } catch (caught) {
+    const error = call.shown(caught);
+    return refuse(dataErrorOf(error), error.message);
+  }
+  if (status.answeredBy !== status.leader)
+    return refuse(KAFKA_ERROR.notLeader, "this server cannot reach a leader");
+  const name = call.login.securityProtocol;
+  return {
+    errorCode: KAFKA_ERROR.none,
+    topics: [{ topicName: RAFT_TOPIC, partitions: [quorumOf(status)] }],
+    nodes: call.brokers.list.map(({ nodeId, host, port }) => ({
+      nodeId,
+      listeners: [{ name, host, port }],
+    })),
+  };
+}
+
+function quorumOf({ leader, term, commitIndex, lastIndex, members }: ClusterStatus): Quorum {
+  const nowMs = systemClock.now();
+  const stateOf = (member: ClusterMember): NonNullable<Quorum["observers"]>[number] => {
+    const silentMs = member.isLeader ? 0 : member.silentMs;
+    const heardAtMs = silentMs === undefined ? -1 : Math.round(nowMs - silentMs);
+    const logEndOffset = member.isLeader ? lastIndex : (member.matchedIndex ?? -1);
+    return {
+      replicaId: brokerId(member.name),
+      replicaDirectoryId: NO_TOPIC_ID,
+      logEndOffset,
+      lastFetchTimestamp: heardAtMs,
+      // The leader does not remember when a member has fallen behind.
+      lastCaughtUpTimestamp: logEndOffset >= commitIndex ? heardAtMs : -1,
+    };
+  };
+  return {
+    partitionIndex: 0,
+    errorCode: KAFKA_ERROR.none,
+    leaderId: brokerId(leader),
+    leaderEpoch: term,
+    highWatermark: commitIndex,
+    currentVoters: members.filter(({ role }) => role === "voter").map(stateOf),
+    observers: members.filter(({ role }) => role !== "voter").map(stateOf),
+  };
+}

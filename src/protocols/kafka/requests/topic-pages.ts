@@ -1,0 +1,60 @@
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
+import type { DESCRIBE_TOPIC_PARTITIONS } from "../messages/index.ts";
+import { answerEach } from "./elements.ts";
+import { refusedTopic, shownNames, topicNamed, withOperations } from "./metadata.ts";
+import type { Topic } from "./metadata.ts";
+
+type Response = ResponseOf<typeof DESCRIBE_TOPIC_PARTITIONS>;
+
+/** The topics of Metadata in pages, by name (KIP-966). A request without topics is about all. */
+export async function describeTopicPartitions(
+  { topics, responsePartitionLimit, cursor }: RequestOf<typeof DESCRIBE_TOPIC_PARTITIONS>,
+  call: KafkaCall,
+): Promise<Response> {
+  const asked = topics.map(({ name }) => name);
+  const { topicName: firstName = "", partitionIndex: firstIndex = 0 } = cursor ?? {};
+  if (firstIndex < 0 || (cursor !== null && asked.length > 0 && !asked.includes(firstName))) {
+    return { topics: asked.map((name) => refusedTopic(name, KAFKA_ERROR.invalidRequest)) };
+  }
+  const names = await lowestNames(
+    call,
+    asked.length > 0 ? asked : await shownNames(call),
+    firstName,
+  );
+  const { brokers } = call;
+  const page: Topic[] = [];
+  let left = Math.max(1, Math.min(responsePartitionLimit, limits.kafkaPagePartitionsMax));
+  let nextCursor: Response["nextCursor"];
+  await answerEach(call, names, (topicName) => {
+    if (left === 0 || page.length === limits.kafkaPagePartitionsMax) {
+      nextCursor ??= { topicName, partitionIndex: 0 };
+      return;
+    }
+    const topic = topicNamed(topicName, call, brokers);
+    const from = topicName === firstName ? firstIndex : 0;
+    const partitions = topic.partitions.slice(from, from + left);
+    if (from + left < topic.partitions.length)
+      nextCursor = { topicName, partitionIndex: from + left };
+    left -= partitions.length;
+    page.push(Object.assign({}, topic, { partitions }));
+  });
+  return { topics: await withOperations(page, call), nextCursor };
+}
+
+/** Enough names from `first` on for a page and its cursor, sorted. Sorting all at once could take too long. */
+async function lowestNames(
+  call: KafkaCall,
+  names: readonly string[],
+  first: string,
+): Promise<string[]> {
+  const count = limits.kafkaPagePartitionsMax + 1;
+  let kept = new Set<string>();
+  const lowest = (): string[] => [...kept].sort().slice(0, count);
+  await answerEach(call, names, (name) => {
+    if (name >= first && kept.add(name).size === 2 * count) kept = new Set(lowest());
+  });
+  return lowest();
+}

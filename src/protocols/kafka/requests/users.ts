@@ -1,0 +1,78 @@
+/** What Kafka's tools ask about users and their quotas. Users are in a file, and there are no quotas. */
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { KAFKA_ERROR } from "../errors.ts";
+import type {
+  ALTER_CLIENT_QUOTAS,
+  ALTER_USER_SCRAM_CREDENTIALS,
+  DESCRIBE_CLIENT_QUOTAS,
+  DESCRIBE_USER_SCRAM_CREDENTIALS,
+} from "../messages/index.ts";
+import { answerEach } from "./elements.ts";
+
+const MECHANISMS = [
+  ["SCRAM-SHA-256", 1],
+  ["SCRAM-SHA-512", 2],
+] as const;
+
+/** A request without names is about all users. */
+export async function describeUserScramCredentials(
+  request: RequestOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof DESCRIBE_USER_SCRAM_CREDENTIALS>> {
+  if (!call.isAllowedSomewhere) {
+    const errorMessage = "the client needs the permission to administer the cluster";
+    return { errorCode: KAFKA_ERROR.clusterDenied, errorMessage, results: [] };
+  }
+  const users = call.services.authentication?.users();
+  const asked = request.users ?? [];
+  const repeats = new Map<string, boolean>();
+  await answerEach(call, asked.length > 0 ? asked : (users?.values() ?? []), ({ name }) =>
+    repeats.set(name, repeats.has(name)),
+  );
+  const results = await answerEach(call, repeats, ([user, isRepeated]) => {
+    const keys = users?.get(user)?.keys;
+    if (isRepeated) {
+      const errorMessage = "the request has this user more than once";
+      return { user, errorCode: KAFKA_ERROR.repeatedResource, errorMessage };
+    }
+    if (keys === undefined) {
+      return {
+        user,
+        errorCode: KAFKA_ERROR.unknownResource,
+        errorMessage: "there is no such user",
+      };
+    }
+    const credentialInfos = MECHANISMS.map(([name, mechanism]) => ({
+      mechanism,
+      iterations: keys[name].iterations,
+    }));
+    return { user, errorCode: KAFKA_ERROR.none, credentialInfos };
+  });
+  return { errorCode: KAFKA_ERROR.none, results };
+}
+
+export async function alterUserScramCredentials(
+  { deletions, upsertions }: RequestOf<typeof ALTER_USER_SCRAM_CREDENTIALS>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof ALTER_USER_SCRAM_CREDENTIALS>> {
+  const errorCode = KAFKA_ERROR.policyViolation;
+  const errorMessage =
+    "the users of proglog are kept in a file: edit --kafka-users-file on each server, with lines from proglog kafka-user";
+  const users = new Set<string>();
+  await answerEach(call, [...deletions, ...upsertions], ({ name }) => users.add(name));
+  return { results: Array.from(users, (user) => ({ user, errorCode, errorMessage })) };
+}
+
+export function describeClientQuotas(): ResponseOf<typeof DESCRIBE_CLIENT_QUOTAS> {
+  return { errorCode: KAFKA_ERROR.none, entries: [] };
+}
+
+export function alterClientQuotas({
+  entries,
+}: RequestOf<typeof ALTER_CLIENT_QUOTAS>): ResponseOf<typeof ALTER_CLIENT_QUOTAS> {
+  const errorCode = KAFKA_ERROR.policyViolation;
+  const errorMessage =
+    "proglog has no quotas: each authenticated client gets a share of the server's memory and connections, without a setting";
+  return { entries: entries.map(({ entity }) => ({ errorCode, errorMessage, entity })) };
+}
