@@ -3,7 +3,7 @@
  *
  *     npm run sim -- --seeds 1..200 --replicas 3,5        many short storms
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
- *     npm run sim -- --subject core                       one of the eight subjects; default: all
+ *     npm run sim -- --subject core                       one subject; default: all
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
  *     npm run sim -- --list-bugs                          the planted bugs, with their effects
  *
@@ -13,7 +13,7 @@
  * model of the replicated log. The subject `archive` runs replicas with their writers, backups and
  * restores, against a store that fails. The subject `transactions` runs replicas with Kafka's port, and
  * clients that copy records exactly once. The subject `compaction` runs replicas with compacted
- * topics, their readers and their consumers.
+ * topics, their readers and their consumers. `batches` is `consumers` with batches and limits.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

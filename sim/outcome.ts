@@ -11,6 +11,7 @@ export type Subject =
   | "cluster"
   | "groups"
   | "consumers"
+  | "batches"
   | "archive"
   | "transactions"
   | "compaction";

@@ -11,6 +11,7 @@ export const SUBJECTS: readonly Subject[] = [
   "cluster",
   "groups",
   "consumers",
+  "batches",
   "archive",
   "transactions",
   "compaction",
@@ -30,6 +31,7 @@ export async function run(options: RunOptions): Promise<RunResult> {
     }
     case "groups":
       return runGroups(options);
+    case "batches":
     case "consumers": {
       const { runConsumers } = await import("./consumers/run.ts");
       return runConsumers(options);

@@ -14,6 +14,7 @@ const SEEDS = {
   cluster: 6,
   groups: 3,
   consumers: 3,
+  batches: 2,
   archive: 2,
   transactions: 2,
   compaction: 2,

@@ -12,6 +12,7 @@ const SEEDS = {
   cluster: 8,
   groups: 20,
   consumers: 10,
+  batches: 6,
   archive: 6,
   transactions: 8,
   compaction: 8,

@@ -1,5 +1,44 @@
 import type { Mistake } from "./bug.ts";
 
+/** Those that need batches, several records of a key, or limits. */
+export const BATCH_BUGS: readonly Mistake[] = [
+  {
+    name: "leased-offsets-not-stored",
+    file: "src/groups/consumers/core/state.ts",
+    find: "return this.laterBelow(this.leasedTo);",
+    replace: "return undefined;",
+    why: "the next leader does not know which records of a key a result finishes",
+  },
+  {
+    name: "halving-continues-failed-key",
+    file: "src/clients/core/worker/batch.ts",
+    find: "part.filter(({ held }) => this.leases.has(held));",
+    replace: "part;",
+    why: "later records of a key are handled before the one that has failed",
+  },
+  {
+    name: "per-key-for-everyone",
+    file: "src/clients/core/worker/group-consumer.ts",
+    find: "perKey = 1 }",
+    replace: "perKey = 10 }",
+    why: "a key sees 1, 2, 1, although no worker has allowed that",
+  },
+  {
+    name: "full-credit-after-failover",
+    file: "src/groups/consumers/core/dispatcher.ts",
+    find: "      group.rateUsedUntilMs = this.context.nowMs;\n",
+    replace: "",
+    why: "each election lets a group exceed its rate",
+  },
+  {
+    name: "concurrency-of-one-worker",
+    file: "src/groups/consumers/core/throttle.ts",
+    find: "groupConcurrency - group.leaseCount",
+    replace: "groupConcurrency - (group.holders.get(poll.worker) ?? 0)",
+    why: "each worker runs as many handlers as the whole group may",
+  },
+];
+
 /** Mistakes in `src/groups/consumers/core` and `src/groups/consumers/driver`. */
 export const CONSUMER_BUGS: readonly Mistake[] = [
   {
@@ -12,7 +51,7 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "no-scan-after-failover",
     file: "src/groups/consumers/core/dispatcher.ts",
-    find: "    lane.scanFrom = lane.from + lane.known;",
+    find: "    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasFront ? 1 : 0);",
     replace: "    lane.scanFrom = source.cursor;",
     why: "a new leader loses the records behind the front of a lane",
   },
@@ -179,4 +218,5 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
     replace: "twin.from < 0",
     why: "a redriven dead letter comes between the newer records of its key",
   },
+  ...BATCH_BUGS,
 ];

@@ -3,7 +3,7 @@ import { SCENARIOS } from "../scenarios/index.ts";
 import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Finder, Mistake } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
-import { CONSUMER_BUGS } from "./consumer-bugs.ts";
+import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { plant } from "./workshop.ts";
@@ -30,6 +30,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
 function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: number } {
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
+  if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };

@@ -52,7 +52,7 @@
  *
  * Consumer groups: C1 to C8, see `sim/groups/checker.ts`.
  *
- * Consumers: W1 to W8, see `sim/consumers/checker.ts`.
+ * Consumers: W1 to W9, see `sim/consumers/checker.ts`.
  *
  * The archive: A1 to A10, see `sim/archive/auditor.ts`.
  *

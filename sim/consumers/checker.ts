@@ -2,7 +2,8 @@
  * Judges one group from outside: by its handlers, the calls of its workers, and the committed records.
  *
  * - W1: a record starts only after the earlier ones of its lane were handled, are dead letters, or are
- *   gone. In the order `key`, it does not start after a later one.
+ *   gone. In the order `key`, it does not start after a later one, unless the group has `perKey`. In a
+ *   batch, the earlier ones can also precede it in the same call.
  * - W2: a lane has at most one lease that a worker may consider valid.
  * - W3: a record is finished once, with its output or its dead letter, and is not leased after that.
  * - W4: a dead letter has a cause. A poison record ends few processes, and without other faults no
@@ -13,6 +14,7 @@
  * - W7: a call that is sent during a pause gets no lease, and a retried record does not wait again, also after
  *   an election.
  * - W8: a dead letter starts only if it was redriven and not discarded, and after the records that its lane had then.
+ * - W9: the leases of a group stay within its rate and its concurrency, also across elections.
  */
 import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/index.ts";
 
@@ -20,12 +22,18 @@ import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/in
 const CRASHES_MAX = 4;
 /** In runs, the progress before a poison record begins the count again. */
 const RUN_CRASHES_MAX = 10;
+const BURST_MS = 250;
 
 export interface GroupPlan {
   readonly name: string;
   readonly order: ConsumerOrder;
   readonly attempts: number;
   readonly leaseMs: number;
+  /** With it, the workers use `runBatch`. */
+  readonly size?: number | undefined;
+  readonly perKey?: number | undefined;
+  readonly ratePerSecond?: number | undefined;
+  readonly groupConcurrency?: number | undefined;
 }
 
 export interface Place {
@@ -88,6 +96,8 @@ export class Item {
 }
 
 interface Held {
+  /** The same for the leases that share a handler. */
+  readonly slot: string;
   readonly items: readonly Item[];
   readonly lastOffset: number;
   readonly place: Place;
@@ -109,6 +119,8 @@ export class LeaseChecker {
   readonly #firstSentMs = new Map<string, number>();
   /** By id: the key in `#lastOfLane` of the record itself. */
   readonly #queues = new Map<number, string>();
+  /** The records of each lease, which was not given before `sinceMs`. */
+  readonly #leased: { readonly sinceMs: number; readonly records: number }[] = [];
   readonly letters: Item[] = [];
   /** When a pause was answered; Infinity once a resume is asked for. */
   pausedAtMs: number = Infinity;
@@ -128,6 +140,10 @@ export class LeaseChecker {
       else if (item.isDue) return item;
     }
     return undefined;
+  }
+
+  get #hasRuns(): boolean {
+    return this.plan.order === "partition" || (this.plan.perKey ?? 1) > 1;
   }
 
   at(place: Place): Item {
@@ -190,7 +206,8 @@ export class LeaseChecker {
     item.hasOutput = true;
   }
 
-  started(place: Place, id: number, attempt: number): Item {
+  /** `batch` has the records before it in the same call. */
+  started(place: Place, id: number, attempt: number, batch: readonly Item[] = []): Item {
     const item = this.at(place);
     item.starts += 1;
     if (item.id !== id) this.#report("W1", `${item.name} was delivered with the value of ${id}`);
@@ -203,10 +220,11 @@ export class LeaseChecker {
     if (item.follows?.isFinished === false)
       this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
     // A skip takes the lease from a worker that does not know it.
-    if (item.isOvertaken && this.plan.order === "key" && !item.isSkipped) {
+    if (item.isOvertaken && !this.#hasRuns && !item.isSkipped) {
       this.#report("W1", `${item.name} started after a later record of its key`);
     }
     for (let each = item.previous; each?.isOvertaken === false; each = each.previous) {
+      if (batch.includes(each)) break;
       each.isOvertaken = true;
       if (each.isHandled || each.isDead || each.isGone) continue;
       this.#report("W1", `${item.name} started before ${each.name} was handled`);
@@ -220,7 +238,7 @@ export class LeaseChecker {
   crashed(item: Item): void {
     item.crashes += 1;
     const inRuns = this.#promises.hasOnlyPoison ? RUN_CRASHES_MAX : Infinity;
-    if (item.crashes > (this.plan.order === "partition" ? inRuns : CRASHES_MAX)) {
+    if (item.crashes > (this.#hasRuns ? inRuns : CRASHES_MAX)) {
       this.#report("W4", `${item.name} has ended ${item.crashes} processes`);
     }
   }
@@ -250,7 +268,7 @@ export class LeaseChecker {
       if (refused.has(lease)) {
         held.isEnded = true;
         const isAlone = request.results.filter((each) => each.lease === lease).length === 1;
-        const mustCount = this.plan.order !== "partition" && !item.isGivenBack && !item.isSkipped;
+        const mustCount = !this.#hasRuns && !item.isGivenBack && !item.isSkipped;
         if (outcome === "done" && isAlone && mustCount) {
           this.#report("W5", `the done of ${item.name} was refused`);
         }
@@ -263,10 +281,37 @@ export class LeaseChecker {
       if (finished !== undefined) this.#report("W3", `${finished.name} was leased after its done`);
       const lastOffset = records.at(-1)?.offset ?? 0;
       const place = { topic, partition, offset: lastOffset };
+      if (!this.#leases.has(lease)) this.#checkRate(records.length, firstSentMs, nowMs);
+      if (items.some(({ lane }) => lane !== items[0]?.lane))
+        this.#report("W1", `the lease of ${items[0]?.name} has several lanes`);
+      if (items.length > 1 && !this.#hasRuns)
+        this.#report("W1", `${items[0]?.name} can be repeated after the rest of its lease`);
+      const slot = this.plan.size === undefined ? lease : request.requestId;
       // A worker that closes can repeat a call whose answer has just arrived.
-      const held = this.#leases.get(lease) ?? { items, lastOffset, place, untilMs, isEnded: false };
+      const held = this.#leases.get(lease) ?? {
+        slot,
+        items,
+        lastOffset,
+        place,
+        untilMs,
+        isEnded: false,
+      };
       this.#leases.set(lease, held);
       this.#hold(held, untilMs, nowMs);
+    }
+  }
+
+  #checkRate(records: number, sinceMs: number, nowMs: number): void {
+    const { ratePerSecond } = this.plan;
+    if (ratePerSecond === undefined) return;
+    this.#leased.push({ sinceMs, records });
+    let count = 0;
+    for (const each of this.#leased.sort((a, b) => b.sinceMs - a.sinceMs)) {
+      count += each.records;
+      const ms = nowMs - each.sinceMs;
+      if (count <= 1 + (ratePerSecond * (ms + BURST_MS)) / 1_000) continue;
+      this.#report("W9", `${count} records were leased within ${ms} ms`);
+      return;
     }
   }
 
@@ -286,6 +331,11 @@ export class LeaseChecker {
       this.#report("W2", `${name} and ${other.items[0]?.name} have valid leases in lane ${lane}`);
     }
     this.#leasesOfLane.set(lane, [held]);
+    const { groupConcurrency } = this.plan;
+    if (groupConcurrency === undefined) return;
+    const valid = [...this.#leasesOfLane.values()].flat().filter(isValid);
+    const { size } = new Set(valid.map(({ slot }) => slot));
+    if (size > groupConcurrency) this.#report("W9", `${size} handlers have valid leases`);
   }
 }
 

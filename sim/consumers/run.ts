@@ -2,6 +2,7 @@ import {
   batchBaseOffset,
   batchEndOffset,
   CONSUMERS_TOPIC,
+  CONTROLS_SETTINGS,
   decodeBatch,
 } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
@@ -72,6 +73,8 @@ class ConsumerRun implements Crew {
     this.#state = new StateChecker(stage.laneLimits.groupLanesMax, (text) => report("W6", text));
     log.create(TOPIC, this.#partitions);
     log.create(OUTPUTS, 2);
+    // The model of the log cannot change settings.
+    if (options.subject === "batches") log.create(CONSUMERS_TOPIC, 1, CONTROLS_SETTINGS);
     log.listeners.push({
       appended: (to, batch) => this.#appended(to, batch),
       changed: () => {
@@ -91,7 +94,7 @@ class ConsumerRun implements Crew {
         leaseMs: hasNoExpiries ? 30_000 : stage.pick(2_000, 4_000),
       };
       const group = new LeaseChecker(
-        plan,
+        options.subject === "batches" ? this.#withBatches(plan) : plan,
         { hasOnlyPoison, hasNoExpiries, choosesLetters },
         report,
       );
@@ -196,6 +199,21 @@ class ConsumerRun implements Crew {
     this.servers.close();
     await this.#turn.loop();
     return result;
+  }
+
+  #withBatches(plan: GroupPlan): GroupPlan {
+    const { stage } = this;
+    const order = stage.pick("key", plan.order);
+    const size = stage.pick(undefined, 4, 20);
+    const single = size === undefined ? undefined : 1;
+    return {
+      ...plan,
+      order,
+      size,
+      perKey: order === "key" ? stage.pick(single, 3, 20) : undefined,
+      ratePerSecond: stage.pick(undefined, undefined, 15, 40),
+      groupConcurrency: stage.pick(undefined, undefined, 1, 3),
+    };
   }
 
   #report(rule: string, message: string): void {

@@ -1,4 +1,5 @@
 /** Scripts for `sim/scenarios`, in which calls take the place of the worker loop. */
+import { CONSUMERS_TOPIC, CONTROLS_SETTINGS } from "../../src/base/index.ts";
 import type { Lease, RecordInput, WorkRequest, WorkResult } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { Turn, World } from "../world/index.ts";
@@ -25,17 +26,18 @@ class Script {
   readonly #turn = new Turn(false);
   #requests = 0;
 
-  constructor(seed: number) {
+  constructor(seed: number, ratePerSecond?: number) {
     const { log } = this;
     this.#world = new World(seed);
     const stage = new Stage(this.#world, log);
     stage.faults = NO_FAULTS;
     log.create(TOPIC, 1);
+    if (ratePerSecond !== undefined) log.create(CONSUMERS_TOPIC, 1, CONTROLS_SETTINGS);
     // One batch, so that one read gives a whole run.
     log.produce(TOPIC, 0, new Array<RecordInput>(RECORDS).fill({ value: Uint8Array.of(0) }));
     this.servers = new Servers(stage, 3);
     const promises = { hasOnlyPoison: true, hasNoExpiries: false };
-    this.checker = new LeaseChecker(PLAN, promises, (rule, message) => {
+    this.checker = new LeaseChecker({ ...PLAN, ratePerSecond }, promises, (rule, message) => {
       this.violations.push({ rule, message });
     });
     for (let offset = 0; offset < RECORDS; offset++) {
@@ -75,6 +77,7 @@ class Script {
 
   #call(server: Server, worker: string, results: WorkResult[], maxLeases: number): void {
     const sentMs = this.#world.nowMs;
+    const { order, attempts, leaseMs, ratePerSecond } = this.checker.plan;
     const request: WorkRequest = {
       topic: TOPIC,
       group: PLAN.name,
@@ -84,7 +87,7 @@ class Script {
       maxLeases,
       runRecords: RECORDS,
       waitMs: 0,
-      settings: { order: PLAN.order, attempts: PLAN.attempts, leaseMs: PLAN.leaseMs },
+      settings: { order, attempts, leaseMs, ratePerSecond },
     };
     this.checker.sent(request, sentMs);
     server.router.work(request, { subject: "" }).then((response) => {
@@ -156,6 +159,22 @@ export async function poisonInRun(): Promise<readonly Violation[]> {
     await script.pass(100);
   }
   if (!isDead()) violations.push({ rule: "X2", message: "the poison record is no dead letter" });
+  servers.close();
+  return violations;
+}
+
+/** Leaders change faster than the rate allows a record. */
+export async function rateAcrossElections(): Promise<readonly Violation[]> {
+  const script = new Script(1, 1);
+  const { servers, violations } = script;
+  for (let step = 0; step < RECORDS; step++) {
+    const leader = servers.leader as Server;
+    script.poll(leader, "one");
+    await script.pass(100);
+    if (script.lease !== undefined) script.report(leader, "one", "done");
+    await script.pass(100);
+    script.lead(servers.any());
+  }
   servers.close();
   return violations;
 }

@@ -50,15 +50,21 @@ export class WorkerProcess {
       warn: () => undefined,
       inBytes: (record) => record as RecordInput,
     };
-    const { name, order, attempts, leaseMs } = checker.plan;
+    const { name, size, perKey, ...settings } = checker.plan;
     const backoff = { delayMsMin: 100, delayMsMax: 1_000 };
-    const options = { order, attempts, leaseMs, backoff, onError: () => undefined };
+    const options = { ...settings, backoff, onError: () => undefined };
     this.#consumer = new GroupConsumer(ports, TOPIC, name, options);
-    const isLoop = attempts === Infinity && stage.chance(0.5);
+    const isLoop = size === undefined && settings.attempts === Infinity && stage.chance(0.5);
     const concurrency = stage.pick(1, 4, 20);
     const running = isLoop
       ? this.#loop()
-      : this.#consumer.run((record) => this.#handle(record), { concurrency });
+      : size === undefined
+        ? this.#consumer.run((record) => this.#handle([record]), { concurrency, perKey })
+        : this.#consumer.runBatch((records) => this.#handle(records), {
+            concurrency,
+            perKey,
+            size,
+          });
     running.then(
       () => this.kill(),
       (error: unknown) => crew.failed(error),
@@ -78,34 +84,51 @@ export class WorkerProcess {
 
   async #loop(): Promise<void> {
     for await (const record of this.#consumer) {
-      await this.#handle(record).catch(() => record.postpone(100));
+      await this.#handle([record]).catch(() => record.postpone(100));
     }
   }
 
-  async #handle(record: Delivery): Promise<void> {
-    const { stage, natures } = this.#crew;
+  /** It is atomic: if one record fails, none is handled. */
+  async #handle(records: readonly Delivery[]): Promise<void> {
+    const { stage } = this.#crew;
     const { checker } = this;
     // The loop of a process that has ended can still run until it needs a timer.
     if (!this.process.isUp) await this.#sleep(0);
-    const id = Number(new TextDecoder().decode(record.value ?? undefined));
-    const item = checker.started(record, id, record.attempt);
-    stage.world.note("start", id, record.attempt);
-    stage.count("deliveries");
-    const nature = this.#natureOf(item, natures[id] as Nature);
+    const items: Item[] = [];
+    for (const record of records) {
+      const id = Number(new TextDecoder().decode(record.value ?? undefined));
+      items.push(checker.started(record, id, record.attempt, items));
+      stage.world.note("start", id, record.attempt);
+      stage.count("deliveries");
+    }
+    const natures = items.map((item) =>
+      this.#natureOf(item, this.#crew.natures[item.id] as Nature),
+    );
     const { leaseMs } = checker.plan;
-    if (nature === "poison") {
+    if (natures.includes("poison")) {
       stage.fault("poison");
-      checker.crashed(item);
+      checker.crashed(items[natures.indexOf("poison")] as Item);
       this.kill();
-    } else if (nature === "blocks") {
+    } else if (natures.includes("blocks")) {
       stage.fault("blocked");
       this.process.pause(leaseMs + stage.below(leaseMs / 2));
     }
-    await this.#sleep(stage.around(nature === "slow" ? 1.5 * leaseMs : 10));
-    if (nature === "fails" || nature === "flaky") {
-      item.failures += 1;
+    await this.#sleep(stage.around(natures.includes("slow") ? 1.5 * leaseMs : 10));
+    if (natures.includes("fails") || natures.includes("flaky")) {
+      if (items.length === 1) (items[0] as Item).failures += 1;
       throw new Error("the handler failed");
     }
+    const stopped = new Set<string>();
+    for (const [at, item] of items.entries()) {
+      if (stopped.has(item.lane)) continue;
+      if (!this.#finish(records[at] as Delivery, item, natures[at] as Nature))
+        stopped.add(item.lane);
+    }
+  }
+
+  /** Returns false if the record is postponed or rejected. */
+  #finish(record: Delivery, item: Item, nature: Nature): boolean {
+    const { stage } = this.#crew;
     if (nature === "postpones") record.postpone(stage.below(1_000));
     else if (nature === "sleeps") record.postpone(SLEEP_MS);
     else if (nature === "rejects") {
@@ -113,18 +136,22 @@ export class WorkerProcess {
       record.reject("the handler rejected it");
     } else {
       item.isHandled = true;
-      item.needsOutput = id % 3 === 0;
-      const value = new TextEncoder().encode(`${checker.plan.name} ${item.name}`);
+      item.needsOutput = item.id % 3 === 0;
+      const value = new TextEncoder().encode(`${this.checker.plan.name} ${item.name}`);
       if (item.needsOutput) record.produce(OUTPUTS, { value });
+      return true;
     }
+    return false;
   }
 
   /** Nothing fails for ever in a group without dead letters. Half of the letters fail again. */
-  #natureOf({ id, isLetter, starts }: Item, nature: Nature): Nature {
+  #natureOf({ id, isLetter, starts, failures }: Item, nature: Nature): Nature {
     const isLasting = nature === "fails" || nature === "poison";
     const isEndless = this.checker.plan.attempts === Infinity;
     if (isLetter && id % 2 === 0) return "plain";
     if (nature === "sleeps" && starts > 1) return "plain";
+    // Halving alone would use up its starts.
+    if (nature === "flaky" && this.checker.plan.size !== undefined && failures === 0) return nature;
     const isPassing = isEndless ? isLasting || nature === "blocks" : false;
     if (isPassing || nature === "flaky" || nature === "postpones" || nature === "slow") {
       return starts > 2 ? "plain" : nature;

@@ -149,6 +149,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "archive-harmed-packs": async () => (await ofArchive()).harmedPacks(),
   "archive-replaced-successor": async () => (await ofArchive()).replacedSuccessor(),
   "poison-in-run": async () => (await ofConsumers()).poisonInRun(),
+  "rate-across-elections": async () => (await ofConsumers()).rateAcrossElections(),
   "transaction-late-end": async () => (await ofTransactions()).lateEnd(),
   "transaction-late-end-after-elections": async () =>
     (await ofTransactions()).lateEndAfterElections(),

@@ -22,7 +22,7 @@ export { crc32c } from "./records/crc32c.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
 export { renamedKeys } from "./consumer/renamed-keys.ts";
-export type * from "./consumer/work.ts";
+export * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";
 export * from "./derived-topics.ts";

@@ -154,6 +154,13 @@ export const consumerNameCharsMax = 100;
 export const workResultsMax = 1_000;
 export const workLeasesMax = 1_000;
 export const runRecordsMax = 1_000;
+/** The records of one batch of a worker. Each can have a lease of its own. */
+export const workBatchRecordsDefault = 100;
+export const workBatchRecordsMax: number = workLeasesMax;
+/** What a worker can state for its whole group. */
+export const ratePerSecondMin = 0.001;
+export const ratePerSecondMax = 1_000_000;
+export const groupConcurrencyMax = 1_000_000;
 /** The outputs of one call, by number and by bytes. They share an entry with the state of the group. */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;

@@ -64,6 +64,34 @@ describe("consumers", () => {
       assert.deepEqual((await valuesOf(`${door}-out`)).sort(), ["a1", "a2", "a3", "b2", "c1"]);
       assert.deepEqual(await valuesOf(`${door}.g.dead`), ["b1"]);
     });
+
+    test(`${door}: a batch finds its bad record, and has its outputs once`, async () => {
+      const name = `${door}-batch`;
+      await fill(name, ["a1", "a2", "b1", "a3", "b2"]);
+      await fill(`${name}-out`, []);
+      const topic = door === "grpc" ? client.topic(name) : connectPage(server.httpUrl).topic(name);
+      const calls: string[] = [];
+      await topic.consumer("g", { attempts: 1, groupConcurrency: 1, follow: false }).runBatch(
+        (records) => {
+          const values = records.map((record) => record.text());
+          calls.push(values.join());
+          for (const record of records) record.produce(`${name}-out`, { value: record.value });
+          if (values.includes("a2")) throw new Error("bad");
+        },
+        { size: 4, concurrency: 2, onError: () => undefined },
+      );
+      assert.deepEqual(calls.slice(0, 5), ["a1,a2,a3,b1", "a1,a2", "a1", "a2", "b1"]);
+      assert.deepEqual((await valuesOf(`${name}-out`)).sort(), ["a1", "a3", "b1", "b2"]);
+      assert.deepEqual(await valuesOf(`${name}.g.dead`), ["a2"]);
+
+      const slow = topic.consumer("slow", { ratePerSecond: 0.01 });
+      let taken = 0;
+      await slow.runBatch((records) => {
+        taken += records.length;
+        return slow.close();
+      });
+      assert.equal(taken, 1);
+    });
   }
 
   test("a loop continues with the record at which it was left, or after the one that closed it", async () => {

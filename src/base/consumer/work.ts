@@ -33,6 +33,10 @@ export interface WorkSettings {
   readonly delayMsMin?: number | undefined;
   readonly delayMsMax?: number | undefined;
   readonly leaseMs?: number | undefined;
+  /** The records that all calls with this setting lease in a second. */
+  readonly ratePerSecond?: number | undefined;
+  /** The call gets no lease while the group has so many; with `maxRecords`, so many calls with leases. */
+  readonly groupConcurrency?: number | undefined;
 }
 
 /**
@@ -80,11 +84,22 @@ export interface WorkRequest {
   /** Applied in this order, before leases are chosen. */
   readonly results: readonly WorkResult[];
   readonly maxLeases: number;
-  /** The most records in one lease; 0 means 1. More than one only in the order `partition`. */
+  /** The most records in one lease; 0 means 1. Only one in the order `none`. */
   readonly runRecords: number;
+  /** The most records in all leases, which the worker handles as one batch. */
+  readonly maxRecords?: number | undefined;
   /** How long to wait for a lease. A call with results does not wait. */
   readonly waitMs: number;
   readonly settings: WorkSettings;
+}
+
+/** Whether a call asks for leases in a way that needs `CONTROLS_LEVEL`. `order` is that of its group. */
+export function leasesWithControls(
+  { maxLeases, runRecords, maxRecords, settings }: WorkRequest,
+  order: ConsumerOrder | undefined = settings.order,
+): boolean {
+  const limit = maxRecords ?? settings.ratePerSecond ?? settings.groupConcurrency;
+  return maxLeases > 0 && (limit !== undefined || (runRecords > 1 && (order ?? "key") === "key"));
 }
 
 export interface LeasedRecord {

@@ -61,6 +61,7 @@ async function work(
     results: request.results.map((result) => resultToJson(result, endpoint)),
     max_leases: request.maxLeases,
     run_records: request.runRecords,
+    max_records: request.maxRecords,
     wait_ms: request.waitMs,
     settings: {
       from: settings.from,
@@ -69,6 +70,8 @@ async function work(
       delay_ms_min: settings.delayMsMin,
       delay_ms_max: settings.delayMsMax,
       lease_ms: settings.leaseMs,
+      rate_per_second: settings.ratePerSecond,
+      group_concurrency: settings.groupConcurrency,
     },
   });
   const path = `/v1/work?topic=${topic}&group=${group}${epoch}`;

@@ -91,6 +91,7 @@ export type {
   PermissionsOptions,
   Position,
   ResetGroupOptions,
+  RunBatchOptions,
   RunOptions,
   SkipRecordOptions,
   Table,

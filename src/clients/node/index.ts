@@ -106,6 +106,7 @@ export type {
   PermissionsOptions,
   Position,
   ResetGroupOptions,
+  RunBatchOptions,
   RunOptions,
   SkipRecordOptions,
   Table,

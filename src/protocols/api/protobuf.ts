@@ -94,6 +94,13 @@ export class ProtoReader {
     return (this.#low | ((this.#upper & 15) << 28)) >>> 0;
   }
 
+  double(): number {
+    this.#expect(FIXED64);
+    this.#advance(8);
+    const { buffer, byteOffset } = this.#bytes;
+    return new DataView(buffer).getFloat64(byteOffset + this.#at - 8, true);
+  }
+
   bool(): boolean {
     this.#expect(VARINT);
     this.#readVarint();
@@ -236,6 +243,10 @@ export function presentFieldSize(field: number, value: number | undefined): numb
   return value === undefined ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
+export function doubleFieldSize(field: number): number {
+  return varintSize(tagOf(field, FIXED64)) + 8;
+}
+
 /** The size of a string field, including its tag; 0 for an empty text, which is not written. */
 export function textFieldSize(field: number, text: string): number {
   return text === "" ? 0 : lengthDelimitedSize(field, Buffer.byteLength(text));
@@ -279,6 +290,11 @@ export class ProtoWriter {
   /** Writes a varint field without presence: the default value is omitted. */
   varintField(field: number, value: number): void {
     if (value !== 0) this.presentField(field, value);
+  }
+
+  doubleField(field: number, value: number): void {
+    this.varint(tagOf(field, FIXED64));
+    this.#at = this.bytes.writeDoubleLE(value, this.#at);
   }
 
   /** Writes the tag and the length of an embedded message, or of bytes that follow. */

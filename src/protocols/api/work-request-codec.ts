@@ -12,6 +12,7 @@ import type {
 } from "#base";
 import * as limits from "./limits.ts";
 import {
+  doubleFieldSize,
   lengthDelimitedSize,
   presentFieldSize,
   ProtoReader,
@@ -32,6 +33,12 @@ export const WORK_OUTCOMES: readonly WorkOutcome[] = [
   "extend",
 ];
 export const CONSUMER_ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
+
+/**
+ * Servers of 0.3.0 would ignore the limits of a call, but they refuse an unknown order. So a call with limits
+ * has this one before its own. In protobuf, the last value of a field counts.
+ */
+const ORDER_BEFORE_LIMITS = 100;
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
@@ -77,6 +84,7 @@ export function decodeWorkRequest(bytes: Uint8Array): WorkRequest {
     else if (field === 6) request.runRecords = reader.uint32();
     else if (field === 7) request.waitMs = reader.uint32();
     else if (field === 8) readSettings(reader.message(), settings);
+    else if (field === 9) request.maxRecords = reader.uint32();
     else if (field === 10) request.topic = reader.text() || DEFAULT_TOPIC;
     else if (field === 22) request.topicEpoch = reader.safeUint64("topic_epoch") || undefined;
     else reader.skip();
@@ -140,6 +148,8 @@ function readSettings(reader: ProtoReader, into: Mutable<WorkSettings>): void {
     else if (field === 7) into.delayMsMin = reader.uint32();
     else if (field === 8) into.delayMsMax = reader.uint32();
     else if (field === 9) into.leaseMs = reader.uint32();
+    else if (field === 10) into.ratePerSecond = reader.double();
+    else if (field === 11) into.groupConcurrency = reader.uint32();
     else reader.skip();
   }
 }
@@ -156,6 +166,7 @@ function timeOf(timestampMs: number): Date {
 }
 
 function orderOf(number: number): ConsumerOrder | undefined {
+  if (number === ORDER_BEFORE_LIMITS) return undefined;
   if (number <= CONSUMER_ORDERS.length) return CONSUMER_ORDERS[number - 1];
   throw invalid(`order is ${number}: it must be 1 (key), 2 (partition) or 3 (none)`);
 }
@@ -175,8 +186,8 @@ function readOffsets(reader: ProtoReader): number[] {
 /** Throws `INVALID_ARGUMENT` for a number that its field cannot hold. */
 export function encodeWorkRequest(request: WorkRequest): Buffer {
   const { topic, topicEpoch = 0, group, worker, requestId, results } = request;
-  const { maxLeases, runRecords, waitMs } = request;
-  const settings = encodeSettings(request.settings);
+  const { maxLeases, runRecords, maxRecords, waitMs } = request;
+  const settings = encodeSettings(request);
   const measured = results.map(measureResult);
   let size =
     textFieldSize(1, group) +
@@ -186,6 +197,7 @@ export function encodeWorkRequest(request: WorkRequest): Buffer {
     varintFieldSize(6, whole(runRecords, "runRecords")) +
     varintFieldSize(7, whole(waitMs, "waitMs")) +
     lengthDelimitedSize(8, settings.length) +
+    presentFieldSize(9, whole(maxRecords, "maxRecords")) +
     textFieldSize(10, topic) +
     varintFieldSize(22, whole(topicEpoch, "topicEpoch", Number.MAX_SAFE_INTEGER));
   for (const result of measured) size += lengthDelimitedSize(4, result.size);
@@ -199,6 +211,7 @@ export function encodeWorkRequest(request: WorkRequest): Buffer {
   writer.varintField(6, runRecords);
   writer.varintField(7, waitMs);
   writer.bytesField(8, settings);
+  if (maxRecords !== undefined) writer.presentField(9, maxRecords);
   writer.textField(10, topic);
   writer.varintField(22, topicEpoch);
   return writer.finish();
@@ -261,23 +274,28 @@ function writeResult(writer: ProtoWriter, { result, outputs, size }: MeasuredRes
   }
 }
 
-function encodeSettings(settings: WorkSettings): Buffer {
-  const { from, order, attempts } = settings;
+function encodeSettings({ settings, maxRecords }: WorkRequest): Buffer {
+  const { from, order, attempts, ratePerSecond } = settings;
+  const hasLimits = (maxRecords ?? ratePerSecond ?? settings.groupConcurrency) !== undefined;
   const offsets = typeof from === "object" && "length" in from ? encodeOffsets(from) : undefined;
   const numbers: readonly (readonly [field: number, value: number | undefined])[] = [
     [1, typeof from === "string" ? Number(from === "end") : undefined],
     [2, typeof from === "object" && "getTime" in from ? timestampOf(from) : undefined],
+    [4, hasLimits ? ORDER_BEFORE_LIMITS : undefined],
     [4, order === undefined ? undefined : CONSUMER_ORDERS.indexOf(order) + 1],
     attempts === Infinity ? [6, 1] : [5, whole(attempts, "attempts")],
     [7, whole(settings.delayMsMin, "delayMsMin")],
     [8, whole(settings.delayMsMax, "delayMsMax")],
     [9, whole(settings.leaseMs, "leaseMs")],
+    [11, whole(settings.groupConcurrency, "groupConcurrency")],
   ];
   let size = offsets === undefined ? 0 : lengthDelimitedSize(3, offsets.length);
   for (const [field, value] of numbers) size += presentFieldSize(field, value);
+  if (ratePerSecond !== undefined) size += doubleFieldSize(10);
   const writer = new ProtoWriter(size);
   if (offsets !== undefined) writer.bytesField(3, offsets);
   for (const [field, value] of numbers) if (value !== undefined) writer.presentField(field, value);
+  if (ratePerSecond !== undefined) writer.doubleField(10, ratePerSecond);
   return writer.finish();
 }
 

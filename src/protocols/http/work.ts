@@ -37,6 +37,7 @@ const OF_BODY: ReadonlySet<string> = new Set([
   "results",
   "max_leases",
   "run_records",
+  "max_records",
   "wait_ms",
   "settings",
 ]);
@@ -47,6 +48,8 @@ const OF_SETTINGS: ReadonlySet<string> = new Set([
   "delay_ms_min",
   "delay_ms_max",
   "lease_ms",
+  "rate_per_second",
+  "group_concurrency",
 ]);
 const OF_RESULT: ReadonlySet<string> = new Set([
   "lease",
@@ -137,12 +140,14 @@ function readRequest(query: Query, json: unknown): WorkRequest {
     results: readResults(body.list("results") ?? []),
     maxLeases: body.number("max_leases", limits.workLeasesMax) ?? 0,
     runRecords: body.number("run_records", limits.runRecordsMax) ?? 0,
+    maxRecords: body.number("max_records"),
     waitMs: body.number("wait_ms", limits.workWaitMsMax) ?? 0,
     settings: readSettings(new Fields(body.any("settings") ?? {}, OF_SETTINGS, "settings")),
   };
 }
 
 function readSettings(settings: Fields): WorkSettings {
+  const rate = settings.any("rate_per_second");
   return {
     from: readStart(settings),
     order: settings.oneOf("order", CONSUMER_ORDERS),
@@ -150,6 +155,11 @@ function readSettings(settings: Fields): WorkSettings {
     delayMsMin: settings.number("delay_ms_min", limits.laneDelayMsMax),
     delayMsMax: settings.number("delay_ms_max", limits.laneDelayMsMax),
     leaseMs: settings.number("lease_ms"),
+    ratePerSecond:
+      rate === undefined || typeof rate === "number"
+        ? rate
+        : settings.refuse("rate_per_second", "a number"),
+    groupConcurrency: settings.number("group_concurrency"),
   };
 }
 

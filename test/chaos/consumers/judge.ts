@@ -70,6 +70,24 @@ export function judge(evidence: Evidence): Judgement {
   };
 }
 
+/** A group without dead letters has one output for each record, in the order of its key. */
+export function judgeBatches(
+  acknowledged: Evidence["acknowledged"],
+  outputs: readonly Numbered[],
+): Violation[] {
+  const messages: string[] = [];
+  const counts = new Map<string, number>();
+  for (const output of outputs) {
+    const next = counts.get(output.key) ?? 0;
+    if (output.number !== next) messages.push(`${nameOf(output)} is in the place of #${next}`);
+    counts.set(output.key, output.number + 1);
+  }
+  for (const [key, count] of acknowledged) {
+    if ((counts.get(key) ?? 0) < count) messages.push(`${key}#${count - 1} has no output`);
+  }
+  return messages.map((message) => ({ rule: "batch-outputs", message }));
+}
+
 /** Checks the order of each key. Returns the calls for each record. */
 function followCalls({ notes, deadLetters }: Evidence, violate: Violate): Map<string, Call[]> {
   const byRecord = new Map<string, Call[]>();

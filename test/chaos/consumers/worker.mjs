@@ -5,7 +5,9 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "proglog";
 
-const { worker, address, notesFile, topic, group, outputs, options } = JSON.parse(process.argv[2]);
+const { worker, address, notesFile, topic, group, outputs, batches, options } = JSON.parse(
+  process.argv[2],
+);
 const file = openSync(notesFile, "a");
 const note = (fields) => writeSync(file, `${JSON.stringify({ atMs: Date.now(), ...fields })}\n`);
 let calls = 0;
@@ -28,10 +30,23 @@ async function handle(record) {
   if (throws) throw new Error("a planned failure");
 }
 
+async function handleBatch(records) {
+  for (const record of records) {
+    const { key, number, fails } = record.json();
+    record.produce(batches, { key, value: JSON.stringify({ key, number }) });
+    if (fails === "once" && record.attempt === 1) throw new Error("a planned failure");
+  }
+  await sleep(100);
+}
+
 const client = connect(address);
 const consumer = client.topic(topic).consumer(group, options);
-process.once("SIGTERM", () => void consumer.close());
+const limits = { attempts: Infinity, ratePerSecond: 2_000, groupConcurrency: 2 };
+const inBatches = client.topic(topic).consumer(batches, { ...options, ...limits });
+process.once("SIGTERM", () => void Promise.all([consumer.close(), inBatches.close()]));
+const batching = inBatches.runBatch(handleBatch, { onError: () => undefined });
 await consumer.run(handle, {
   onError: (error) => process.stderr.write(`${new Date().toISOString()} ${error}\n`),
 });
+await batching;
 await client.close();

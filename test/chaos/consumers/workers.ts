@@ -12,6 +12,8 @@ export interface WorkerSettings {
   readonly group: string;
   /** The topic for the outputs. */
   readonly outputs: string;
+  /** The name of a second group, which handles batches, and of the topic for its outputs. */
+  readonly batches: string;
   readonly options: ConsumerOptions & { readonly leaseMs: number };
 }
 

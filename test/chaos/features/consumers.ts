@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { ClusterClient } from "../../../src/clients/node/index.ts";
 import { until } from "../../system/kafka/tools/until.ts";
 import { Controls } from "../consumers/controls.ts";
-import { judge } from "../consumers/judge.ts";
+import { judge, judgeBatches } from "../consumers/judge.ts";
 import type { Output } from "../consumers/judge.ts";
 import { readNotes } from "../consumers/notes.ts";
 import type { Numbered } from "../consumers/notes.ts";
@@ -15,7 +15,7 @@ import { Tail } from "../load/tail.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
-const [GROUP, OUTPUTS] = ["billing", "invoices"];
+const [GROUP, OUTPUTS, BATCHES] = ["billing", "invoices", "receipts"];
 const DEAD_LETTERS = `${PAYMENTS}.${GROUP}.dead`;
 const OUTPUT_PARTITIONS = 2;
 const OPTIONS = { leaseMs: 2_000, attempts: 3, backoff: { delayMsMin: 50, delayMsMax: 500 } };
@@ -31,6 +31,8 @@ export async function consumers(scene: Scene): Promise<Part> {
   const { ledger } = scene.histories;
   await createTopic(lab, OUTPUTS, OUTPUT_PARTITIONS);
   await createTopic(lab, DEAD_LETTERS, 1);
+  await createTopic(lab, BATCHES, 1);
+  const receipts: Numbered[] = [];
   const outputs: Output[] = [];
   const deadLetters: Numbered[] = [];
   const controls = new Controls(scene, GROUP, () => deadLetters.length);
@@ -40,6 +42,9 @@ export async function consumers(scene: Scene): Promise<Part> {
       if ("letter" in output) controls.returned(output.letter);
       else journal.highest("outputs", outputs.push(output));
     }),
+    new Tail(scene, BATCHES, 1, (record) =>
+      journal.highest("outputs of batches", receipts.push(record.json<Numbered>())),
+    ),
     new Tail(scene, DEAD_LETTERS, 1, (record) =>
       journal.highest("dead letters", deadLetters.push(record.json<Numbered>())),
     ),
@@ -47,21 +52,24 @@ export async function consumers(scene: Scene): Promise<Part> {
   const notesFile = join(lab.folder, "notes.jsonl");
   writeFileSync(notesFile, "");
   const settings = { notesFile, topic: PAYMENTS, group: GROUP, outputs: OUTPUTS, options: OPTIONS };
-  const workers = new Workers(lab, settings);
+  const workers = new Workers(lab, { ...settings, batches: BATCHES });
   const needed = ledger.addReader(GROUP);
+  const neededByBatches = ledger.addReader(BATCHES);
   return {
     faults: [...workers.faults, controls.fault],
-    needs: ["outputs", "dead letters"],
+    needs: ["outputs", "outputs of batches", "dead letters"],
     run: () =>
       Promise.all([
         ...tails.map((tail) => tail.run()),
         controls.run(),
-        watchOffsets(scene, needed),
+        watchOffsets(scene, GROUP, needed),
+        watchOffsets(scene, BATCHES, neededByBatches),
         waits.watchProgress(OUTPUT, "all workers wait", () => outputs.length, signal),
       ]),
     async judge() {
       await using operator = lab.operator();
-      await until("the workers finish all records", () => isIdle(operator));
+      await until("the workers finish all records", () => isIdle(operator, GROUP));
+      await until("the workers finish all batches", () => isIdle(operator, BATCHES));
       await workers.stop();
       for (const tail of tails) await tail.finish();
       controls.judge();
@@ -77,7 +85,8 @@ export async function consumers(scene: Scene): Promise<Part> {
         deadLetters,
         attempts,
       });
-      for (const { rule, message } of violations) journal.violate(rule, message);
+      for (const { rule, message } of [...violations, ...judgeBatches(acknowledged, receipts)])
+        journal.violate(rule, message);
       for (const message of workers.surprises) journal.violate("X1", message);
       journal.count("payments that were handled again", repeats);
     },
@@ -85,16 +94,16 @@ export async function consumers(scene: Scene): Promise<Part> {
   };
 }
 
-async function isIdle(operator: ClusterClient): Promise<true | undefined> {
-  const { topics } = await operator.ask("DescribeGroup", { group: GROUP });
+async function isIdle(operator: ClusterClient, group: string): Promise<true | undefined> {
+  const { topics } = await operator.ask("DescribeGroup", { group });
   return topics[0]?.lagRecords === 0 || undefined;
 }
 
 /** If the group reported too high an offset, unfinished records would be deleted, and found to be lost. */
-async function watchOffsets({ lab, signal }: Scene, needed: number[]): Promise<void> {
+async function watchOffsets({ lab, signal }: Scene, name: string, needed: number[]): Promise<void> {
   await using operator = lab.operator();
   while (!signal.aborted) {
-    const group = await operator.ask("DescribeGroup", { group: GROUP }).catch(() => undefined);
+    const group = await operator.ask("DescribeGroup", { group: name }).catch(() => undefined);
     for (const { partition, committed } of group?.partitions ?? [])
       needed[partition] = committed ?? 0;
     await waitUnless(LOOK_MS, signal);

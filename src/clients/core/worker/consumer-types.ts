@@ -36,6 +36,10 @@ export interface ConsumerOptions extends IncompleteOptions {
    * a handler that awaits. From 1 s to 1 h; default: 30 s.
    */
   readonly leaseMs?: number | undefined;
+  /** The most records that all workers of the group take in a second, retries included. Default: no limit. */
+  readonly ratePerSecond?: number | undefined;
+  /** The most handlers that run at once in all workers of the group. Default: no limit. */
+  readonly groupConcurrency?: number | undefined;
   /** False: close when the group has no unfinished records before an open transaction. Default: true. */
   readonly follow?: boolean | undefined;
   /** Closes the consumer like `close()`. */
@@ -52,8 +56,22 @@ export interface RunOptions {
    * continues can overlap with later ones of its key, and its outputs are dropped. Default: no limit.
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * The most records of one key that the worker takes at once, up to 1,000. Above 1, a busy key is faster,
+   * but after a crash it can see 1, 2, 3, 1, 2, 3. Default: 1.
+   */
+  readonly perKey?: number | undefined;
   /** Replaces the consumer's `onError`. */
   readonly onError?: ConsumerErrorListener | undefined;
+}
+
+export interface RunBatchOptions extends RunOptions {
+  /** The most records in a batch. The worker does not wait for more. From 1 to 1,000; default: 100. */
+  readonly size?: number | undefined;
+  /** The most batches that are handled at once. Default: 1. */
+  readonly concurrency?: number | undefined;
+  /** The most records of one key in a batch. Default: `size`. */
+  readonly perKey?: number | undefined;
 }
 
 export interface ConsumerCloseOptions {
@@ -98,6 +116,12 @@ export interface Consumer<R = Delivery> extends AsyncIterable<R>, AsyncDisposabl
    * for errors that waiting cannot cure, such as a missing permission or a deleted topic.
    */
   run(handler: (record: R) => unknown, options?: RunOptions): Promise<void>;
+  /**
+   * Like `run`, with several records in a call; those of a key are in order. If the handler throws, it gets
+   * each half again, down to the record that fails alone. So it must be atomic or idempotent. After a record
+   * that fails, is postponed or is rejected, the later ones of its key are delivered again.
+   */
+  runBatch(handler: (records: R[]) => unknown, options?: RunBatchOptions): Promise<void>;
   /**
    * Takes no more records, waits for running handlers, and commits their results. It does not wait
    * for the body of a loop, nor if a handler calls it: the end of the loop or of `run` does.

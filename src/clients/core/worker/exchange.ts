@@ -19,6 +19,8 @@ export interface WorkerIdentity {
   readonly worker: string;
   readonly settings: WorkerSettings;
   readonly follow: boolean;
+  /** With it, a call asks for one batch of so many records, which takes one slot. */
+  readonly size?: number | undefined;
 }
 
 /** A call that was answered. */
@@ -48,6 +50,9 @@ interface Queued {
 }
 
 const ERROR_BYTES_PER_CHAR = 4;
+/** How a server of 0.3.0 refuses batches and limits, over gRPC and over HTTP. */
+const OLD_SERVER =
+  /order is 100|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"/;
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
@@ -66,7 +71,7 @@ export class Exchange {
   #queuedBytes = 0;
   #report: RepeatedCall | undefined;
   #poll: RepeatedCall | undefined;
-  /** The leases that running calls have asked for. */
+  /** The slots for which running calls have asked for leases. */
   #reserved = 0;
   #requests = 0;
   #isScheduled = false;
@@ -213,7 +218,7 @@ export class Exchange {
   }
 
   #sendPoll(): void {
-    if (this.#wantedLeases() === 0) return;
+    if (this.#wantedSlots() === 0) return;
     const { clock } = this.#ports;
     const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
       this.#poll = undefined;
@@ -237,9 +242,12 @@ export class Exchange {
   }
 
   /** A result keeps its slot until it is sent, so that a worker takes no more than it can report. */
-  #wantedLeases(): number {
+  #wantedSlots(): number {
     if (this.#state !== "leasing") return 0;
-    return Math.max(0, this.#listener.freeSlots() - this.#reserved - this.#queue.length);
+    const { size } = this.#identity;
+    const unsent = Math.ceil(this.#queue.length / (size ?? 1));
+    const free = Math.max(0, this.#listener.freeSlots() - this.#reserved - unsent);
+    return size === undefined ? free : Math.min(1, free);
   }
 
   #call(
@@ -247,11 +255,11 @@ export class Exchange {
     waitMs: number,
     ended: (response: WorkResponse) => void,
   ): RepeatedCall {
-    const { topic, group, id, worker } = this.#identity;
+    const { topic, group, id, worker, size } = this.#identity;
     const requestId = `${id}-${(this.#requests += 1).toString(36)}`;
-    const maxLeases = this.#wantedLeases();
+    const slots = this.#wantedSlots();
     const runRecords = this.#listener.runRecords();
-    this.#reserved += maxLeases;
+    this.#reserved += slots;
     const call: RepeatedCall = new RepeatedCall(this.#ports, {
       request: (): WorkRequest => ({
         topic,
@@ -260,14 +268,15 @@ export class Exchange {
         worker,
         requestId,
         results,
-        maxLeases: this.#state === "leasing" ? maxLeases : 0,
+        maxLeases: this.#state === "leasing" ? slots * (size ?? 1) : 0,
+        maxRecords: size,
         runRecords,
         // A proxy may have ended the poll because it was quiet. An answer shows that this is no outage.
         waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
       answered: (response) => {
-        this.#reserved -= maxLeases;
+        this.#reserved -= slots;
         ended(response);
         this.#answered({ results, response, sentMs: call.sentMs, isRepeated: call.failures > 0 });
       },
@@ -335,6 +344,10 @@ export class Exchange {
     const { topic, group } = this.#identity;
     if (error.code === "UNKNOWN_METHOD") {
       const message = `the server has no consumers, which need a version of proglog after 0.2.0: upgrade all servers`;
+      return reworded(error, message);
+    }
+    if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
+      const message = `runBatch, perKey, ratePerSecond and groupConcurrency need a version of proglog after 0.3.0: upgrade all servers`;
       return reworded(error, message);
     }
     if (error.code !== "UNKNOWN_LOG" || !this.#hasAnswer) return error;

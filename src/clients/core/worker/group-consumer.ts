@@ -12,12 +12,13 @@ import type {
   ConsumerCloseOptions,
   ConsumerOptions,
   Delivery,
+  RunBatchOptions,
   RunOptions,
 } from "./consumer-types.ts";
 import { checkClose, checkConsumer, checkRun, settingsOf } from "./options.ts";
 import type { WorkerPorts } from "./ports.ts";
 import { Problems } from "./problems.ts";
-import { LOOP_LEFT, Worker } from "./worker.ts";
+import { type Handler, LOOP_LEFT, Worker } from "./worker.ts";
 
 /** A record on its way to the body of a loop, and the end of its handler. */
 interface Turn {
@@ -52,8 +53,18 @@ export class GroupConsumer implements Consumer {
   }
 
   async run(handler: (record: Delivery) => unknown, options: RunOptions = {}): Promise<void> {
-    checkRun(handler, options);
-    const started = this.#start("run", handler, options);
+    checkRun("run()", handler, options, this.#options.order);
+    const started = this.#start("run", { handler }, options);
+    if (started !== undefined) await this.#outcomeOf(started);
+  }
+
+  async runBatch(
+    handler: (records: Delivery[]) => unknown,
+    options: RunBatchOptions = {},
+  ): Promise<void> {
+    checkRun("runBatch()", handler, options, this.#options.order);
+    const { size = limits.workBatchRecordsDefault, concurrency = 1, perKey = size } = options;
+    const started = this.#start("run", { handler, size }, { ...options, concurrency, perKey });
     if (started !== undefined) await this.#outcomeOf(started);
   }
 
@@ -63,7 +74,7 @@ export class GroupConsumer implements Consumer {
     const nextOffer = (): Promise<Turn | undefined> => new Promise((resolve) => (offer = resolve));
     const handler = (record: Delivery): Promise<void> =>
       new Promise((resolve, reject) => offer({ record, resolve, reject }));
-    const started = this.#start("loop", handler, { concurrency: 1 });
+    const started = this.#start("loop", { handler }, { concurrency: 1 });
     if (started === undefined) return;
     const { worker, ended } = started;
     void ended.then(() => offer(undefined));
@@ -112,11 +123,7 @@ export class GroupConsumer implements Consumer {
   }
 
   /** Undefined if the consumer is closed: a signal to end can come before the start. */
-  #start(
-    kind: "run" | "loop",
-    handler: (record: Delivery) => unknown,
-    options: RunOptions,
-  ): Started | undefined {
+  #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;
     const [ports, topic, group] = [this.#ports, this.#topic, this.#group];
@@ -128,10 +135,22 @@ export class GroupConsumer implements Consumer {
     const settings = settingsOf(this.#options, kind);
     const id = randomId(ports.random).toString(36);
     const name = ports.workerName?.() ?? id;
-    const { timeoutMs } = options;
+    const { timeoutMs, perKey = 1 } = options;
+    const runRecordsMax = { key: perKey, partition: limits.runRecordsMax, none: 1 }[settings.order];
     const worker = new Worker(
       ports,
-      { topic, group, id, worker: name, settings, follow, concurrency, timeoutMs, handler },
+      {
+        topic,
+        group,
+        id,
+        worker: name,
+        settings,
+        follow,
+        concurrency,
+        timeoutMs,
+        runRecordsMax,
+        ...handler,
+      },
       new Problems(ports, subject, onError),
     );
     const unsubscribe = onAbort(closeSignal, () => void this.close());

@@ -1,13 +1,14 @@
 import { type Lease, type LeasedRecord, limits } from "#base";
 import type { Handling } from "./delivery.ts";
 
-/** A lease in a worker. It takes one slot, and its records are handled one after the other. */
+/** A lease in a worker. Outside of a batch, it takes one slot, and its records are handled one after the other. */
 export class HeldLease {
   readonly lease: Lease;
   /** The index of the first unfinished record. */
   next = 0;
   /** The records before this index have a result. */
   reported = 0;
+  /** In a batch: that of its first record in the running call. */
   handling: Handling | undefined;
   /** The server's lease lasts at least until then. */
   deadlineMs = 0;

@@ -10,7 +10,12 @@ import {
   unknownOptions,
   type WorkSettings,
 } from "#base";
-import type { ConsumerCloseOptions, ConsumerOptions, RunOptions } from "./consumer-types.ts";
+import type {
+  ConsumerCloseOptions,
+  ConsumerOptions,
+  RunBatchOptions,
+  RunOptions,
+} from "./consumer-types.ts";
 
 const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
   from: true,
@@ -18,6 +23,8 @@ const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
   attempts: true,
   backoff: true,
   leaseMs: true,
+  ratePerSecond: true,
+  groupConcurrency: true,
   follow: true,
   closeSignal: true,
   onError: true,
@@ -27,8 +34,10 @@ const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
 const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
   concurrency: true,
   timeoutMs: true,
+  perKey: true,
   onError: true,
 };
+const BATCH_OPTIONS: Readonly<Record<keyof RunBatchOptions, true>> = { size: true, ...RUN_OPTIONS };
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
 const ORDERS: readonly unknown[] = ["key", "partition", "none"] satisfies ConsumerOrder[];
 /** Attempts are sent in 32 bits. */
@@ -50,6 +59,8 @@ export function settingsOf(options: ConsumerOptions, kind: "run" | "loop"): Work
     delayMsMin: delayMsMin ?? Math.min(limits.backoffMsMin, delayMsMax ?? Infinity),
     delayMsMax: delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin ?? 0),
     leaseMs: options.leaseMs ?? limits.leaseMsDefault,
+    ratePerSecond: options.ratePerSecond,
+    groupConcurrency: options.groupConcurrency,
   };
 }
 
@@ -69,6 +80,8 @@ export function checkConsumer(group: string, options: ConsumerOptions): void {
   }
   if (backoff !== undefined) checkBackoff(backoff);
   checkWhole("leaseMs", leaseMs, limits.leaseMsMin, limits.leaseMsMax);
+  if (options.ratePerSecond !== undefined) checkRate(options.ratePerSecond);
+  checkWhole("groupConcurrency", options.groupConcurrency, 1, limits.groupConcurrencyMax);
   if (follow !== undefined && typeof follow !== "boolean") {
     throw mustBe("follow", "true or false", follow);
   }
@@ -88,9 +101,20 @@ export function checkWholeTopic(partition: number | undefined): void {
   );
 }
 
-export function checkRun(handler: unknown, options: RunOptions): void {
-  checkFunction("the handler of run()", handler);
-  checkNames("run()", options, RUN_OPTIONS, { call: "consumer()", known: CONSUMER_OPTIONS });
+export function checkRun(
+  call: "run()" | "runBatch()",
+  handler: unknown,
+  options: RunBatchOptions,
+  order: ConsumerOrder = "key",
+): void {
+  checkFunction(`the handler of ${call}`, handler);
+  const known = call === "run()" ? RUN_OPTIONS : BATCH_OPTIONS;
+  checkNames(call, options, known, { call: "consumer()", known: CONSUMER_OPTIONS });
+  checkWhole("size", options.size, 1, limits.workBatchRecordsMax);
+  checkWhole("perKey", options.perKey, 1, limits.runRecordsMax);
+  if (options.perKey !== undefined && order !== "key") {
+    throw rejected(`perKey needs the order "key", not "${order}": leave it out`);
+  }
   checkWhole("concurrency", options.concurrency, 1, limits.workLeasesMax);
   checkWhole("timeoutMs", options.timeoutMs, 1, limits.timerMsMax);
   if (options.onError !== undefined) checkFunction("onError", options.onError);
@@ -101,6 +125,12 @@ export function checkClose(options: ConsumerCloseOptions): void {
   const { timeoutMs } = options;
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
   throw mustBe("timeoutMs", "a number of milliseconds from 0 on", timeoutMs);
+}
+
+function checkRate(rate: unknown): void {
+  const { ratePerSecondMin: min, ratePerSecondMax: max } = limits;
+  if (typeof rate === "number" && rate >= min && rate <= max) return;
+  throw mustBe("ratePerSecond", `a number from ${min} to ${max}`, rate);
 }
 
 function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {

@@ -571,3 +571,54 @@ test("invalid arguments are refused with what to do", async () => {
   void consumer.run(handler);
   await assert.rejects(consumer.run(handler), /already running/);
 });
+
+test("halving finds one bad record among 100 in 15 calls", async () => {
+  const script = new Script();
+  let calls = 0;
+  void script.consumer.runBatch((records) => {
+    calls += 1;
+    if (records[0]?.offset === 0) throw new Error("bad");
+  });
+  await (await script.call()).answer(Array.from({ length: 100 }, (_, at) => lease(`k${at}`, at)));
+  const { results } = await script.call();
+  assert.deepEqual([calls, results.length, script.warnings.length], [15, 100, 1]);
+  assert.deepEqual(
+    results.filter((each) => !each.includes("done")),
+    ["k0 fail 0"],
+  );
+});
+
+test("a batch that times out is halved and reported, and its late outputs are dropped", async () => {
+  const script = new Script();
+  void script.consumer.runBatch(
+    async ([, second]) => {
+      if (second === undefined) return;
+      await new Promise((resolve) => second.signal.addEventListener("abort", resolve));
+      second.produce("late", { value: "" });
+      script.warnings.push("aborted");
+    },
+    { timeoutMs: 50 },
+  );
+  await (await script.call()).answer([lease("a", 0, 1)]);
+  const { request } = await script.call(50);
+  assert.deepEqual(request.results, [{ lease: "a", offset: 1, outcome: "done" }]);
+  assert.match(script.warnings.join(), /aborted.*none of its records failed alone.*timeoutMs/);
+});
+
+test("a batch that closes its consumer is finished, up to a postponed record of each key", async () => {
+  const script = new Script();
+  void script.consumer.runBatch(async (records) => {
+    await script.consumer.close();
+    records[1]?.postpone(10);
+  });
+  await (await script.call()).answer([lease("a", 0, 2, 4), lease("b", 1, 3)]);
+  assert.deepEqual((await script.call()).results, ["a done 0", "a release 2", "b done 3"]);
+});
+
+test("wrong options for batches and limits are refused by name", async () => {
+  assert.throws(() => new Script({ ratePerSecond: 0 }), /ratePerSecond must be/);
+  assert.throws(() => new Script({ groupConcurrency: 1.5 }), /groupConcurrency must be/);
+  const { consumer } = new Script({ order: "none" });
+  await assert.rejects(consumer.runBatch(String, { size: 1_001 }), /size must be/);
+  await assert.rejects(consumer.run(String, { perKey: 2 }), /perKey needs the order "key"/);
+});

@@ -9,6 +9,7 @@ import {
   type WorkRefusal,
   type WorkResult,
 } from "#base";
+import { Batch, type BatchCall } from "./batch.ts";
 import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { Handling } from "./delivery.ts";
@@ -18,11 +19,20 @@ import { HeldLease } from "./held-lease.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
 
-export interface WorkerOptions extends WorkerIdentity {
-  readonly concurrency: number;
-  readonly timeoutMs: number | undefined;
-  readonly handler: (record: Delivery) => unknown;
-}
+type RecordHandler = (record: Delivery) => unknown;
+type BatchHandler = (records: Delivery[]) => unknown;
+
+export type Handler =
+  | { readonly handler: RecordHandler; readonly size?: undefined }
+  | { readonly handler: BatchHandler; readonly size: number };
+
+export type WorkerOptions = WorkerIdentity &
+  Handler & {
+    readonly concurrency: number;
+    readonly timeoutMs: number | undefined;
+    /** The most records in one lease. */
+    readonly runRecordsMax: number;
+  };
 
 /** What the handler of a loop throws after `break` or an exception, which an iterator cannot tell apart. */
 export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
@@ -30,8 +40,8 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 /**
  * Runs a handler for the records that it leases, until it is closed or fails.
  *
- * It holds at most one lease for each handler that may run, starts no record after the deadline of its
- * lease, and reports no record as done before its handler has returned.
+ * It holds at most one lease or batch for each handler that may run, starts no record after the deadline
+ * of its lease, and reports no record as done before its handler has returned.
  */
 export class Worker {
   /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
@@ -44,9 +54,13 @@ export class Worker {
   readonly #exchange: Exchange;
   readonly #keeper: LeaseKeeper | undefined;
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
+  readonly #handleBatch: (batch: Batch, call: BatchCall) => Promise<void>;
   readonly #held = new Map<string, HeldLease>();
   /** Leases whose next record can start. */
   readonly #ready = new Deque<HeldLease>();
+  /** With batches, these take the place of `#ready`. */
+  readonly #batches = new Set<Batch>();
+  readonly #batchOf = new Map<HeldLease, Batch>();
   #state: "running" | "closing" | "ended" = "running";
   #failure: ProglogError | undefined;
   #resolveEnded!: (failure: ProglogError | undefined) => void;
@@ -66,9 +80,10 @@ export class Worker {
     this.#options = options;
     this.#problems = problems;
     this.#keeper = ports.leaseKeeper?.();
-    this.#runRecords = options.settings.order === "partition" ? limits.runRecordsFirst : 1;
+    this.#runRecords = Math.min(options.runRecordsMax, options.size ?? limits.runRecordsFirst);
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    const { handler } = options;
+    // `size` decides which of the two functions is called.
+    const handler = options.handler as RecordHandler & BatchHandler;
     this.#handle = named(HANDLER_PREFIX + options.id, async (held, handling) => {
       const { record } = handling;
       try {
@@ -81,8 +96,24 @@ export class Worker {
       }
       if (this.#handlerEnded(held, handling)) this.#returned(held, handling);
     });
+    this.#handleBatch = named(this.#handle.name, async (batch, call) => {
+      let failure: { readonly thrown: unknown } | undefined;
+      try {
+        for (const each of call) each.span = ports.trace?.(each.record, options.group);
+        const run = (): unknown => handler(call.map(({ record }) => record));
+        await (call[0].span === undefined ? run() : call[0].span.within(run));
+        for (const each of call) each.traceOutputs();
+      } catch (thrown) {
+        failure = { thrown };
+      }
+      for (const each of call) each.hasReturned = true;
+      if (call[0].isDecided) return;
+      this.#callEnded(batch, call, failure);
+      this.#advance();
+    });
+    const slots = options.size === undefined ? this.#held : this.#batches;
     this.#exchange = new Exchange(ports, options, problems, {
-      freeSlots: () => options.concurrency - this.#held.size,
+      freeSlots: () => options.concurrency - slots.size,
       runRecords: () => this.#runRecords,
       answered: (answer) => this.#answered(answer),
       pollEnded: () => this.#advance(),
@@ -123,6 +154,11 @@ export class Worker {
     const nowMs = this.#ports.clock.monotonic();
     this.#turnMs = nowMs;
     const taken = response.leases.map((lease) => new HeldLease(lease, nowMs));
+    if (this.#options.size !== undefined && taken.length > 0) {
+      const batch = new Batch(taken);
+      this.#batches.add(batch);
+      for (const held of taken) this.#batchOf.set(held, batch);
+    }
     // First, because a refusal runs code of the program, which can close the worker.
     for (const held of taken) {
       held.confirm(sentMs, nowMs, leaseMs);
@@ -175,15 +211,16 @@ export class Worker {
   /** Starts the records that can start, or ends a closing worker that has nothing left to do. */
   #advance(): void {
     while (this.#state === "running" && !this.#isYielding && !this.#exchange.isFull) {
-      const held = this.#ready.peek();
-      if (held === undefined) return;
+      const next = this.#options.size === undefined ? this.#ready.peek() : this.#nextBatch();
+      if (next === undefined) return;
       const nowMs = this.#ports.clock.monotonic();
       if (nowMs - this.#turnMs >= limits.workerTurnMs) {
         this.#yield(nowMs - this.#turnMs);
         return;
       }
       this.#ready.shift();
-      if (!held.isLost) this.#start(held, nowMs);
+      if (next instanceof Batch) this.#startBatch(next, nowMs);
+      else if (!next.isLost) this.#start(next, nowMs);
     }
     if (this.#state !== "closing" || this.#held.size > 0 || !this.#exchange.isIdle) return;
     if (!this.#exchange.leave()) this.#end();
@@ -207,8 +244,8 @@ export class Worker {
 
   #limitTime(held: HeldLease, handling: Handling, timeoutMs: number): void {
     handling.cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
-      const message = `the handler has not returned within timeoutMs, ${timeoutMs} ms`;
-      const error = new ProglogError("DEADLINE_EXCEEDED", message);
+      const error = overdue(timeoutMs);
+      const { message } = error;
       const { record } = handling;
       this.#leave(held, handling, message);
       this.#giveUp(held, "fail", undefined, message);
@@ -216,6 +253,58 @@ export class Worker {
       this.#problems.ofRecord(error, record, () => this.#describeFailure(record, message));
       this.#advance();
     });
+  }
+
+  #nextBatch(): Batch | undefined {
+    for (const batch of this.#batches) if (batch.canStart) return batch;
+    return undefined;
+  }
+
+  #startBatch(batch: Batch, nowMs: number): void {
+    for (const held of batch.leases) {
+      held.isStalled = nowMs >= held.startUntilMs;
+      if (held.isStalled) this.#extend(held);
+    }
+    const call = batch.canStart ? batch.begin(this.#ports, nowMs) : undefined;
+    if (call === undefined) return;
+    const { timeoutMs } = this.#options;
+    if (timeoutMs !== undefined) {
+      call[0].cancelTimeLimit = this.#ports.clock.after(timeoutMs, () => {
+        const thrown = overdue(timeoutMs);
+        this.#callEnded(batch, call, { thrown });
+        call[0].abort(thrown);
+        this.#advance();
+      });
+    }
+    void this.#handleBatch(batch, call);
+  }
+
+  /** Only a record that fails alone uses an attempt. Its lease ends, so its key does not continue. */
+  #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
+    const [first] = call;
+    const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
+    const isAborted =
+      this.#interruption !== undefined || (failure !== undefined && first.isInterrupted);
+    if (call.length === 1 && (failure ?? first.verdict) !== undefined)
+      batch.unexplained = undefined;
+    if (failure !== undefined && !isAborted) {
+      if (call.length > 1) batch.split(call, failure.thrown);
+      else this.#failed(first.held, first, failure.thrown);
+    }
+    for (const [at, handling] of call.entries()) {
+      const { held } = handling;
+      if (error === undefined && batch.leases.has(held)) this.#settle(held, handling);
+      else if (!handling.isDecided) this.#leave(held, handling, error);
+      if (call[at + 1]?.held === held || !batch.leases.has(held)) continue;
+      if (isAborted) this.#giveUp(held, "release");
+      else this.#continue(held);
+    }
+    batch.isRunning = false;
+    if (batch.leases.size > 0 || batch.unexplained === undefined) return;
+    const { thrown } = batch.unexplained;
+    const text = (): string =>
+      `a batch failed, but none of its records failed alone: ${describeError(thrown)}`;
+    this.#problems.ofRecord(thrown, first.record, text);
   }
 
   /** Lets results and extensions leave, which handlers that never wait for I/O would prevent. */
@@ -244,6 +333,13 @@ export class Worker {
   }
 
   #returned(held: HeldLease, handling: Handling): void {
+    this.#settle(held, handling);
+    if (handling.verdict === undefined) this.#continue(held);
+    this.#advance();
+  }
+
+  /** Finishes the record, or ends its lease with the verdict of its handler. */
+  #settle(held: HeldLease, handling: Handling): void {
     const { record, verdict, outputs, outputsBytes } = handling;
     if (verdict?.outcome === "reject") {
       const { reason } = verdict;
@@ -269,14 +365,11 @@ export class Worker {
         const { lease } = held.lease;
         this.#exchange.add({ lease, offset, outcome: "done", outputs }, outputsBytes);
       }
-      this.#continue(held);
     }
-    this.#advance();
   }
 
   #threw(held: HeldLease, handling: Handling, thrown: unknown): void {
-    const { record, verdict } = handling;
-    if (thrown === LOOP_LEFT && verdict !== undefined) {
+    if (thrown === LOOP_LEFT && handling.verdict !== undefined) {
       this.#returned(held, handling);
     } else if (thrown === LOOP_LEFT) {
       this.#leave(held, handling, undefined);
@@ -286,14 +379,19 @@ export class Worker {
       this.#leave(held, handling, describeError(thrown));
       this.#giveUp(held, "release");
     } else {
-      const error = describeError(thrown);
-      this.#leave(held, handling, error);
-      this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
-      this.#problems.ofRecord(thrown, record, () =>
-        this.#describeFailure(record, error + describeOrigin(thrown, 1)),
-      );
+      this.#failed(held, handling, thrown);
     }
     this.#advance();
+  }
+
+  #failed(held: HeldLease, handling: Handling, thrown: unknown): void {
+    const { record } = handling;
+    const error = describeError(thrown);
+    this.#leave(held, handling, error);
+    this.#giveUp(held, "fail", undefined, error + describeOrigin(thrown, limits.errorFramesMax));
+    this.#problems.ofRecord(thrown, record, () =>
+      this.#describeFailure(record, error + describeOrigin(thrown, 1)),
+    );
   }
 
   #describeFailure(record: Delivery, error: string): string {
@@ -319,14 +417,15 @@ export class Worker {
   /** Decides what follows for a lease without a running handler. */
   #continue(held: HeldLease): void {
     const { length } = held.lease.records;
+    const { size, runRecordsMax } = this.#options;
     held.isStalled = false;
     if (held.next === length) {
-      if (this.#options.settings.order === "partition") this.#adaptRuns(held);
+      if (size === undefined && runRecordsMax > 1) this.#adaptRuns(held);
       this.#drop(held);
     } else if (this.#state !== "running" || held.isLost) {
       this.#giveUp(held, "release");
     } else {
-      this.#ready.push(held);
+      if (size === undefined) this.#ready.push(held);
       if (held.reported === held.next) return;
       this.#cancelProgress ??= this.#ports.clock.after(limits.runProgressMs, () =>
         this.#reportProgress(),
@@ -347,6 +446,11 @@ export class Worker {
     this.#reportDone(held);
     this.#held.delete(held.lease.lease);
     this.#exchange.schedule();
+    const batch = this.#batchOf.get(held);
+    if (batch === undefined) return;
+    this.#batchOf.delete(held);
+    batch.leases.delete(held);
+    if (batch.leases.size === 0) this.#batches.delete(batch);
   }
 
   #reportDone(held: HeldLease): void {
@@ -366,7 +470,7 @@ export class Worker {
   #adaptRuns({ next, takenMs }: HeldLease): void {
     const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
     const fitting = Math.floor((next * limits.runMs) / tookMs);
-    this.#runRecords = Math.max(1, Math.min(fitting, limits.runRecordsMax));
+    this.#runRecords = Math.max(1, Math.min(fitting, this.#options.runRecordsMax));
   }
 
   #extend(held: HeldLease): void {
@@ -491,4 +595,9 @@ export class Worker {
     this.#cancelTimeout?.();
     this.#resolveEnded(this.#failure);
   }
+}
+
+function overdue(timeoutMs: number): ProglogError {
+  const message = `the handler has not returned within timeoutMs, ${timeoutMs} ms`;
+  return new ProglogError("DEADLINE_EXCEEDED", message);
 }

@@ -1,5 +1,11 @@
 import { type ProducerRecord, ProglogError, type RecordHeader } from "#base";
-import type { Consumer, ConsumerCloseOptions, Delivery, RunOptions } from "#clients/core";
+import type {
+  Consumer,
+  ConsumerCloseOptions,
+  Delivery,
+  RunBatchOptions,
+  RunOptions,
+} from "#clients/core";
 import type { Codec } from "./codec.ts";
 
 /** A `Delivery` with a valid value. Outputs are bytes or strings, because their topics have other types. */
@@ -23,6 +29,24 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
     return this.#consumer.run(async (record) => {
       const typed = await this.#decode(record);
       if (typed !== undefined) await handler(typed);
+    }, options);
+  }
+
+  runBatch(
+    handler: (records: TypedDelivery<T>[]) => unknown,
+    options?: RunBatchOptions,
+  ): Promise<void> {
+    if (typeof handler !== "function") return this.#consumer.runBatch(handler, options);
+    return this.#consumer.runBatch(async (records) => {
+      const values: TypedDelivery<T>[] = [];
+      for (const record of records) {
+        const typed = await this.#decode(record);
+        if (typed !== undefined) values.push(typed);
+        // Halving isolates it. Otherwise the handler would get the later records of its key twice.
+        else if (records.length > 1)
+          throw new Error(`offset ${record.offset} has an invalid value`);
+      }
+      if (values.length > 0) await handler(values);
     }, options);
   }
 

@@ -7,10 +7,11 @@
  * 1 group    id · name · topic · topic id · owner · order u8 · epoch
  * 2 deleted  id
  * 3 source   group id · partition · cursor · skipped · redrive topic id · redrive to · cleared u8
- * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease]
+ * 4 lane     key · flags u8 · from · count · leased to − from · since · [trouble] · [lease] · [run]
  * 5 closed   key
  * 6 controls paused u8 · has choice u8 · [settled ranges · redriven ranges]
  * ranges   count · (from · length)…
+ * run      count · (offset − the offset before it)…, for the leased records after `from`
  * trouble  suspect to · ended serial · failures · expiries · expired probes · not before · error
  * lease    serial · its from − from · its to − from · [worker · request id · lease ms · endless u8]
  * ```
@@ -18,7 +19,7 @@
  * Lanes belong to the source before them. A lease without a worker has that of the lease before it.
  *
  * Controls belong to the group before them. A group without them is not paused and has no choice, so a log
- * below `CONTROLS_LEVEL` never has this item.
+ * below `CONTROLS_LEVEL` never has this item, nor a run.
  *
  * The retry policies of leases are beside the record, where 0.3.0 ignores them. For each lease with a worker,
  * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
@@ -48,8 +49,8 @@ const VERSION = 1;
 /** Leaders of 0.3.0 show this text. */
 export const ERROR_APART = "the text of the error is not available";
 const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5, controls: 6 } as const;
-const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32 } as const;
-const FLAGS_KNOWN = 63;
+const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
+const FLAGS_KNOWN = 127;
 const POLICY_FIELDS = ["attempts", "delayMsMin", "delayMsMax"] as const;
 const NOT_STATED = -1;
 const NO_LIMIT = -2;
@@ -65,9 +66,13 @@ export function groupBytesMax({ name, topic, owner, choice }: GroupValue): numbe
   return 41 + name.length + topic.length + 3 * owner.length + 16 * rangesIn(choice);
 }
 
-export function laneBytesMax({ error, lease }: LaneValue): number {
+export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue): number {
   const { worker = "", requestId = "" } = lease?.grant ?? {};
-  const bytes = 92 + (lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length));
+  // The distance to the next offset has no more bytes than its value.
+  const runBytes =
+    leasedTo > from + 1 ? 2 + Math.min(leasedTo - from, 8 * count, 8 * limits.runRecordsMax) : 0;
+  const bytes =
+    92 + runBytes + (lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length));
   if (error === "") return bytes;
   const textBytes = ERROR_APART.length + Math.min(3 * error.length, limits.laneErrorBytesMax);
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
@@ -128,10 +133,11 @@ export class StateWriter {
 
   lane(lane: LaneValue, error: string = lane.error): void {
     const fields = this.#fields;
-    const { lease, from } = lane;
+    const { lease, from, leasedLater } = lane;
     const hasTrouble = isTroubled(lane);
     let flags = (lane.hasFront ? FLAG.front : 0) | (lane.isDoomed ? FLAG.doomed : 0);
     if (hasTrouble) flags |= FLAG.trouble;
+    if (leasedLater !== undefined) flags |= FLAG.run;
     if (lease !== undefined) {
       flags |= FLAG.lease | (lease.isProbe ? FLAG.probe : 0);
       if (lease.grant !== this.#grant) flags |= FLAG.grant;
@@ -145,6 +151,9 @@ export class StateWriter {
     fields.varint(lane.sinceMs);
     if (hasTrouble) this.#trouble(lane, error);
     if (lease !== undefined) this.#lease(lease, from);
+    if (leasedLater === undefined) return;
+    fields.varint(leasedLater.length);
+    leasedLater.forEach((offset, at) => fields.varint(offset - (leasedLater[at - 1] ?? from)));
   }
 
   closed(key: number): void {
@@ -323,7 +332,16 @@ function readLane(
     error: hasTrouble ? fields.shortText() : "",
     lease:
       (flags & FLAG.lease) === 0 ? undefined : readLease(fields, flags, from, previous, policies),
+    ...((flags & FLAG.run) !== 0 && { leasedLater: readRun(fields, from) }),
   };
+}
+
+function readRun(fields: FieldReader, from: number): number[] {
+  const offsets: number[] = [];
+  for (let count = fields.varint(); count > 0; count--) {
+    offsets.push((offsets.at(-1) ?? from) + fields.varint());
+  }
+  return offsets;
 }
 
 function readLease(

@@ -1,7 +1,7 @@
 import { assert, limitError, type ProglogError, Quota } from "#base";
 import type { ConsumerOrder } from "#base";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
-import { countSkipped, dropLane, isOpen, openLane, place } from "./lanes.ts";
+import { countSkipped, dropLane, isOpen, keepOffset, openLane, place } from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
@@ -111,6 +111,8 @@ export class Dispatcher {
     let count = 0;
     for (const { value, sources } of stored.values()) {
       const group = this.#add(value);
+      // The former leader may just have used the credit.
+      group.rateUsedUntilMs = this.context.nowMs;
       const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
       this.#addSources(group, new Array<number>(partitions).fill(0));
       for (const [partition, { value: values, lanes }] of sources) {
@@ -363,8 +365,9 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
   lane.notBeforeMs = shifted(value.notBeforeMs, shiftMs);
   lane.error = value.error;
   lane.isDoomed = value.isDoomed;
+  for (const offset of value.leasedLater ?? []) keepOffset(lane, offset);
   if (group.order === "key" && lane.known < lane.count) {
-    lane.scanFrom = lane.from + lane.known;
+    lane.scanFrom = (lane.later?.peekLast() ?? lane.from) + (lane.hasFront ? 1 : 0);
     source.behind.add(lane);
   }
   if (value.lease === undefined) {

@@ -78,21 +78,24 @@ export function remember(lane: Lane, offset: number): boolean {
   ) {
     return false;
   }
-  (lane.later ??= new Deque()).push(offset);
-  context.offsetsKept += 1;
+  keepOffset(lane, offset);
   return true;
 }
 
-/**
- * Finishes the lane's records below `to`, which is above its front. Only in the order `partition` can
- * these be several. Call `place` afterwards.
- */
+export function keepOffset(lane: Lane, offset: number): void {
+  (lane.later ??= new Deque()).push(offset);
+  lane.source.group.context.offsetsKept += 1;
+}
+
+/** Finishes the lane's records below `to`, which is above its front. Call `place` afterwards. */
 export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
   const { source } = lane;
   const { group } = source;
   const { context } = group;
   const count =
-    group.order === "partition" ? recordsBelow(lane, to, outcome === "done" ? 0 : 1) : 1;
+    group.order === "partition"
+      ? recordsBelow(lane, to, outcome === "done" ? 0 : 1)
+      : 1 + forgetBelow(lane, to);
   lane.count -= count;
   source.pending -= count;
   if (group.order === "partition") {
@@ -114,6 +117,14 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   context.changes.lane(lane);
   if (outcome === "skipped") countSkipped(source, count);
   else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
+}
+
+/** Removes offsets of `later`, and returns their number. */
+function forgetBelow({ later, source }: Lane, to: number): number {
+  let count = 0;
+  for (; (later?.peek() ?? to) < to; count++) later?.shift();
+  source.group.context.offsetsKept -= count;
+  return count;
 }
 
 /**

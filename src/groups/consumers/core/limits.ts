@@ -43,6 +43,11 @@ export const sharedJitterOffsets = 64;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 
+/** A group with a rate saves the records of this time, and one more. Followers repeat polls so often. */
+export const rateBurstMs = 250;
+/** A batch waits until the rate allows the records of this time, or it would have single ones. */
+export const rateBatchMs = 100;
+
 /** Above this size, an entry takes no further changes. One more change still fits into a record. */
 export const stateEntryBytes: number = 768 * KiB;
 /** The part of an entry for values that are written again. */

@@ -14,6 +14,8 @@ import { refuseFront } from "./results.ts";
 import { scanFor } from "./scanner.ts";
 import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, Source } from "./state.ts";
+import { chargeRate, leasesAllowed, recordsAllowed } from "./throttle.ts";
+import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
 import type { GrantValue, RetryPolicy } from "./values.ts";
 
@@ -21,8 +23,7 @@ import type { GrantValue, RetryPolicy } from "./values.ts";
 const LANES_PER_TURN = 32;
 
 /** A call that wants leases. */
-export interface Poll extends GrantValue, RetryPolicy {
-  readonly maxLeases: number;
+export interface Poll extends GrantValue, RetryPolicy, Throttle {
   readonly runRecords: number;
 }
 
@@ -33,6 +34,8 @@ export interface Leased {
   readonly attempt: number;
   readonly from: number;
   readonly to: number;
+  /** In a repeated answer: the offsets after `from`, if other keys have records between them. */
+  readonly later?: readonly number[] | undefined;
 }
 
 export interface Offered extends Leased {
@@ -76,10 +79,18 @@ export class Offer implements Budget {
     const offered: Offered[] = [];
     let grant: Grant | undefined;
     let bytes = 0;
+    let count = 0;
+    const leasesMax = leasesAllowed(group, poll);
+    const recordsMax = recordsAllowed(group, poll);
     this.steps -= 1;
-    while (offered.length < poll.maxLeases && this.#mayContinue()) {
+    while (offered.length < leasesMax && count < recordsMax && this.#mayContinue()) {
       const role = offered.length === 0 ? roleOf(group, poll) : "usual";
       if (role === "waits") break;
+      if (poll.runRecords > 1 && group.order === "key") {
+        this.#lookAhead(
+          Math.min(recordsMax - count, (leasesMax - offered.length) * poll.runRecords),
+        );
+      }
       const lane = role === "probes" ? group.probes.first : this.#nextLane();
       if (lane === undefined) break;
       this.steps -= limits.stepsPerLease;
@@ -89,19 +100,35 @@ export class Offer implements Budget {
       if (bytes + front.bytes > limits.workRecordsBytesMax) break;
       const records = [front.record];
       bytes += front.bytes;
-      if (role === "usual" && poll.runRecords > 1 && group.order === "partition") {
-        bytes += this.#extendRun(
-          lane,
-          records,
-          poll.runRecords,
-          limits.workRecordsBytesMax - bytes,
-        );
+      const runMax = Math.min(poll.runRecords, recordsMax - count);
+      if (role === "usual" && runMax > 1) {
+        const bytesMax = limits.workRecordsBytesMax - bytes;
+        bytes +=
+          group.order === "partition"
+            ? this.#extendRun(lane, records, runMax, bytesMax)
+            : this.#extendKeyRun(lane, records, runMax, bytesMax);
       }
+      count += records.length;
       grant ??= grantFor(group, poll);
       offered.push(lease(lane, grant, records));
       if (role === "probes") break;
     }
+    chargeRate(group, poll, count);
     return offered;
+  }
+
+  /** Lets the cursors pass so many records. Otherwise each new lane would be leased with its first one. */
+  #lookAhead(records: number): void {
+    const { ready, pass, context } = this.#group;
+    if (ready.first !== undefined || pass.first !== undefined) return;
+    const { isBusy } = this;
+    const saved = this.steps - Math.min(records, limits.runRecordsMax, this.steps >> 1);
+    this.steps -= saved;
+    while (this.steps > 0 && context.changes.hasRoom) if (!this.#advance()) break;
+    // A cursor that has paused for this smaller budget can continue.
+    this.steps += saved;
+    this.isBusy = isBusy;
+    this.#sources = undefined;
   }
 
   #mayContinue(): boolean {
@@ -235,6 +262,22 @@ export class Offer implements Budget {
     return undefined;
   }
 
+  /** Adds the next records of the key, as far as they are in memory. */
+  #extendKeyRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
+    // A record that has failed is likely to fail again, and the others would only be given back.
+    if (lane.later === undefined || lane.failures > 0) return 0;
+    const records = this.#recordsOf(lane.source);
+    let bytes = 0;
+    for (const offset of lane.later.slice(0, recordsMax - 1)) {
+      const found = records.recordAt(offset, "cursor");
+      if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
+      run.push(found.record);
+      bytes += found.bytes;
+    }
+    this.steps -= run.length;
+    return bytes;
+  }
+
   /** Adds the next records, also across gaps. It ends before a lost record, which must be counted. */
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
@@ -298,7 +341,14 @@ export function leasesOfRequest(group: Group, call: GrantValue): Leased[] | unde
     if (given === undefined || from >= given.to) continue;
     extendLease(lane, given);
     const token = tokenOf(lane, given);
-    leased.push({ token, source, attempt: attemptOf(lane), from, to: given.to });
+    leased.push({
+      token,
+      source,
+      attempt: attemptOf(lane),
+      from,
+      to: given.to,
+      later: lane.laterBelow(given.to),
+    });
   }
   return leased;
 }

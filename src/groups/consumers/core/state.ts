@@ -1,5 +1,5 @@
 /** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
-import { Deadlines, Quota } from "#base";
+import { Deadlines, firstIndexWhere, Quota } from "#base";
 import type { ConsumerOrder, Deque } from "#base";
 import { groupBytesMax, laneBytesMax, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
@@ -90,6 +90,20 @@ export class Lane implements LaneValue {
     return this.hasFront ? 1 + (this.later?.length ?? 0) : 0;
   }
 
+  get leasedLater(): readonly number[] | undefined {
+    return this.laterBelow(this.leasedTo);
+  }
+
+  /** The offsets of `later` below `to`; undefined if there are none. */
+  laterBelow(to: number): number[] | undefined {
+    const { later } = this;
+    if (later === undefined || (later.peek() ?? to) >= to) return undefined;
+    return later.slice(
+      0,
+      firstIndexWhere(later.length, (at) => (later.at(at) as number) >= to),
+    );
+  }
+
   get isSuspect(): boolean {
     return this.from < this.suspectTo;
   }
@@ -168,6 +182,8 @@ export class Group implements GroupValue {
   scansNewest = false;
   /** The time of its timer. */
   wakeAtMs: number = Infinity;
+  /** The leased records have used the rate up to this monotonic time. */
+  rateUsedUntilMs: number = -Infinity;
 
   constructor(context: Context, value: GroupValue) {
     this.context = context;

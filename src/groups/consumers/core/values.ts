@@ -81,6 +81,11 @@ export interface LaneValue {
   readonly count: number;
   /** Its records from here on were never leased. */
   readonly leasedTo: number;
+  /**
+   * In the order `key`: the offsets of its records between `from` and `leasedTo`, if there are any. A result
+   * can finish them before the scanner has run. This needs `CONTROLS_LEVEL`.
+   */
+  readonly leasedLater?: readonly number[] | undefined;
   /** Its records below this offset are leased as probes. */
   readonly suspectTo: number;
   /** Leases up to this serial did not just expire, so their late results do not count. */

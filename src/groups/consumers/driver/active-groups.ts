@@ -1,4 +1,4 @@
-import { Quota } from "#base";
+import { allowsControls, CONSUMERS_TOPIC, Quota } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
 import type { Call } from "./call.ts";
@@ -49,6 +49,11 @@ export class ActiveGroups {
   /** Whether a sweep has nothing to look at. */
   get isEmpty(): boolean {
     return this.#active.size === 0 && this.core.context.timers.firstAtMs === Infinity;
+  }
+
+  /** Whether the state may have what needs `CONTROLS_LEVEL`. */
+  get hasControls(): boolean {
+    return allowsControls(this.deps.topics.named(CONSUMERS_TOPIC)?.settings ?? {});
   }
 
   peek(group: Group): ActiveGroup | undefined {

@@ -1,6 +1,7 @@
 import {
   backoffMs,
   CONSUMERS_TOPIC,
+  leasesWithControls,
   ProglogError,
   systemRandom,
   topicEpochOf,
@@ -105,8 +106,14 @@ export class Consumers implements ConsumerControl, WorkControl {
           reject,
         });
       });
-    const exists = leadership.groups.find(request.group, request.topic) !== undefined;
-    if (exists || !createsGroup(request)) return submit(undefined);
+    const known = leadership.groups.find(request.group, request.topic);
+    if (leasesWithControls(request, known?.order) && !leadership.groups.hasControls) {
+      // The level is a setting of the state's topic, which the first group creates.
+      await this.work({ ...request, results: [], maxLeases: 0 }, caller);
+      await table.raiseLevel();
+      return submit(undefined);
+    }
+    if (known !== undefined || !createsGroup(request)) return submit(undefined);
     const release = table.reserve(request);
     try {
       const { topics, isKafkaGroup } = this.#deps;

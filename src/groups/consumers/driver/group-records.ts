@@ -82,14 +82,16 @@ export class GroupRecords implements RecordsOwner {
   }
 
   /** The records of a lease that was given earlier, without those that no longer exist. */
-  async fetchLeased({ source, from, to }: Leased): Promise<LeasedRecord[]> {
+  async fetchLeased({ source, from, to, later }: Leased): Promise<LeasedRecord[]> {
     const records: LeasedRecord[] = [];
-    for (let offset = from; offset < to;) {
+    for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
       // A result for a later record would finish this one.
       else if (found.kind !== "gone") break;
-      offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
+      if (later !== undefined) offset = later[at] ?? to;
+      else
+        offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
     }
     return records;
   }

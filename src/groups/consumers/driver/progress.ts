@@ -199,7 +199,9 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
 }
 
 /** A run can have gaps. */
-function leasedIn({ from, count }: Lane, to: number): number {
+function leasedIn(lane: Lane, to: number): number {
+  const { from, source } = lane;
+  const count = source.group.order === "key" ? 1 + (lane.laterBelow(to)?.length ?? 0) : lane.count;
   return Math.max(0, Math.min(count, to - from));
 }
 

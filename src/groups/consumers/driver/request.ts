@@ -30,6 +30,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkRange("run_records", request.runRecords, 0, limits.runRecordsMax);
   checkRange("wait_ms", request.waitMs, 0, limits.workWaitMsMax);
   checkSettings(request.settings);
+  checkThrottle(request);
   if (results.length > limits.workResultsMax) {
     throw rejected(
       `a call has ${results.length} results; at most ${limits.workResultsMax} are allowed: send them in several calls`,
@@ -40,7 +41,8 @@ export function checkWorkRequest(request: WorkRequest): void {
 }
 
 /** The call with the defaults of its settings. */
-export function pollOf({ worker, requestId, maxLeases, runRecords, settings }: WorkRequest): Poll {
+export function pollOf(request: WorkRequest): Poll {
+  const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
   const { attempts = limits.attemptsDefault, leaseMs = limits.leaseMsDefault } = settings;
   // One bound moves the default of the other.
   const delayMsMin =
@@ -54,6 +56,9 @@ export function pollOf({ worker, requestId, maxLeases, runRecords, settings }: W
     requestId,
     maxLeases,
     runRecords,
+    maxRecords,
+    ratePerSecond: settings.ratePerSecond,
+    groupConcurrency: settings.groupConcurrency,
     leaseMs,
     attempts,
     isEndless,
@@ -88,6 +93,22 @@ function checkSettings(settings: WorkSettings): void {
   if (delayMsMin !== undefined) checkRange("delay_ms_min", delayMsMin, 0, limits.laneDelayMsMax);
   if (delayMsMax !== undefined) {
     checkRange("delay_ms_max", delayMsMax, delayMsMin ?? 0, limits.laneDelayMsMax);
+  }
+}
+
+function checkThrottle({ maxRecords, requestId, settings }: WorkRequest): void {
+  const { ratePerSecond: rate, groupConcurrency } = settings;
+  if (maxRecords !== undefined)
+    checkRange("max_records", maxRecords, 1, limits.workBatchRecordsMax);
+  if (rate !== undefined && !(rate >= limits.ratePerSecondMin && rate <= limits.ratePerSecondMax)) {
+    throw rejected(
+      `rate_per_second must be a number from ${limits.ratePerSecondMin} to ${limits.ratePerSecondMax}, not ${rate}`,
+    );
+  }
+  if (groupConcurrency === undefined) return;
+  checkRange("group_concurrency", groupConcurrency, 1, limits.groupConcurrencyMax);
+  if (maxRecords !== undefined && requestId === "") {
+    throw rejected("with max_records, group_concurrency counts calls by their ids: set request_id");
   }
 }
 

@@ -1,4 +1,12 @@
-import { ProglogError, randomId, rejected, reported, Shares, Turns } from "#base";
+import {
+  leasesWithControls,
+  ProglogError,
+  randomId,
+  rejected,
+  reported,
+  Shares,
+  Turns,
+} from "#base";
 import type { WorkResult } from "#base";
 import { applyResult, leasesOfRequest, Offer } from "#groups/consumers/core";
 import type { Changes, Group } from "#groups/consumers/core";
@@ -169,8 +177,11 @@ export class Round {
         `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
       );
     }
-    if (request.runRecords > 1 && order !== "partition") {
-      return rejected(`run_records above 1 needs the order "partition", not "${order}"`);
+    if (request.runRecords > 1 && order === "none") {
+      return rejected(`run_records above 1 needs the order "key" or "partition", not "${order}"`);
+    }
+    if (leasesWithControls(request, order) && !this.#groups.hasControls) {
+      return new ProglogError("UNAVAILABLE", `the group "${name}" was just changed: try again`);
     }
     if (group !== undefined || !createsGroup(request)) return group;
     if (cursors === undefined) {

@@ -1,5 +1,4 @@
 import {
-  allowsControls,
   CONSUMERS_TOPIC,
   CONTROLS_SETTINGS,
   deadTopicOf,
@@ -140,7 +139,7 @@ export class Table implements ConsumerTable {
     // A request with a wrong name must not raise the level.
     const named = this.#find(request);
     if (retry !== undefined) laneAt(named, retry);
-    await this.#raiseLevel();
+    await this.raiseLevel();
     let lanes: Lane[] = [];
     let retried = 0;
     const retrySome = ({ context }: Group): void => {
@@ -160,9 +159,9 @@ export class Table implements ConsumerTable {
     return { ...answer, retried };
   }
 
-  async #raiseLevel(): Promise<void> {
-    const { topics, changeTopic } = this.#groups.deps;
-    if (allowsControls(topics.named(CONSUMERS_TOPIC)?.settings ?? {})) return;
+  async raiseLevel(): Promise<void> {
+    const { changeTopic } = this.#groups.deps;
+    if (this.#groups.hasControls) return;
     // The entry of the first group creates the topic.
     await this.#leadership.command(() => undefined);
     await changeTopic({ kind: "set", name: CONSUMERS_TOPIC, settings: CONTROLS_SETTINGS });

@@ -47,6 +47,17 @@ const settings = {
       `The duration of a lease. Default: ${limits.leaseMsDefault}.`,
       limits.leaseMsMin,
     ),
+    rate_per_second: {
+      type: "number",
+      description: "The records that all calls with this setting lease in a second.",
+      minimum: limits.ratePerSecondMin,
+      maximum: limits.ratePerSecondMax,
+    },
+    group_concurrency: upTo(
+      limits.groupConcurrencyMax,
+      "The call gets no lease while the group has so many; with `max_records`, so many calls with leases.",
+      1,
+    ),
   },
   additionalProperties: false,
 };
@@ -108,7 +119,12 @@ const request = {
     max_leases: upTo(limits.workLeasesMax, "Default: 0, which takes no lease."),
     run_records: upTo(
       limits.runRecordsMax,
-      "The most records in one lease. Default: 1. More only in the order `partition`.",
+      "The most records in one lease. Default: 1. Only one in the order `none`.",
+    ),
+    max_records: upTo(
+      limits.workBatchRecordsMax,
+      "The most records in all leases, which the worker handles as one batch.",
+      1,
     ),
     wait_ms: upTo(
       limits.workWaitMsMax,

@@ -155,7 +155,8 @@ export class Model {
       this.#firstDone.add(`${partition} ${offset}`);
     }
     const to = outcome === "done" ? offset + 1 : offset;
-    for (let each = lease.from; each < to; each++) this.#handled[partition]?.add(each);
+    for (const each of lease.records)
+      if (each.offset < to) this.#handled[partition]?.add(each.offset);
     held.next = offset;
     const continues = outcome === "extend" || (outcome === "done" && to < lease.to);
     held.validUntilMs = continues && refusal === undefined ? this.#fixture.nowMs + POLL.leaseMs : 0;

@@ -1,0 +1,83 @@
+import type { ProglogError } from "#base";
+import { Handling } from "./delivery.ts";
+import type { HeldLease } from "./held-lease.ts";
+import type { WorkerPorts } from "./ports.ts";
+
+interface Item {
+  readonly held: HeldLease;
+  readonly index: number;
+}
+
+/** The records of one call of a handler. Those of a lease follow each other. */
+export type BatchCall = readonly [BatchHandling, ...BatchHandling[]];
+
+/** The leases of one answer. They take one slot, also while halving looks for a record that fails. */
+export class Batch {
+  /** Those that the worker still has. */
+  readonly leases: Set<HeldLease>;
+  isRunning = false;
+  /** What the handler threw for several records, unless a single one has turned out to be the cause. */
+  unexplained: { readonly thrown: unknown } | undefined;
+  /** The records for further calls; the last part is next. */
+  readonly #parts: (readonly Item[])[];
+
+  constructor(leases: readonly HeldLease[]) {
+    this.leases = new Set(leases);
+    const items: Item[] = [];
+    for (const held of leases)
+      held.lease.records.forEach((_, index) => items.push({ held, index }));
+    this.#parts = [items];
+  }
+
+  get canStart(): boolean {
+    if (this.isRunning) return false;
+    for (const { isStalled } of this.leases) if (isStalled) return false;
+    return true;
+  }
+
+  /** Takes the next part. Undefined if all its records were given back. */
+  begin(ports: WorkerPorts, nowMs: number): BatchCall | undefined {
+    const part = this.#parts.pop() as readonly Item[];
+    const [item, ...others] = part.filter(({ held }) => this.leases.has(held));
+    if (item === undefined) return undefined;
+    const first = new BatchHandling(ports, item, nowMs);
+    const call: BatchCall = [
+      first,
+      ...others.map((each) => new BatchHandling(ports, each, nowMs, first)),
+    ];
+    for (const handling of call) handling.held.handling ??= handling;
+    this.isRunning = true;
+    return call;
+  }
+
+  split(call: BatchCall, thrown: unknown): void {
+    const items = call.map(({ held, index }) => ({ held, index }));
+    const half = Math.ceil(items.length / 2);
+    this.#parts.push(items.slice(half), items.slice(0, half));
+    this.unexplained ??= { thrown };
+  }
+}
+
+/** The records of a call share the signal of the first, so that a handler can use any of them. */
+export class BatchHandling extends Handling implements Item {
+  readonly held: HeldLease;
+  readonly index: number;
+  readonly #first: Handling | undefined;
+
+  constructor(ports: WorkerPorts, { held, index }: Item, nowMs: number, first?: Handling) {
+    super(ports, held.lease, index, nowMs);
+    this.held = held;
+    this.index = index;
+    this.#first = first;
+    this.isReportedAsSlow = first !== undefined;
+  }
+
+  override get signal(): AbortSignal {
+    return this.#first?.signal ?? super.signal;
+  }
+
+  override abort(reason: ProglogError): void {
+    if (this.#first === undefined) super.abort(reason);
+    else this.#first.abort(reason);
+  }
+}

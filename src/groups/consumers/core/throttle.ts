@@ -1,0 +1,41 @@
+/**
+ * The rate and the concurrency of a whole group. Each poll states them, so nothing is stored: the next
+ * leader counts the stored leases, and begins without credit.
+ */
+import type { WorkRequest, WorkSettings } from "#base";
+import * as limits from "./limits.ts";
+import type { Group } from "./state.ts";
+
+export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
+  Pick<WorkSettings, "ratePerSecond" | "groupConcurrency">;
+
+/** The end of a lease wakes the group. */
+export function leasesAllowed(group: Group, poll: Throttle): number {
+  const { maxLeases, maxRecords, groupConcurrency = Infinity } = poll;
+  if (maxRecords === undefined) return Math.min(maxLeases, groupConcurrency - group.leaseCount);
+  // A batch has one handler for all leases of its call.
+  return group.grants.size < groupConcurrency ? maxLeases : 0;
+}
+
+/** If the rate allows none, the group is woken when it does. */
+export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Throttle): number {
+  if (ratePerSecond === undefined) return maxRecords ?? Infinity;
+  const { nowMs } = group.context;
+  const recordMs = 1_000 / ratePerSecond;
+  const sinceMs = creditSinceMs(group, recordMs);
+  const credit = Math.floor((nowMs - sinceMs) / recordMs);
+  const least = Math.min(maxRecords ?? 1, Math.ceil(limits.rateBatchMs / recordMs));
+  if (credit >= least) return Math.min(credit, maxRecords ?? Infinity);
+  group.wakeAt(Math.max(sinceMs + least * recordMs, nowMs + 1));
+  return 0;
+}
+
+export function chargeRate(group: Group, { ratePerSecond }: Throttle, records: number): void {
+  if (ratePerSecond === undefined || records === 0) return;
+  const recordMs = 1_000 / ratePerSecond;
+  group.rateUsedUntilMs = creditSinceMs(group, recordMs) + records * recordMs;
+}
+
+function creditSinceMs({ rateUsedUntilMs, context }: Group, recordMs: number): number {
+  return Math.max(rateUsedUntilMs, context.nowMs - limits.rateBurstMs - recordMs);
+}
