@@ -49,6 +49,9 @@ export const CONTROLS_LEVEL = 5;
 /** The level of a log that has had schemas or `schema.validation`. Earlier leaders would check no records. */
 export const SCHEMAS_LEVEL = 5;
 
+/** The level of a log that has had an append above `batchBytesMax`. Earlier versions would take it for damage. */
+export const LARGE_RECORDS_LEVEL = 5;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

@@ -7,12 +7,20 @@ import { assert } from "./assert.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** One record: key, value and headers together. Kafka's default. */
+/** One record: key, value and headers together, unless its topic allows more. Kafka's default. */
 export const recordBytesMax: number = 1 * MiB;
 /** One batch, which is one entry: the largest record with its frame fits. */
 export const batchBytesMax: number = 2 * MiB;
 /** The content of one entry. Batches can become larger when their compressed records are erased. */
 export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
+/** What a batch needs besides its one record: frames, and the origin of a dead letter. */
+export const batchSlackBytes: number = 64 * KiB;
+/** The same three limits for topics that raise `max.message.bytes`, and logs with `LARGE_RECORDS_LEVEL`. */
+export const largeRecordBytesMax: number = 16 * MiB;
+export const largeBatchBytesMax: number = largeRecordBytesMax + batchSlackBytes;
+export const largeEntryBytesMax: number = 24 * MiB;
+/** An append of the server itself: a large batch, with other outputs and the state of consumers. */
+export const ownAppendBytesMax: number = largeBatchBytesMax + 2 * batchBytesMax;
 /** A gzip batch after decompression, when it is appended; protects against excessive compression. */
 export const inflatedBatchBytesMax: number = 16 * MiB;
 /** Headers of one record. */
@@ -57,7 +65,7 @@ export const transactionEpochMax = 32_766;
 /** All that transactions add to the state: also 28 bytes for each partition that has had one. */
 const transactionStateBytesMax = transactionalIdsBytesMax + openTransactionsBytesMax + 4 * MiB;
 
-/** One group commit, which is one write and one fsync. */
+/** One group commit, which is one write and one fsync. A single larger entry is allowed. */
 export const writeBytesMax: number = 4 * MiB;
 /** Accepted appends without an answer; further ones are refused with `RESOURCE_EXHAUSTED`. */
 export const proposalsBytesMax: number = 32 * MiB;
@@ -103,6 +111,8 @@ export const sseHeartbeatMs = 15_000;
 export const recordJsonCharsMax: number = 6 * readableBatchBytesMax + 32 * readableHeadersMax;
 /** A gRPC message: a batch of maximum size with its envelope. */
 export const grpcMessageBytesMax: number = batchBytesMax + 64 * KiB;
+/** One of a method that appends: a large record, with the other outputs of its handler. */
+export const grpcAppendBytesMax: number = largeRecordBytesMax + grpcMessageBytesMax;
 /** The maximum of `setTimeout`, about 24 days. After a longer time, it would call back at once. */
 export const timerMsMax: number = 2 ** 31 - 1;
 /** Attempts of a call, or of a stream without progress: two seconds, enough for a restart. */
@@ -125,15 +135,15 @@ export const warningsMax = 1_000;
 /** Name and payload of a user event. */
 export const gossipEventBytesMax = 512;
 
-/** The entries in a frame between replicas. Versions without topics accept no larger frames. */
+/** The entries in a frame between replicas. Versions without topics accept no larger frames, and get no larger entry. */
 export const peerEntriesBytesMax: number = 8 * MiB;
 /** A frame between replicas: entries, or a marker with the state of the log. */
 export const peerFrameBytesMax: number = 48 * MiB;
 /** The handshake between replicas, and one name in it. */
 export const peerHelloBytesMax: number = 4 * KiB;
 export const peerNameBytesMax = 255;
-/** A call between servers, or its reply. Fits into the buffer of an idle connection. */
-export const peerCallBytesMax: number = 4 * MiB;
+/** A call between servers, or its reply. The largest request of a client fits. */
+export const peerCallBytesMax: number = 40 * MiB;
 
 /** A batch that decompresses to more than this is large: it waits for memory and for its turn. */
 export const smallInflatedBytesMax: number = 2 * MiB;
@@ -161,10 +171,10 @@ export const workBatchRecordsMax: number = workLeasesMax;
 export const ratePerSecondMin = 0.001;
 export const ratePerSecondMax = 1_000_000;
 export const groupConcurrencyMax = 1_000_000;
-/** The outputs of one call, by number and by bytes. They share an entry with the state of the group. */
+/** The outputs of one call, by number and by bytes. They share an entry with the state of the group. A call with one result can have one large record besides. */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;
-/** The records in one answer. With their leases, they fit into a gRPC message. */
+/** The records in one answer. A single larger one is allowed. */
 export const workRecordsBytesMax: number = 1536 * KiB;
 /** The time that a call waits for a lease. */
 export const workWaitMsMax = 30_000;
@@ -251,11 +261,19 @@ export const tableLoadAttemptsMax = 3;
 /** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
 export const groupLagSeriesMax: number = 200;
 
-assert(recordBytesMax + 64 * KiB <= batchBytesMax, "a record of maximum size fits into a batch");
+assert(
+  recordBytesMax + batchSlackBytes <= batchBytesMax,
+  "a record of maximum size fits into a batch",
+);
 assert(batchBytesMax <= writeBytesMax, "a batch of maximum size fits into a group write");
+assert(ownAppendBytesMax < largeEntryBytesMax, "every append fits into an entry");
+assert(
+  largeBatchBytesMax < (proposalsBytesMax * shareOfFree) / (1 + shareOfFree),
+  "a large batch fits into a subject's share of the pending appends",
+);
 assert(writeBytesMax <= proposalsBytesMax, "the pending appends can fill a group write");
 assert(
-  segmentBytesHighest + 2 * writeBytesMax < 2 ** 32,
+  segmentBytesHighest + 2 * largeEntryBytesMax < 2 ** 32,
   "every position in a segment fits into 32 bits",
 );
 assert(
@@ -268,7 +286,8 @@ assert(
   "the state of the log fits into a frame",
 );
 assert(
-  batchBytesMax + forwardCallBytesMax <= peerCallBytesMax,
+  largeBatchBytesMax + forwardCallBytesMax <= peerCallBytesMax &&
+    peerCallBytesMax < peerFrameBytesMax,
   "an append of maximum size can be forwarded",
 );
 assert(groupLagSeriesMax <= metricSeriesMax, "the lag of no consumer group is called `other`");

@@ -1,7 +1,13 @@
 import { SOURCES_SETTING } from "./derived-topics.ts";
 import { rejected } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
-import { batchBytesMax, segmentBytesMax, topicSettingsBytesMax } from "./limits.ts";
+import {
+  batchBytesMax,
+  largeRecordBytesMax,
+  recordBytesMax,
+  segmentBytesMax,
+  topicSettingsBytesMax,
+} from "./limits.ts";
 import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
 
@@ -68,6 +74,12 @@ export function validatedParts(
   return parts.length > 0 && parts.every((part) => part === "key" || part === "value")
     ? parts
     : undefined;
+}
+
+/** The largest record that a topic takes. A `max.message.bytes` below the default concerns only Kafka's clients. */
+export function recordLimitOf(settings: TopicSettings | undefined): number {
+  const bytes = Number(settings?.["max.message.bytes"]);
+  return bytes > recordBytesMax ? Math.min(bytes, largeRecordBytesMax) : recordBytesMax;
 }
 
 /** The items of a list, as Kafka reads them: without spaces around them, and each once. */

@@ -76,6 +76,8 @@ export interface AppendOptions {
    * with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
+  /** The leader has built the batches of this append to several topics, and has applied their limits of size. */
+  readonly isOfServer?: boolean | undefined;
   /**
    * Only with this may a batch be transactional, or have the id of a transactional producer. Such an
    * append is never forwarded. Without `adoptsProducer`, the first batch that the log knows of the

@@ -1,6 +1,6 @@
 import { concatBytes } from "../bytes.ts";
 import { invalid, ProglogError } from "../errors.ts";
-import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
+import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { isUtf8 } from "../utf8.ts";
 import { RecordCursor } from "./batch-read.ts";
 import type { ReadBatchOptions } from "./batch-read.ts";
@@ -10,6 +10,8 @@ import {
   BATCH_CRC_START,
   BATCH_MAGIC,
   BATCH_PREFIX_BYTES,
+  batchLimitOf,
+  batchTooLarge,
   corrupt,
   isEmptiedBatch,
   readBatchHeader,
@@ -29,18 +31,22 @@ export function validateBatch(bytes: Uint8Array, options: ReadBatchOptions = {})
   const header = validateBatchHeader(bytes);
   const cursor = new RecordCursor(options);
   cursor.open(bytes);
-  while (cursor.next()) checkRecordAt(cursor);
+  while (cursor.next()) checkRecordAt(cursor, recordBytesMax);
   return header;
 }
 
 /** Validates a batch without compression like `validateBatch`, and corrects its newest time. */
-export function admitBatch(bytes: Uint8Array, isTransactional = false): BatchHeader {
-  const header = validateBatchHeader(bytes, isTransactional);
+export function admitBatch(
+  bytes: Uint8Array,
+  isTransactional = false,
+  recordLimit: number = recordBytesMax,
+): BatchHeader {
+  const header = validateBatchHeader(bytes, isTransactional, recordLimit);
   const cursor = new RecordCursor();
   cursor.open(bytes);
   let newestMs = -Infinity;
   while (cursor.next()) {
-    checkRecordAt(cursor);
+    checkRecordAt(cursor, recordLimit);
     if (cursor.timestampMs > newestMs) newestMs = cursor.timestampMs;
   }
   correctNewestTime(bytes, header, newestMs);
@@ -51,14 +57,13 @@ export function admitBatch(bytes: Uint8Array, isTransactional = false): BatchHea
  * The checks of `validateBatch` that do not need the records, and therefore no decompression. With
  * `isTransactional`, the batch must have that attribute; otherwise it must not.
  */
-export function validateBatchHeader(bytes: Uint8Array, isTransactional = false): BatchHeader {
-  if (bytes.length > batchBytesMax) {
-    throw new ProglogError(
-      "BATCH_TOO_LARGE",
-      `a batch has ${bytes.length} bytes; at most ${batchBytesMax} are allowed`,
-      { details: { bytes: String(bytes.length), bytesMax: String(batchBytesMax) } },
-    );
-  }
+export function validateBatchHeader(
+  bytes: Uint8Array,
+  isTransactional = false,
+  recordLimit: number = recordBytesMax,
+): BatchHeader {
+  const bytesMax = batchLimitOf(recordLimit);
+  if (bytes.length > bytesMax) throw batchTooLarge(bytes.length, bytesMax);
   const header = readBatchHeader(bytes);
   checkEnvelope(bytes, header);
   checkAttributes(header.attributes, isTransactional);
@@ -135,11 +140,11 @@ function checkNumbers(header: BatchHeader): void {
 }
 
 /** Checks the headers and the size of the cursor's current record. */
-function checkRecordAt(cursor: RecordCursor): void {
+function checkRecordAt(cursor: RecordCursor, bytesMax: number): void {
   // For a null key or value, both positions are −1.
   let size = cursor.keyEnd - cursor.keyStart + (cursor.valueEnd - cursor.valueStart);
   if (cursor.headerCount > 0) size += checkHeaders(cursor);
-  if (size > recordBytesMax) throw recordTooLarge(size);
+  if (size > bytesMax) throw recordTooLarge(size, bytesMax);
 }
 
 /** Checks the headers of the current record and returns their size in bytes. */
@@ -173,6 +178,7 @@ const RECORD_OVERHEAD_BYTES_MAX = VARINT_BYTES_MAX * (2 * recordHeadersMax + 8);
 export class PiecewiseCheck {
   readonly #cursor: RecordCursor = new RecordCursor();
   readonly #visit: (cursor: RecordCursor) => void;
+  readonly #recordLimit: number;
   /** The start of the next record, in the received pieces. */
   #parts: Uint8Array[] = [];
   /** The bytes received since the start of the next record. */
@@ -184,7 +190,12 @@ export class PiecewiseCheck {
    * `header` must have been accepted by `validateBatchHeader`. `visit` is called for each validated
    * record.
    */
-  constructor(header: BatchHeader, visit: (cursor: RecordCursor) => void = () => undefined) {
+  constructor(
+    header: BatchHeader,
+    visit: (cursor: RecordCursor) => void = () => undefined,
+    recordLimit: number = recordBytesMax,
+  ) {
+    this.#recordLimit = recordLimit;
     this.#visit = visit;
     this.#cursor.openInPieces(header);
   }
@@ -196,7 +207,7 @@ export class PiecewiseCheck {
     // truncated.
     if (!this.#isTooLarge) this.#parts.push(piece);
     if (this.#bytes < this.#neededBytes) return;
-    if (this.#isTooLarge) throw recordTooLarge(this.#neededBytes);
+    if (this.#isTooLarge) throw recordTooLarge(this.#neededBytes, this.#recordLimit);
     this.#readOn();
   }
 
@@ -211,11 +222,11 @@ export class PiecewiseCheck {
   }
 
   get #isTooLarge(): boolean {
-    return this.#neededBytes > recordBytesMax + RECORD_OVERHEAD_BYTES_MAX;
+    return this.#neededBytes > this.#recordLimit + RECORD_OVERHEAD_BYTES_MAX;
   }
 
   #checkAndVisit(): void {
-    checkRecordAt(this.#cursor);
+    checkRecordAt(this.#cursor, this.#recordLimit);
     this.#visit(this.#cursor);
   }
 

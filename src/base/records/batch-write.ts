@@ -1,6 +1,6 @@
 import { assert } from "../assert.ts";
 import { invalid, ProglogError } from "../errors.ts";
-import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
+import { batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
 import type { ProducerStamp, RecordInput } from "./append.ts";
 import {
@@ -9,6 +9,7 @@ import {
   BATCH_MAGIC,
   BATCH_OVERHEAD_BYTES,
   BATCH_PREFIX_BYTES,
+  batchLimitOf,
   recordTooLarge,
   stampBatch,
   tooManyHeaders,
@@ -31,6 +32,8 @@ export interface BatchBuilderOptions {
    * record.
    */
   readonly bytesMax?: number;
+  /** The largest valid record. Default: `limits.recordBytesMax`. */
+  readonly recordBytesMax?: number | undefined;
 }
 
 export interface FinishOptions {
@@ -45,6 +48,7 @@ export interface FinishOptions {
  */
 export class BatchBuilder {
   readonly #bytesMax: number;
+  readonly #recordBytesMax: number;
   #bytes: Uint8Array;
   #at = BATCH_OVERHEAD_BYTES;
   #count = 0;
@@ -52,7 +56,8 @@ export class BatchBuilder {
   #maxTimestamp = 0;
 
   constructor(options: BatchBuilderOptions = {}) {
-    this.#bytesMax = options.bytesMax ?? batchBytesMax;
+    this.#recordBytesMax = options.recordBytesMax ?? recordBytesMax;
+    this.#bytesMax = options.bytesMax ?? batchLimitOf(this.#recordBytesMax);
     this.#bytes = new Uint8Array(options.capacityBytes ?? CAPACITY_BYTES_MIN);
   }
 
@@ -76,7 +81,7 @@ export class BatchBuilder {
    * leaves the batch unchanged.
    */
   add(record: RecordInput, nowMs: number): boolean {
-    checkRecord(record);
+    checkRecord(record, this.#recordBytesMax);
     return this.addChecked(record, nowMs);
   }
 
@@ -202,7 +207,8 @@ export function portableBatch(batch: Uint8Array): Uint8Array {
   return bytes;
 }
 
-export interface EncodeBatchOptions extends FinishOptions {
+export interface EncodeBatchOptions
+  extends FinishOptions, Pick<BatchBuilderOptions, "recordBytesMax"> {
   /** The timestamp of records without one. */
   readonly nowMs: number;
 }
@@ -212,7 +218,9 @@ export function encodeBatch(
   records: readonly RecordInput[],
   options: EncodeBatchOptions,
 ): Uint8Array {
-  const builder = new BatchBuilder({ capacityBytes: sizeOfBatch(records, options.nowMs) });
+  const batchBytesMax = batchLimitOf(options.recordBytesMax ?? recordBytesMax);
+  const capacityBytes = sizeOfBatch(records, options.nowMs, batchBytesMax);
+  const builder = new BatchBuilder({ capacityBytes, recordBytesMax: options.recordBytesMax });
   for (const record of records) {
     if (builder.add(record, options.nowMs)) continue;
     throw new ProglogError(
@@ -224,7 +232,11 @@ export function encodeBatch(
 }
 
 /** The size of all records as one batch, at most the limit. */
-function sizeOfBatch(records: readonly RecordInput[], nowMs: number): number {
+function sizeOfBatch(
+  records: readonly RecordInput[],
+  nowMs: number,
+  batchBytesMax: number,
+): number {
   const baseTimestamp = records[0]?.timestampMs || nowMs;
   let size = BATCH_OVERHEAD_BYTES;
   for (let count = 0; count < records.length && size <= batchBytesMax; count++) {
@@ -360,7 +372,7 @@ function noBytes(name: string, field: unknown): ProglogError {
 }
 
 /** Throws `RECORD_TOO_LARGE` or `INVALID_ARGUMENT` if a record is invalid. */
-export function checkRecord(record: RecordInput): void {
+export function checkRecord(record: RecordInput, bytesMax: number = recordBytesMax): void {
   const { key, value, timestampMs, headers } = record;
   if (!isBytes(value)) throw noBytes("value", value);
   if (key !== undefined && !isBytes(key)) throw noBytes("key", key);
@@ -376,5 +388,5 @@ export function checkRecord(record: RecordInput): void {
     throw tooManyHeaders(headers.length);
   }
   const bytes = recordBytes(record);
-  if (bytes > recordBytesMax) throw recordTooLarge(bytes);
+  if (bytes > bytesMax) throw recordTooLarge(bytes, bytesMax);
 }

@@ -1,5 +1,10 @@
 import { invalid, ProglogError } from "../errors.ts";
-import { recordBytesMax, recordHeadersMax } from "../limits.ts";
+import {
+  batchBytesMax,
+  batchSlackBytes,
+  largeRecordBytesMax,
+  recordHeadersMax,
+} from "../limits.ts";
 
 /**
  * Kafka's RecordBatch, magic 2: the content of a log entry, which is sent and served unchanged.
@@ -123,10 +128,28 @@ function tooShort(bytes: number): ProglogError {
   return corrupt(`a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes}`);
 }
 
-export function recordTooLarge(bytes: number): ProglogError {
+/** The limit of batches that belongs to a limit of records. */
+export function batchLimitOf(recordBytesMax: number): number {
+  return Math.max(batchBytesMax, recordBytesMax + batchSlackBytes);
+}
+
+export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
+  const advice = bytes > largeRecordBytesMax ? "" : ", unless the topic raises max.message.bytes";
+  return new ProglogError(
+    "BATCH_TOO_LARGE",
+    `a batch has ${bytes} bytes; at most ${bytesMax} are allowed${advice}`,
+    { details: { bytes: String(bytes), bytesMax: String(bytesMax) } },
+  );
+}
+
+export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogError {
+  const advice =
+    bytes > largeRecordBytesMax
+      ? ""
+      : ", unless the topic raises max.message.bytes and the client recordBytesMax";
   return new ProglogError(
     "RECORD_TOO_LARGE",
-    `a record has ${bytes} bytes of key, value and headers; at most ${recordBytesMax} are allowed`,
+    `a record has ${bytes} bytes of key, value and headers; at most ${recordBytesMax} are allowed${advice}`,
     { details: { bytes: String(bytes), bytesMax: String(recordBytesMax) } },
   );
 }

@@ -2,6 +2,7 @@
 import { assert } from "#base";
 import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
+import * as limits from "./limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import { jointCommitted, jointVote } from "./members/quorum.ts";
 import type { Progress } from "./progress.ts";
@@ -26,12 +27,14 @@ export function sendAppend(
 
   // If the window is full, an empty append may still be sent: if all messages in flight were lost,
   // its response frees the window.
-  const entries =
+  let entries =
     progress.state === "replicate" && progress.inflights.full
       ? []
       : core.log.entriesFrom(progress.next, core.settings.messageBytesMax);
   if (entries === "unavailable") return false;
   if (entries === "compacted") return sendSnapshot(core, progress, to);
+  // A probe is repeated after each heartbeat, and a large entry can take longer than that to arrive.
+  if (progress.state === "probe" && bytesOf(entries) > limits.entryPayloadBytesMax) entries = [];
   if (entries.length === 0 && !evenEmpty) return false;
 
   core.send({

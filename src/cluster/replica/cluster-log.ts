@@ -1,4 +1,5 @@
 import {
+  LARGE_RECORDS_LEVEL,
   problemOf,
   ProglogError,
   readBatchHeader,
@@ -253,6 +254,10 @@ export class ClusterLog {
 
   get isLeading(): boolean {
     return this.#replica.isLeading;
+  }
+
+  get takesLargeRecords(): boolean {
+    return this.#replica.levelRefusal(LARGE_RECORDS_LEVEL) === undefined;
   }
 
   get isPlacementAlwaysChecked(): boolean {

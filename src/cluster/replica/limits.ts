@@ -1,4 +1,4 @@
-import { batchBytesMax } from "../../base/limits.ts";
+import { batchBytesMax, largeBatchBytesMax } from "../../base/limits.ts";
 
 export * from "../../storage/log/limits.ts";
 export * from "../raft/limits.ts";
@@ -24,8 +24,9 @@ export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;
 /** The most recent entries in memory, for followers that are up to date. */
 export const raftTailBytesMax: number = 8 * MiB;
-/** Pieces read from disk for other followers. */
+/** Pieces read from disk for other followers, by number and by bytes. */
 export const raftChunksMax = 8;
+export const raftChunksBytesMax: number = 40 * MiB;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
 export const catchUpBytesPerSecond: number = 32 * MiB;
 /** If the commit index rests this long with entries pending, a commit may need a slow follower. */
@@ -56,6 +57,8 @@ export const outcomeWaitMs = 2_000;
 /** The timeout for entries that repair a damaged range, and the delay before the next attempt. */
 export const repairTimeoutMs = 2_000;
 export const repairRetryMs = 500;
+/** The timeout is a second longer for each this many damaged bytes, up to the size of one entry. */
+export const repairBytesPerSecondMin: number = 1 * MiB;
 
 /** Concurrent requests with forwarded appends. Further appends are queued. */
 export const forwardCallsMax = 16;
@@ -69,7 +72,7 @@ export const forwardedStreamsMax = 10_000;
 
 /**
  * Batches read from disk concurrently for comparison with repeated ones, and the number of batches
- * cached after that. Each needs at most 2 MiB, so both need 16 MiB.
+ * cached after that. Batches above 2 MiB are not cached.
  */
 export const originalsMax = 8;
 /**
@@ -182,3 +185,5 @@ export const compactionMemoryShare = 0.25;
 export const compactionBusyMs = 1_000;
 /** A record above this size fits into a batch only with compression. */
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
+/** The same where batches can be large. */
+export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;

@@ -16,7 +16,10 @@ import type { Peers, ReplicaLog } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 /** The options of an atomic append to several partitions. */
-export type AppendAllOptions = Pick<AppendOptions, "origin" | "signal" | "span" | "isChecked">;
+export type AppendAllOptions = Pick<
+  AppendOptions,
+  "origin" | "signal" | "span" | "isChecked" | "isOfServer"
+>;
 
 /** Facts about this server from outside the replica. */
 export interface ServerDescription {

@@ -158,10 +158,19 @@ export class Repair {
         this.#asked = undefined;
         resolve(entries);
       };
-      const cancel = clock.after(limits.repairTimeoutMs, () => end([]));
+      const cancel = clock.after(this.#timeoutMs(), () => end([]));
       this.#asked = { request, resolve: end };
       peers.send({ kind: "fetchEntries", log, from, to, request, fromIndex, toIndex });
     });
+  }
+
+  /** A large entry must have the time to arrive over a slow link. */
+  #timeoutMs(): number {
+    const { damage, hiddenDamage } = this.#deps.log;
+    let bytes = 0;
+    for (const range of [...damage, ...hiddenDamage]) bytes += range.endPosition - range.position;
+    const seconds = Math.min(bytes, limits.largeEntryBytesMax) / limits.repairBytesPerSecondMin;
+    return limits.repairTimeoutMs + 1_000 * Math.max(0, Math.floor(seconds));
   }
 
   /** The last source has its own timeouts, but must not delay `close`. */

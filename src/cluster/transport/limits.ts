@@ -74,6 +74,8 @@ export const peerControlFrameBytesMax: number = 1 * KiB;
 /** Queued messages per connection, by number and by bytes. The oldest are dropped. */
 export const peerQueueMessagesMax = 64;
 export const peerQueueBytesMax: number = 8 * MiB;
+/** Both are so many times higher behind a large entry or append, which would displace all other messages. */
+export const peerQueueLargeFactor = 8;
 /** Payloads from this size are written to the socket without a copy. */
 export const peerCopyBytesMax: number = 4 * KiB;
 /** The interval of pings, and the number of missing answers after which a connection is closed. */

@@ -195,11 +195,15 @@ function refuseLoneSurrogates(text: string, field: string): void {
 }
 
 /** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */
-export function recordToJson(record: DecodedRecord, source?: TopicPartition): string {
+export function recordToJson(
+  record: DecodedRecord,
+  source?: TopicPartition,
+  escapedBytesMax: number = Infinity,
+): string {
   const { offset, timestampMs, key, value, headers } = record;
   let json = startOfJson(offset, timestampMs, source);
   if (key !== null) json += `,${bytesToJson("key", key)}`;
-  json += `,${bytesToJson("value", value)}`;
+  json += `,${bytesToJson("value", value, escapedBytesMax)}`;
   if (headers.length > 0) json += `,"headers":[${headers.map(headerToJson).join()}]`;
   return `${json}}`;
 }
@@ -221,9 +225,11 @@ function headerToJson({ key, value }: RecordHeader): string {
   return `{"key":${JSON.stringify(key)},${bytesToJson("value", value)}}`;
 }
 
-function bytesToJson(name: string, bytes: Uint8Array | null): string {
+/** Above `escapedBytesMax`, text with zero bytes is written as base64: it is binary, and its escapes take six bytes each. */
+function bytesToJson(name: string, bytes: Uint8Array | null, escapedBytesMax = Infinity): string {
   if (bytes === null) return `"${name}":null`;
-  if (!isUtf8(bytes)) return `"${name}_base64":"${encodeBase64(bytes)}"`;
+  const isBinary = !isUtf8(bytes) || (bytes.length > escapedBytesMax && bytes.includes(0));
+  if (isBinary) return `"${name}_base64":"${encodeBase64(bytes)}"`;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
   return `"${name}":${JSON.stringify(text)}`;
 }

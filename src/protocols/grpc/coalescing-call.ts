@@ -3,7 +3,7 @@ import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
-import { explainRefusals } from "./message-size.ts";
+import { explainRefusals, limitMessages } from "./message-size.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /**
@@ -51,11 +51,12 @@ const STREAMS = new Set(
     .map(({ path }) => path),
 );
 
-/** Applies to the streams of `log.v1.Log`; other calls are not changed. */
+/** Coalesces the streams of `log.v1.Log`, and limits the messages of all calls. */
 export function coalescing(connections: GrpcConnections): Interceptor {
   return (method, call) => {
     // Has an effect only if this is the first interceptor.
     explainRefusals(call, method.path);
-    return STREAMS.has(method.path) ? new CoalescingCall(call, connections.beginning) : call;
+    const limited = limitMessages(call, method.path);
+    return STREAMS.has(method.path) ? new CoalescingCall(limited, connections.beginning) : limited;
   };
 }

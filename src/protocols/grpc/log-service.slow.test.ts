@@ -219,7 +219,10 @@ test("a record at the limit is accepted, one above it is rejected, and a frame f
     assert.ok(error instanceof ProglogError);
     const { code, notAppended, details } = error;
     assert.deepEqual([code, notAppended], ["RECORD_TOO_LARGE", true]);
-    assert.equal(details["bytesMax"], String(limits.recordBytesMax));
+    // The topic of a message that is not received is unknown.
+    const bytesMax =
+      size > limits.grpcAppendBytesMax ? limits.largeRecordBytesMax : limits.recordBytesMax;
+    assert.equal(details["bytesMax"], String(bytesMax));
     assert.ok(Number(details["bytes"]) >= Math.floor(size), details["bytes"]);
   }
   assert.equal(log.highWatermark, 1);

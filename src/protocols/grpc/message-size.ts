@@ -1,7 +1,7 @@
 import { status as grpcStatus } from "@grpc/grpc-js";
 import { LOG_METHODS, toServiceError } from "#protocols/api";
 import { ProglogError, withFields } from "#base";
-import type { Next, Status } from "./intercepted-call.ts";
+import { InterceptedCall, type Next, type Status } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";
 
 /** The error text of grpc-js for a message that exceeds the limit. */
@@ -42,11 +42,35 @@ export function explainRefusals(
 
 function tooLarge(path: string, bytes: string): ProglogError {
   const isRecord = RECORDS.has(path);
-  const bytesMax = isRecord ? limits.recordBytesMax : limits.batchBytesMax;
+  const bytesMax = isRecord ? limits.largeRecordBytesMax : limits.largeBatchBytesMax;
   return new ProglogError(
     isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
     `the message has ${bytes} bytes; a ${isRecord ? "record" : "batch"} may have at most ${bytesMax}`,
     // In a stream, earlier messages may have been appended.
     { details: { bytes, bytesMax: String(bytesMax) }, notAppended: path === Produce.path },
   );
+}
+
+/** The methods with records. `Consume` is frequent, and its request has no lists that could be long. */
+const MAY_BE_LARGE: ReadonlySet<string> = new Set(
+  Object.entries(LOG_METHODS)
+    .filter(([name]) => /^(Produce|Work|Consume$)/.test(name))
+    .map(([, { path }]) => path),
+);
+
+/** grpc-js has one limit for all methods. This applies the lower one, before a message is decoded. */
+export function limitMessages(call: Next, path: string): Next {
+  return MAY_BE_LARGE.has(path) ? call : new SmallMessagesCall(call);
+}
+
+class SmallMessagesCall extends InterceptedCall {
+  override onReceiveMessage(message: unknown): void {
+    const bytes = Buffer.isBuffer(message) ? message.length : 0;
+    if (bytes <= limits.grpcMessageBytesMax) {
+      super.onReceiveMessage(message);
+      return;
+    }
+    const details = `Received message larger than max (${bytes} vs ${limits.grpcMessageBytesMax})`;
+    this.sendStatus({ code: grpcStatus.RESOURCE_EXHAUSTED, details });
+  }
 }

@@ -66,7 +66,6 @@ export function batchAppends(topics: Topics): AppendMethod {
     propose: (request, { stream, span, origin, access }) => {
       const { decoded, to } = refusing(() => {
         const decoded = decodeProduceBatchRequest(request);
-        checkBatchSize(decoded.batch);
         return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
@@ -97,17 +96,6 @@ async function countingInflated(
   } finally {
     stream.inflatedBytes -= bytes;
   }
-}
-
-function checkBatchSize(batch: Uint8Array): void {
-  if (batch.length <= limits.batchBytesMax) return;
-  throw new ProglogError(
-    "BATCH_TOO_LARGE",
-    `the batch has ${batch.length} bytes; at most ${limits.batchBytesMax} are allowed`,
-    {
-      details: { bytes: String(batch.length), bytesMax: String(limits.batchBytesMax) },
-    },
-  );
 }
 
 function refusing<T>(check: () => T): T {

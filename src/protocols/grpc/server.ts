@@ -85,7 +85,7 @@ export class GrpcServer implements AsyncDisposable {
         serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
     });
     this.#server = new Server({
-      "grpc.max_receive_message_length": limits.grpcMessageBytesMax,
+      "grpc.max_receive_message_length": limits.grpcAppendBytesMax,
       "grpc.max_concurrent_streams": limits.connectionStreamsMax,
       "grpc.keepalive_time_ms": limits.keepaliveIntervalMs,
       "grpc.keepalive_timeout_ms": limits.keepaliveTimeoutMs,

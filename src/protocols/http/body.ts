@@ -95,7 +95,10 @@ export function receiveBody(
 /** `bytes`: the size of the body, as far as it is known. */
 function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number): ProglogError {
   const isRecord = code === "RECORD_TOO_LARGE";
-  const bytesMax = isRecord ? Math.min(limits.recordBytesMax, bodyBytesMax) : bodyBytesMax;
+  const recordLimit = Math.round(
+    limits.recordBytesMax * Math.max(1, bodyBytesMax / limits.httpBodyBytesMax),
+  );
+  const bytesMax = isRecord ? Math.min(recordLimit, bodyBytesMax) : bodyBytesMax;
   const hint = isRecord ? `; a record has at most ${bytesMax} of key, value and headers` : "";
   return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
     details: { bytes: String(bytes), bytesMax: String(bytesMax) },

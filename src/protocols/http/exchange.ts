@@ -18,6 +18,7 @@ import type { TooLarge } from "./body.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits, OpenStream } from "./context.ts";
 import * as limits from "./limits.ts";
+import { recordBytesMax } from "./limits.ts";
 import { parseTarget } from "./origin.ts";
 import type { Headers } from "./origin.ts";
 
@@ -100,10 +101,12 @@ export class Exchange {
 
   /**
    * Reads the whole body into memory. If it is too long, throws an error with the code of
-   * `tooLarge`.
+   * `tooLarge`. The limit grows in proportion to `recordLimit`.
    */
-  async readBody(tooLarge: TooLarge): Promise<Buffer> {
-    const { bodyBytesMax } = this.#host.limits;
+  async readBody(tooLarge: TooLarge, recordLimit: number = recordBytesMax): Promise<Buffer> {
+    const bodyBytesMax = Math.floor(
+      this.#host.limits.bodyBytesMax * (recordLimit / recordBytesMax),
+    );
     try {
       checkBody(this.request, bodyBytesMax, tooLarge);
       if (this.#awaitsContinue) {

@@ -19,14 +19,17 @@ import {
   partitionCountIn,
   placementsMax,
   ProglogError,
+  recordLimitOf,
   recordSize,
 } from "#base";
 import type { AppendAnswer, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
+import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { parseJsonParts, SharedLoop } from "./json-parts.ts";
+import { largeRecordBytesMax } from "./limits.ts";
 import {
   namesAllPartitions,
   TARGET_PARAMETERS,
@@ -74,8 +77,15 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
   const to = targetIn(context, query);
-  const body = await exchange.readBody((start) =>
-    hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
+  const { topics } = context;
+  // This server may not have the latest settings of the topic. Without a leader, the append fails anyway.
+  if ((declaredLength(exchange.request) ?? 0) > context.limits.bodyBytesMax && !topics.isLeading) {
+    await topics.readBarrier(exchange.signal).catch(() => undefined);
+    exchange.signal.throwIfAborted();
+  }
+  const body = await exchange.readBody(
+    (start) => (hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE"),
+    recordLimitOf(topics.named(to.topic)?.settings),
   );
   // The encoded batch takes about as much memory again.
   exchange.open.hold(body.length);
@@ -129,7 +139,7 @@ async function append(
     exchange.proposed = true;
     return appendRecord(topics, record, { to, expectedOffset, stamp, signal, span, origin });
   }
-  const builder = new BatchBuilder();
+  const builder = new BatchBuilder({ recordBytesMax: largeRecordBytesMax });
   const nowMs = clock.now();
   const loop = new SharedLoop(clock);
   for (let index = 0; index < count; index++) {
@@ -198,7 +208,10 @@ async function placeAndAppend(
     const partition = partitionOf(record.key);
     let builder = builders.get(partition);
     if (builder === undefined) {
-      builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
+      builder = new BatchBuilder({
+        capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record),
+        recordBytesMax: largeRecordBytesMax,
+      });
       builders.set(partition, builder);
       exchange.open.hold(BATCH_OBJECTS_BYTES);
     }

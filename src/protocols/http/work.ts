@@ -64,7 +64,8 @@ const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", "partition", "record"])
 /** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
 export async function work(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
-  const body = await exchange.readBody("BATCH_TOO_LARGE");
+  // The topics of the outputs are not known before the body is read.
+  const body = await exchange.readBody("BATCH_TOO_LARGE", limits.largeRecordBytesMax);
   // The decoded outputs take about as much memory again.
   exchange.open.hold(body.length);
   const { jsonDepthMax } = context.limits;
@@ -219,7 +220,7 @@ function responseToJson(response: WorkResponse): string {
 
 function leaseToJson({ lease, topic, partition, attempt, records }: Lease): string {
   const start = JSON.stringify({ lease, topic, partition, attempt }).slice(0, -1);
-  return `${start},"records":[${records.map((record) => recordToJson(record)).join()}]}`;
+  return `${start},"records":[${records.map((record) => recordToJson(record, undefined, limits.workRecordsBytesMax)).join()}]}`;
 }
 
 function refusalToJson({ lease, error }: WorkRefusal): string {

@@ -33,7 +33,8 @@ export function appendRecord(
   record: RecordInput,
   options: AppendOptions,
 ): Promise<AppendAnswer> {
-  if (hasManyHeaders(record)) return appendEncoded(topics, record, options);
+  if (hasManyHeaders(record) && recordSize(record) <= limits.recordBytesMax)
+    return appendEncoded(topics, record, options);
   return topics.append(record, options);
 }
 

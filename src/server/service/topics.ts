@@ -80,7 +80,7 @@ export interface Topics {
    */
   appendAll(
     batches: readonly TargetedBatch[],
-    options: Pick<AppendOptions, "origin" | "signal" | "span" | "isChecked">,
+    options: Pick<AppendOptions, "origin" | "signal" | "span" | "isChecked" | "isOfServer">,
   ): Promise<readonly AppendedBatch[]>;
 
   /**
@@ -102,6 +102,9 @@ export interface Topics {
 
   /** Whether this server is the leader, and can decide appends. */
   readonly isLeading: boolean;
+
+  /** Whether the log has `LARGE_RECORDS_LEVEL`, or all servers support it. */
+  readonly takesLargeRecords?: boolean;
 
   /** Whether the leader is known, and any leader refuses appends with an outdated `partitionCount`. */
   readonly isPlacementAlwaysChecked?: boolean;

@@ -11,7 +11,7 @@ export const erasedRangesMax = 50_000;
 /** Erasures and rounds of compaction that a log compares with a running read. After more, the read is repeated. */
 export const recentChangesMax = 4_096;
 /** Damaged bytes in which the server looks for the topics of lost entries. */
-export const lostBytesSearchedMax: number = 16 * MiB;
+export const lostBytesSearchedMax: number = 32 * MiB;
 /** More offsets than an entry for topics has. */
 export const lostOffsetsPerEntry: number = 2 ** 24;
 /** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
@@ -41,6 +41,8 @@ export const openSegmentsMax = 64;
  */
 export const segmentsAheadMax = 12;
 export const segmentsAheadWhileWritingMax = 3;
+/** Large entries that all readers of a process load at a time. Their size is not known when a read begins. */
+export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
 /** The entries that a copy of the log reads or decodes in one turn of the event loop. */

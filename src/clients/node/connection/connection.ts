@@ -37,7 +37,7 @@ import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-c
 import { TlsFiles } from "./tls-files.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
-  "grpc.max_send_message_length": limits.grpcMessageBytesMax,
+  "grpc.max_send_message_length": limits.grpcAppendBytesMax,
   "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
   "grpc.initial_reconnect_backoff_ms": limits.retryDelayMsMin,

@@ -45,6 +45,7 @@ import {
   batchStamp,
   checkBatches,
   checkConditions,
+  checkOwnBatches,
   notAppended,
   refuseEarly,
   uncheckedOf,
@@ -63,6 +64,7 @@ import type {
   TransactionContent,
 } from "./proposals.ts";
 import { Refusals } from "./refusals.ts";
+import { recordLimitFor, withOlderServers } from "./size-rules.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import type { OlderServers } from "./topic-rules.ts";
 import { AppendTraces } from "./traces.ts";
@@ -106,6 +108,7 @@ export interface AppendsDeps {
 export class Appends {
   /** Without one, topics with `schema.validation` take no records. */
   validator: RecordValidator | undefined;
+  readonly #deps: AppendsDeps;
   readonly #log: ReplicaLog;
   readonly #consensus: Consensus;
   readonly #clock: Clock;
@@ -135,6 +138,7 @@ export class Appends {
 
   constructor(deps: AppendsDeps) {
     const { consensus, inflate } = deps;
+    this.#deps = deps;
     this.#log = deps.log;
     this.#consensus = consensus;
     this.#clock = deps.clock;
@@ -202,10 +206,10 @@ export class Appends {
    */
   append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
     try {
-      checkRecord(record);
+      checkRecord(record, recordLimitFor(options.to, this.#deps));
       checkConditions(options);
     } catch (error) {
-      return this.#ordered.refuse(error, options);
+      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
     }
     return this.#inOrder({ kind: "record", record }, options);
   }
@@ -253,16 +257,17 @@ export class Appends {
       checkConditions(options);
       const { transaction } = options;
       const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
-      const header = check(batch, transaction !== undefined);
+      const recordLimit = recordLimitFor(options.to, this.#deps);
+      const header = check(batch, transaction !== undefined, recordLimit);
       if (transaction !== undefined && header.producerId < 0) {
         throw new ProglogError("INVALID_ARGUMENT", "a transactional batch has no producer id");
       }
       const { recordCount } = header;
       const content = { kind: "batch", batch, recordCount, transaction } as const;
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
-      return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
+      return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to, recordLimit));
     } catch (error) {
-      return this.#ordered.refuse(error, options);
+      return this.#ordered.refuse(withOlderServers(error, options.to, this.#deps), options);
     }
   }
 
@@ -275,9 +280,10 @@ export class Appends {
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
     const content: BatchesContent = { kind: "batches", batches, appended: undefined };
-    let unchecked: readonly UncheckedBatch[];
+    let unchecked: readonly UncheckedBatch[] = [];
     try {
-      unchecked = checkBatches(batches);
+      if (options.isOfServer === true) checkOwnBatches(batches);
+      else unchecked = checkBatches(batches, (to) => recordLimitFor(to, this.#deps));
     } catch (error) {
       throw notAppended(ProglogError.from(error));
     }

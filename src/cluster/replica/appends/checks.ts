@@ -1,7 +1,9 @@
 import {
   admitBatch,
+  assert,
   BATCH_CODEC,
   batchCodec,
+  batchLimitOf,
   DEFAULT_TOPIC,
   gapBatch,
   invalid,
@@ -87,6 +89,8 @@ export interface UncheckedBatch {
   readonly header: BatchHeader;
   /** They are read only for their newest time, and the batch is appended also if that fails. */
   readonly isOnlyForTime?: boolean;
+  /** Default: `limits.recordBytesMax`. */
+  readonly recordLimit?: number;
 }
 
 /** The batch, if its records must be validated, or if its header needs their newest time. */
@@ -94,40 +98,61 @@ export function uncheckedOf(
   batch: Uint8Array,
   header: BatchHeader,
   to: TopicPartition | undefined,
+  recordLimit: number,
 ): UncheckedBatch[] {
-  if (mustInflate(batch, to)) return [{ batch, header }];
+  if (mustInflate(batch, to)) return [{ batch, header, recordLimit }];
   const isOnlyForTime = isCompressed(batch) && lacksNewestTime(header);
-  return isOnlyForTime ? [{ batch, header, isOnlyForTime }] : [];
+  return isOnlyForTime ? [{ batch, header, isOnlyForTime, recordLimit }] : [];
 }
 
 /**
  * Checks an append to several topics, and returns the batches that must still be decompressed and
  * validated. Throws `INVALID_ARGUMENT` or the errors of `validateBatch`.
  */
-export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[] {
+export function checkBatches(
+  batches: readonly TargetedBatch[],
+  limitOf: (to: TopicPartition) => number,
+): UncheckedBatch[] {
   if (batches.length === 0) throw invalid("an append to several topics needs at least one batch");
-  let bytes = 0;
+  let bytesMax = limits.batchBytesMax;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
     if (isForDefault(to)) {
       throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
     }
     checkConditions({ expectedOffset });
-    bytes += PART_HEAD_BYTES + batch.length;
     if (isGapBatch(batch)) {
       checkGap(batch, expectedOffset);
       continue;
     }
-    const header = isCompressed(batch) ? validateBatchHeader(batch) : admitBatch(batch);
+    const recordLimit = limitOf(to);
+    bytesMax = Math.max(bytesMax, batchLimitOf(recordLimit));
+    const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
+    const header = check(batch, false, recordLimit);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
     if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
-    unchecked.push(...uncheckedOf(batch, header, to));
+    unchecked.push(...uncheckedOf(batch, header, to, recordLimit));
   }
-  if (bytes <= limits.batchBytesMax) return unchecked;
+  const bytes = partsBytes(batches);
+  if (bytes <= bytesMax) return unchecked;
   throw new ProglogError(
     "BATCH_TOO_LARGE",
-    `an append to several topics has ${bytes} bytes; at most ${limits.batchBytesMax} are allowed`,
+    `an append to several topics has ${bytes} bytes; at most ${bytesMax} are allowed`,
   );
+}
+
+/**
+ * The same for batches that the server has built. Their records have no limits here: a dead letter is larger
+ * than its record, and a refusal would fail the groups of all subjects.
+ */
+export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
+  for (const { batch } of batches) validateBatchHeader(batch, false, limits.largeRecordBytesMax);
+  assert(partsBytes(batches) <= limits.ownAppendBytesMax, "the server's batches fit into an entry");
+}
+
+/** The size of batches as the payload of an entry. */
+export function partsBytes(batches: readonly TargetedBatch[]): number {
+  return batches.reduce((sum, { batch }) => sum + PART_HEAD_BYTES + batch.length, 0);
 }
 
 /** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */

@@ -136,7 +136,7 @@ function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other
 function batchOf(content: Content): Uint8Array {
   if (content.kind === "batch") return content.batch;
   assert(content.kind === "record", "only records have a sequence");
-  return encodeBatch([content.record], { nowMs: 0 });
+  return encodeBatch([content.record], { nowMs: 0, recordBytesMax: limits.largeRecordBytesMax });
 }
 
 /** The batch of a producer, and its partition of a topic; undefined for `default`. */
@@ -191,6 +191,7 @@ class Originals {
     if (read === undefined || readBatchHeader(read).leaderEpoch !== (place.batch.term | 0)) {
       throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
     }
+    if (read.length > limits.batchBytesMax) return read;
     // Copied, because the batch is a view of a larger buffer.
     const original = new Uint8Array(read);
     this.#kept.set(keyOf(place), original);

@@ -3,6 +3,7 @@ import {
   BatchBuilder,
   hasAppendTimes,
   isGapBatch,
+  LARGE_RECORDS_LEVEL,
   ProglogError,
   putU32,
   reported,
@@ -46,6 +47,7 @@ import type {
   TransactionContent,
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
+import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, misplacement, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, OlderServers } from "./topic-rules.ts";
@@ -165,7 +167,16 @@ export class Decider {
       const created = this.#createMissing(head, round);
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
+      const isLarge = head.bytes > limits.recordBytesMax && needsLargeEntry(head.content);
+      // An older server can have joined since the proposal was validated.
+      const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
+      if (isLarge && (tooEarly ?? round.admission) === undefined) {
+        if (!this.#handOver(round)) return;
+        this.#raiseLevel(LARGE_RECORDS_LEVEL, round);
+        if (!this.#handOver(round)) return;
+      }
       const partition =
+        tooEarly ??
         missedValidation(this.#log.topics, head) ??
         (head.to &&
           this.#topics.partitionFor(

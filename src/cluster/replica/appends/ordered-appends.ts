@@ -4,6 +4,7 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   batchCodec,
+  batchLimitOf,
   claimedInflatedBytes,
   correctNewestTime,
   limitError,
@@ -152,7 +153,7 @@ export class OrderedAppends {
   }
 
   async #inflate(
-    { batch, header, isOnlyForTime = false }: UncheckedBatch,
+    { batch, header, isOnlyForTime = false, recordLimit = limits.recordBytesMax }: UncheckedBatch,
     waiting: Waiting,
   ): Promise<void> {
     const { inflate } = this.#deps;
@@ -160,15 +161,21 @@ export class OrderedAppends {
     const isAllowed = isOnlyForTime || codec === BATCH_CODEC.gzip;
     if (inflate === undefined || !isAllowed) throw unsupportedCompression(codec);
     let newestMs = -Infinity;
-    const check = new PiecewiseCheck(header, ({ timestampMs }) => {
-      if (timestampMs > newestMs) newestMs = timestampMs;
-    });
+    const check = new PiecewiseCheck(
+      header,
+      ({ timestampMs }) => {
+        if (timestampMs > newestMs) newestMs = timestampMs;
+      },
+      recordLimit,
+    );
     const take = (piece: Uint8Array): void => {
       if (waiting.refusal !== undefined) throw waiting.refusal;
       check.add(piece);
     };
     // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
-    const bytesMax = isOnlyForTime ? limits.smallInflatedBytesMax : limits.inflatedBatchBytesMax;
+    const bytesMax = isOnlyForTime
+      ? limits.smallInflatedBytesMax
+      : Math.max(limits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
     const subject = waiting.options.origin?.subject;
     await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
     check.end();

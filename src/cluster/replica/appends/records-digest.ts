@@ -45,6 +45,11 @@ class RecordsDigest {
   /** Writes the length and the bytes; null has the length −1. */
   #field(bytes: Uint8Array, start: number, end: number): void {
     this.#number(start < 0 ? -1 : end - start);
+    if (end - start > BUFFER_BYTES) {
+      this.#flush();
+      this.#hash.update(bytes.subarray(start, end));
+      return;
+    }
     for (let at = start; at < end; at++) {
       if (this.#used === BUFFER_BYTES) this.#flush();
       this.#buffer[this.#used++] = bytes[at] as number;
@@ -85,10 +90,14 @@ export async function digestOf(
   const codec = batchCodec(batch);
   if (inflate === undefined) throw unsupportedCompression(codec);
   const digest = new RecordsDigest();
-  const check = new PiecewiseCheck(header, (cursor) => digest.add(cursor));
+  const check = new PiecewiseCheck(
+    header,
+    (cursor) => digest.add(cursor),
+    limits.largeRecordBytesMax,
+  );
   await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), {
     codec,
-    bytesMax: limits.inflatedBatchBytesMax,
+    bytesMax: limits.largeBatchBytesMax,
     take: (piece) => {
       signal.throwIfAborted();
       check.add(piece);

@@ -2,9 +2,11 @@ import {
   assert,
   isCompressed,
   isGapBatch,
+  LARGE_RECORDS_LEVEL,
   problemOf,
   ProglogError,
   readBatchHeader,
+  recordLimitOf,
   retentionOf,
 } from "#base";
 import type { CompactionRound } from "#base";
@@ -18,6 +20,7 @@ import type {
 } from "#storage/log";
 import { basisOf } from "../appends/compaction-rules.ts";
 import type { CompactionContent } from "../appends/compaction-rules.ts";
+import { recordBytesMax } from "../limits.ts";
 import { CopyWriter } from "./copy-writer.ts";
 import { Copying } from "./copying.ts";
 import type { Source } from "./copying.ts";
@@ -112,6 +115,12 @@ export class Round {
     this.#term = deps.consensus.term;
     this.#lowestOffset = partition.lowestOffset;
     this.#ownLowestOffset = partition.ownLowestOffset;
+  }
+
+  /** A copy raises the level of the log only for a topic that allows large records. */
+  get #mayBeLarge(): boolean {
+    if (this.#deps.log.control.featureLevel >= LARGE_RECORDS_LEVEL) return true;
+    return recordLimitOf(this.#plan.partition.topic.settings) > recordBytesMax;
   }
 
   /** Ends the round at its next step. The next leader deletes its copy. */
@@ -224,7 +233,8 @@ export class Round {
         const { batch, from } = found;
         if (extent !== undefined && this.#endsBefore(found, marking, extent)) return;
         if (isCompressed(batch)) await opener.inflate(batch);
-        if (isCompressed(batch) && extent !== undefined) await opener.checkSizes(batch);
+        if (isCompressed(batch) && extent !== undefined)
+          await opener.checkSizes(batch, this.#mayBeLarge);
         const { leaderEpoch, attributes } = opener.cursor.open(batch);
         const work = marking.take(opener.cursor, from);
         pace.count(BATCH_WORK_BYTES);

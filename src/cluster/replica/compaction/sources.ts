@@ -91,8 +91,9 @@ export class Opener {
    * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept three
    * codecs without a look at the records, and these can compress better than gzip.
    */
-  async checkSizes(batch: Uint8Array): Promise<void> {
-    if (this.#records.length <= limits.copiedRecordBytesMax) return;
+  async checkSizes(batch: Uint8Array, mayBeLarge: boolean): Promise<void> {
+    const bytesMax = mayBeLarge ? limits.largeCopiedRecordBytesMax : limits.copiedRecordBytesMax;
+    if (this.#records.length <= bytesMax) return;
     const { cursor } = this;
     const pace = this.#pace;
     cursor.open(batch);
@@ -100,11 +101,11 @@ export class Opener {
       const bytes = cursor.contentEnd - cursor.contentStart;
       pace.count(bytes);
       if (pace.isDue) await pace.pause();
-      if (bytes <= limits.copiedRecordBytesMax) continue;
+      if (bytes <= bytesMax) continue;
       const content = cursor.bytes.subarray(cursor.contentStart, cursor.contentEnd);
       const block =
         bytes < limits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
-      if ((block ?? content).length <= limits.copiedRecordBytesMax) continue;
+      if ((block ?? content).length <= bytesMax) continue;
       const message = `the record at offset ${cursor.offset} has ${bytes} bytes, and is too large for a batch with gzip`;
       throw new ProglogError("BATCH_TOO_LARGE", message);
     }

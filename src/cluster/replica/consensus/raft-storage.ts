@@ -31,6 +31,7 @@ export interface RaftStorageDeps {
 interface Chunk {
   readonly low: number;
   readonly entries: readonly Entry[];
+  readonly bytes: number;
 }
 
 /**
@@ -229,9 +230,13 @@ export class RaftStorage implements Storage {
     const options = { maxBytes: limits.raftMessageBytesMax, toIndex: this.#lastIndex };
     const entries = await this.#log.readEntries(low, options);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
-    this.#chunks.push({ low, entries });
-    if (this.#chunks.length > limits.raftChunksMax) this.#chunks.shift();
-    this.#pace.read(entries.reduce((bytes, { payload }) => bytes + payload.length, 0));
+    const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+    const chunks = this.#chunks;
+    chunks.push({ low, entries, bytes });
+    const keptBytes = (): number => chunks.reduce((sum, chunk) => sum + chunk.bytes, 0);
+    while (chunks.length > limits.raftChunksMax || keptBytes() > limits.raftChunksBytesMax)
+      chunks.shift();
+    this.#pace.read(bytes);
   }
 
   /**
@@ -300,9 +305,9 @@ export class RaftTail {
 
   push(entry: Entry): void {
     this.#entries.push(entry);
-    this.#bytes += entry.payload.length;
+    this.#bytes += tailBytesOf(entry);
     while (this.#bytes > this.#bytesMax && this.#entries.length > 1) {
-      this.#bytes -= this.#entries.shift()?.payload.length ?? 0;
+      this.#bytes -= tailBytesOf(this.#entries.shift() as Entry);
     }
   }
 
@@ -328,7 +333,7 @@ export class RaftTail {
     for (let last = this.#entries.peekLast(); last !== undefined; last = this.#entries.peekLast()) {
       if (last.index < fromIndex) return;
       this.#entries.pop();
-      this.#bytes -= last.payload.length;
+      this.#bytes -= tailBytesOf(last);
     }
   }
 
@@ -336,6 +341,11 @@ export class RaftTail {
     this.#entries.clear();
     this.#bytes = 0;
   }
+}
+
+/** Two large entries fit, because the next entry would otherwise displace one before it is applied. */
+function tailBytesOf({ payload }: Entry): number {
+  return Math.min(payload.length, limits.entryPayloadBytesMax);
 }
 
 /** The end of the longest run from `from` with at most `bytesMax` bytes, but at least one entry. */

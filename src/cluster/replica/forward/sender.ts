@@ -1,6 +1,8 @@
 import {
   abortError,
   AssertionError,
+  batchLimitOf,
+  batchTooLarge,
   below,
   encodeBatch,
   limitError,
@@ -17,6 +19,7 @@ import type {
   AppendOptions,
   AppendOrigin,
   AppendStream,
+  AppendTarget,
   Clock,
   ConfigurationMember,
   Observer,
@@ -150,13 +153,19 @@ export class Forwarder {
   }
 
   append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
-    return this.#forward(options, "record", () => encodeBatch([record], { nowMs: 0 }), {
-      local: () => this.#local.append(record, options).then(appended),
-    }).then(answerOf);
+    const recordBytesMax = highestLimit(options.to);
+    return this.#forward(
+      options,
+      "record",
+      () => encodeBatch([record], { nowMs: 0, recordBytesMax }),
+      {
+        local: () => this.#local.append(record, options).then(appended),
+      },
+    ).then(answerOf);
   }
 
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
-    return this.#forward(options, "batch", () => checkedBatch(batch), {
+    return this.#forward(options, "batch", () => checkedBatch(batch, options.to), {
       local: () => this.#local.appendBatch(batch, options).then(appended),
     }).then(answerOf);
   }
@@ -169,7 +178,7 @@ export class Forwarder {
       return { kind: "appendedAll", batches: await this.#local.appendAll(batches, options) };
     };
     const body = (): Uint8Array => {
-      checkBatches(batches);
+      checkBatches(batches, highestLimit);
       return encodeTargetedBatches(batches);
     };
     return this.#forward(options, "batches", body, { local }).then((result) => {
@@ -427,12 +436,15 @@ function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
   return Math.max(1, Math.min(limits.forwardTimeoutMs, Math.ceil(leftMs)));
 }
 
-function checkedBatch(batch: Uint8Array): Uint8Array {
-  if (batch.length <= limits.batchBytesMax) return batch;
-  throw new ProglogError(
-    "BATCH_TOO_LARGE",
-    `the batch has ${batch.length} bytes; the limit is ${limits.batchBytesMax}`,
-  );
+/** The leader applies the limit of a topic, because this server may not have its latest settings. */
+function highestLimit(to: AppendTarget | undefined): number {
+  return leaderTarget(to) === undefined ? limits.recordBytesMax : limits.largeRecordBytesMax;
+}
+
+function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Array {
+  const bytesMax = batchLimitOf(highestLimit(to));
+  if (batch.length > bytesMax) throw batchTooLarge(batch.length, bytesMax);
+  return batch;
 }
 
 /**

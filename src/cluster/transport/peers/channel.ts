@@ -41,6 +41,8 @@ export class PeerChannel {
   readonly #running: Promise<void>;
   #queue: Frame[] = [];
   #queueBytes = 0;
+  /** A large frame was queued since the connection last had nothing to send. */
+  #hasLarge = false;
   #state: "dialing" | "open" | "away" = "dialing";
   #connection: OutgoingConnection | undefined;
   #failures = 0;
@@ -61,6 +63,8 @@ export class PeerChannel {
       this.#lost([frame]);
       return;
     }
+    if (frame.bytes > limits.entryPayloadBytesMax) this.#hasLarge = true;
+    else this.#hasLarge &&= this.#queueBytes + (this.#connection?.waitingBytes ?? 0) > 0;
     this.#queue.push(frame);
     this.#queueBytes += frame.bytes;
     if (this.#state === "open") this.#pump();
@@ -91,9 +95,10 @@ export class PeerChannel {
   #makeRoom(): void {
     const dropped: Frame[] = [];
     const inSocket = this.#connection?.waitingBytes ?? 0;
+    const factor = this.#hasLarge ? limits.peerQueueLargeFactor : 1;
     while (
-      this.#queue.length > limits.peerQueueMessagesMax ||
-      (this.#queue.length > 1 && this.#queueBytes + inSocket > limits.peerQueueBytesMax)
+      this.#queue.length > factor * limits.peerQueueMessagesMax ||
+      (this.#queue.length > 1 && this.#queueBytes + inSocket > factor * limits.peerQueueBytesMax)
     ) {
       const oldest = this.#queue.shift();
       if (oldest === undefined) break;

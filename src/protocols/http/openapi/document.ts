@@ -88,7 +88,8 @@ const conditions = {
 
 const newRecord = {
   type: "object",
-  description: "A record to append. Key, value and headers together have at most 1 MiB.",
+  description:
+    "A record to append. Key, value and headers together have at most 1 MiB, unless the topic raises `max.message.bytes`.",
   properties: recordProperties,
   oneOf: oneOfValue,
   additionalProperties: false,

@@ -4,9 +4,16 @@ import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 
-/** The batches as a run, or undefined if some of them must be decompressed first. */
+/** Whether a batch is too large for a page even as it is stored. */
+export function isStoredLarge(batch: Uint8Array): boolean {
+  return batch.length > limits.batchBytesMax;
+}
+
+/** The batches as a run, or undefined if some of them are large or must be decompressed first. */
 export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
-  return batches.some(isCompressed) ? undefined : { batches, inflated: undefined };
+  return batches.some(isCompressed) || batches.some(isStoredLarge)
+    ? undefined
+    : { batches, inflated: undefined };
 }
 
 /**
@@ -16,16 +23,20 @@ export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
  */
 export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
   const inflated = new Map<Uint8Array, Uint8Array>();
+  const endedAt = (large: number): Run => ({
+    batches: batches.slice(0, Math.max(large, 1)),
+    inflated,
+    isLarge: large === 0,
+  });
   let bytes = 0;
   for (const [index, batch] of batches.entries()) {
+    if (isStoredLarge(batch)) return endedAt(index);
     if (!isCompressed(batch)) continue;
     if (bytes >= limits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
     const small = await inflateSmallBatch(batch, subject).catch((caught: unknown) => {
       if (index === 0) throw storedBatchError(caught);
     });
-    if (small === undefined || small.hasOversizedRecord) {
-      return { batches: batches.slice(0, Math.max(index, 1)), inflated, isLarge: index === 0 };
-    }
+    if (small === undefined || small.hasOversizedRecord) return endedAt(index);
     inflated.set(batch, small.records);
     bytes += small.records.length;
   }

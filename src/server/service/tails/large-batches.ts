@@ -14,18 +14,22 @@ import type { PartitionReader } from "../topics.ts";
 import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
+import { isStoredLarge } from "./inflate.ts";
 
 /** A reader of a large batch. */
 export interface LargeReader {
   readonly subject: string;
+  /** It passes the batch on as it is stored, and needs no decompression. */
+  readonly isRaw?: boolean;
   /** The batch is in memory or has failed, or there may be room for the reader's answer. */
   wake(): void;
   /** The batch is no longer in memory. The reader must drop all views of it. */
   onDropped(): void;
 }
 
-interface Content {
+export interface Content {
   readonly batch: Uint8Array;
+  /** Empty if the batch is not decompressed. */
   readonly records: Uint8Array;
 }
 
@@ -46,16 +50,18 @@ export class LargeBatch {
   #isGone = false;
   /** `erasures` of the log at a time at which the batch was not outdated. */
   #erasures: number;
+  readonly #isRaw: boolean;
   chargedBytes = 0;
   turnEndsAtMs = 0;
   usedAtMs = 0;
 
-  constructor(log: PartitionReader, offset: number, endOffset: number) {
+  constructor(log: PartitionReader, offset: number, endOffset: number, isRaw = false) {
+    this.#isRaw = isRaw;
     this.log = log;
     this.offset = offset;
     this.endOffset = endOffset;
     this.#erasures = log.erasures;
-    this.key = `${endOffset} ${log.erasures}`;
+    this.key = `${endOffset} ${log.erasures} ${String(isRaw)}`;
   }
 
   get isOutdated(): boolean {
@@ -79,17 +85,19 @@ export class LargeBatch {
     const from = Math.min(Math.max(offset, log.lowestOffset), endOffset - 1);
     const [stored] = await log.read(from, 1);
     assert(stored !== undefined, "a read below the stable offset returns a batch");
-    this.#isGone = batchEndOffset(stored) !== endOffset || !isCompressed(stored);
+    this.#isGone =
+      batchEndOffset(stored) !== endOffset || !(isCompressed(stored) || isStoredLarge(stored));
     if (this.#isGone) return undefined;
-    // A copy, because a view would keep the whole buffer of the read.
-    const batch = new Uint8Array(stored);
+    // A copy, because a small view would keep the whole buffer of the read.
+    const batch = isStoredLarge(stored) ? stored : new Uint8Array(stored);
+    if (this.#isRaw || !isCompressed(batch)) return { batch, records: new Uint8Array(0) };
     const [subject] = this.subjects;
     return { batch, records: (await inflateBatch(batch, undefined, subject)).records };
   }
 }
 
 /**
- * The compressed batches that are too large for pages, for the readers of all partitions. A few KiB
+ * The batches that are too large for pages, for the readers of all partitions. A few KiB
  * on the disk can be 64 MiB in memory, so:
  *
  * - Readers of the same batch share one copy, which the meter counts.
@@ -135,7 +143,7 @@ export class LargeBatches {
   join(reader: LargeReader, log: PartitionReader, offset: number, endOffset: number): LargeBatch {
     const known = this.#known.get(log) ?? new Map<string, LargeBatch>();
     this.#known.set(log, known);
-    const wanted = new LargeBatch(log, offset, endOffset);
+    const wanted = new LargeBatch(log, offset, endOffset, reader.isRaw);
     const large = known.get(wanted.key) ?? wanted;
     large.readers.add(reader);
     if (large === wanted) this.#waiting.add(large);

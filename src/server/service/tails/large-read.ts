@@ -4,7 +4,7 @@ import type { RecordCursor } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
-import type { LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
+import type { Content, LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
 
 /** How a reader wants its records. */
 export interface RecordEncoding<T> {
@@ -15,6 +15,11 @@ export interface RecordEncoding<T> {
    * its bytes: it calls `bytes` for each piece.
    */
   encodeInPieces?(cursor: RecordCursor, bytes: () => Uint8Array): Iterator<T, void>;
+}
+
+/** A reader that wants the whole batch, as it is stored. */
+export interface BatchEncoding<T> {
+  encodeBatch(batch: Uint8Array): T;
 }
 
 /** The next output of a reader. */
@@ -40,11 +45,12 @@ interface Unfinished<T> {
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
   readonly subject: string;
+  readonly isRaw: boolean;
   /** Compaction has replaced the batch. The last step has not advanced, and the reader must look again. */
   isReplaced = false;
   readonly #all: LargeBatches;
   readonly #log: PartitionReader;
-  readonly #encoding: RecordEncoding<T>;
+  readonly #encoding: RecordEncoding<T> | BatchEncoding<T>;
   readonly #onReady: () => void;
   #large: LargeBatch | undefined;
   #cursor: RecordCursor | undefined;
@@ -56,11 +62,12 @@ export class LargeRead<T> implements LargeReader {
   constructor(
     { large, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
     endOffset: number,
-    encoding: RecordEncoding<T>,
+    encoding: RecordEncoding<T> | BatchEncoding<T>,
     onReady: () => void,
     subject = "",
   ) {
     this.subject = subject;
+    this.isRaw = "encodeBatch" in encoding;
     this.endOffset = endOffset;
     this.#all = large;
     this.#log = log;
@@ -73,12 +80,17 @@ export class LargeRead<T> implements LargeReader {
    * `onReady` is called when the reader should ask again. Throws if the batch cannot be read.
    */
   next(offset: number): Step<T> | undefined {
-    const cursor = this.#open(offset);
+    const content = this.#open(offset);
     if (this.isReplaced) {
       if (this.#unfinished !== undefined) throw changedWhileSent(offset);
       return { chunk: undefined, nextOffset: offset, isPartial: false };
     }
-    const step = cursor && this.#step(cursor, offset);
+    const encoding = this.#encoding;
+    const step =
+      content &&
+      ("encodeBatch" in encoding
+        ? this.#whole(content, encoding)
+        : this.#step(this.#cursorIn(content, offset), offset, encoding));
     this.#isWaiting = step === undefined;
     return step;
   }
@@ -99,7 +111,7 @@ export class LargeRead<T> implements LargeReader {
     this.#cursor = undefined;
   }
 
-  #open(offset: number): RecordCursor | undefined {
+  #open(offset: number): Content | undefined {
     const log = this.#log;
     if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
     if (this.#large?.isOutdated === true) this.close();
@@ -108,29 +120,37 @@ export class LargeRead<T> implements LargeReader {
     this.isReplaced = large.lacks(offset);
     if (large.content === undefined || this.isReplaced) return undefined;
     this.#all.use(large);
+    return large.content;
+  }
+
+  #whole({ batch }: Content, encoding: BatchEncoding<T>): Step<T> | undefined {
+    if (!this.#all.hasRoomFor(this, batch.length)) return undefined;
+    return { chunk: encoding.encodeBatch(batch), nextOffset: this.endOffset, isPartial: false };
+  }
+
+  #cursorIn({ batch, records }: Content, offset: number): RecordCursor {
     if (this.#cursor !== undefined) return this.#cursor;
-    const { batch, records } = large.content;
     ({ leaderEpoch: this.#term, crc: this.#crc } = readBatchHeader(batch));
     this.#cursor = cursorIn(batch, records);
     this.#cursor.skipTo(offset);
     return this.#cursor;
   }
 
-  #step(cursor: RecordCursor, offset: number): Step<T> | undefined {
+  #step(cursor: RecordCursor, offset: number, encoding: RecordEncoding<T>): Step<T> | undefined {
     if (this.#unfinished !== undefined) return this.#nextPiece(this.#unfinished);
     // The cursor stays at a record that waits for room.
     while (cursor.offset < offset) {
       if (!cursor.next()) return { chunk: undefined, nextOffset: this.endOffset, isPartial: false };
     }
     if (cursor.isOversized) {
-      const pieces = this.#encoding.encodeInPieces?.(cursor, this.#bytes);
+      const pieces = encoding.encodeInPieces?.(cursor, this.#bytes);
       if (pieces !== undefined) {
         const piece = pieces.next().value as T;
         return this.#nextPiece({ pieces, piece, offset: cursor.offset, crc: this.#crc });
       }
       if (!this.#all.hasRoomFor(this, cursor.contentBytes)) return undefined;
     }
-    const chunk = this.#encoding.encode(cursor, this.#term);
+    const chunk = encoding.encode(cursor, this.#term);
     return { chunk, nextOffset: cursor.offset + 1, isPartial: false };
   }
 
@@ -194,7 +214,7 @@ export async function withLargeBatch(
     readonly signal: AbortSignal;
     readonly holding: Pick<Holding, "hold"> | undefined;
   },
-  work: (content: NonNullable<LargeBatch["content"]>) => Promise<void>,
+  work: (content: Content) => Promise<void>,
 ): Promise<boolean> {
   const { subject, signal, holding } = caller;
   let resume: (() => void) | undefined;

@@ -5,7 +5,7 @@ import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
 import * as limits from "../limits.ts";
 import { Linked } from "../linked-list.ts";
-import { asPlainRun } from "./inflate.ts";
+import { asPlainRun, isStoredLarge } from "./inflate.ts";
 import type { LargeBatches } from "./large-batches.ts";
 import { LargeRead } from "./large-read.ts";
 import type { Step } from "./large-read.ts";
@@ -251,18 +251,7 @@ export class TailStream extends TailEntry implements TailReader {
     const offset = this.#offset;
     if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
     const read = this.#takeRead();
-    if (read?.isLarge === true && this.format.kind === "records") {
-      const endOffset = batchEndOffset(read.batches[0] as Uint8Array);
-      this.#large = new LargeRead(
-        this.#tails,
-        endOffset,
-        this.format,
-        () => this.resume(),
-        this.subject,
-      );
-      this.#hasReadTo(endOffset);
-      return undefined;
-    }
+    if (read?.isLarge === true) return this.#open(read);
     if (read?.isCut === true) return this.#enter(this.#pageOf(read));
     const { kind } = this.format;
     const isFirst = this.#pageKey < 0;
@@ -272,8 +261,27 @@ export class TailStream extends TailEntry implements TailReader {
     if (known !== undefined) return this.#enter(known);
     const run = needsCut ? undefined : (read ?? this.#runInMemory());
     needsCut ||= kind === "batches" && !isFirst && run !== undefined && firstOffset(run) < offset;
-    if (run !== undefined && !needsCut) return this.#enter(this.#pageOf(run));
+    if (run !== undefined && !needsCut) return this.#open(run);
     this.#read = this.#tails.reads[needsCut ? "cut" : kind].start(offset, this);
+    return undefined;
+  }
+
+  /** Undefined for a large batch, which is read in turns with others. */
+  #open(run: Run): Page | undefined {
+    const first = run.batches[0] as Uint8Array;
+    if (run.isLarge !== true && !isStoredLarge(first)) return this.#enter(this.#pageOf(run));
+    const endOffset = batchEndOffset(first);
+    const encodeBatch = (batch: Uint8Array): Buffer =>
+      new BatchPage([batch], this.#offset, this.#tails.log).chunkAt();
+    const encoding = this.format.kind === "records" ? this.format : { encodeBatch };
+    this.#large = new LargeRead(
+      this.#tails,
+      endOffset,
+      encoding,
+      () => this.resume(),
+      this.subject,
+    );
+    this.#hasReadTo(endOffset);
     return undefined;
   }
 

@@ -79,7 +79,7 @@ async function receiveFrames(
   const decoder = new FrameReader(cursorOfMarker(start), invalid);
   const kept: Uint8Array[] = [];
   // The read that reaches the limit of a pack is its last one.
-  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + limits.entryPayloadBytesMax);
+  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + limits.largeEntryBytesMax);
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return kept;

@@ -95,8 +95,7 @@ async function eraseCompressed(
       : await inflateBatch(batch).then(({ records }) => erasedIn(records), erasedUnreadable);
     largeResults.delete(key);
     largeResults.set(key, result);
-    const [oldest = key] = largeResults.keys();
-    if (largeResults.size > limits.erasedBatchesKeptMax) largeResults.delete(oldest);
+    dropOldResults();
     // Callers may modify their batch.
     return result?.slice();
   };
@@ -106,20 +105,32 @@ async function eraseCompressed(
   );
 }
 
+/** A result above `batchBytesMax` counts as several. The latest one stays. */
+function dropOldResults(): void {
+  let count = 0;
+  for (const [key, result] of [...largeResults].reverse()) {
+    if (count >= limits.erasedBatchesKeptMax) largeResults.delete(key);
+    count += Math.ceil((result?.length ?? 1) / limits.batchBytesMax);
+  }
+}
+
 /** The batch with other records. Stops as soon as they are too large. */
 async function withGzip(batch: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
+  // Only a large batch shows that the log has the level for one.
+  const { batchBytesMax, largeBatchBytesMax } = limits;
+  const bytesMax = batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;
   await pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
     for await (const part of packed) {
       bytes += part.length;
-      if (bytes > limits.batchBytesMax) return;
+      if (bytes > bytesMax) return;
       block.push(part);
     }
   }).catch((error: unknown) => {
-    if (bytes <= limits.batchBytesMax) throw error;
+    if (bytes <= bytesMax) throw error;
   });
-  if (bytes > limits.batchBytesMax) throw cannotShrink(batch);
+  if (bytes > bytesMax) throw cannotShrink(batch);
   return replaceRecords(batch, concatBytes(block), BATCH_ATTRIBUTES.erased | BATCH_CODEC.gzip);
 }
 

@@ -5,6 +5,7 @@ import {
   isTransactionalBatch,
   offsetOutOfRange,
   ProglogError,
+  Semaphore,
 } from "#base";
 import type { Entry, Isolation } from "#base";
 import { recordsLost } from "../disk/disk-errors.ts";
@@ -449,7 +450,7 @@ export function readRun(
           position += total;
           continue;
         }
-        const isWhole = total !== BAD_FRAME && (await window.load(position, total));
+        const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
         const at = window.at(position);
         if (!isWhole || !frameIsIntact(window.bytes, at, total))
           return { batches, isDamaged: true };
@@ -460,6 +461,14 @@ export function readRun(
     }
     return { batches, isDamaged: false };
   });
+}
+
+const largeReads = new Semaphore(limits.largeEntryReadsMax);
+
+/** Large frames take turns, which limits their memory, and the checksums in one turn of the event loop. */
+function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
+  if (bytes <= limits.entryPayloadBytesMax) return window.load(position, bytes);
+  return largeReads.run(() => window.load(position, bytes));
 }
 
 const AWAITS = "copy";

@@ -317,7 +317,10 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
     }),
   );
   const payload = payloadWithParts(entry, parts);
-  if (payload.length <= limits.entryPayloadBytesMax) return withPayload(entry, payload);
+  // Only an entry that was large shows that the log has the level for one.
+  const wasLarge = parts.reduce((sum, part) => sum + part.formerBytes, 0) > limits.batchBytesMax;
+  const bytesMax = wasLarge ? limits.largeEntryBytesMax : limits.entryPayloadBytesMax;
+  if (payload.length <= bytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
 }

@@ -1,0 +1,48 @@
+/** The sizes that topics take, and the feature level that large appends need. */
+import { LARGE_RECORDS_LEVEL, ProglogError, recordBytes, recordLimitOf } from "#base";
+import type { TopicPartition } from "#base";
+import * as limits from "../limits.ts";
+import { partsBytes } from "./checks.ts";
+import type { Content } from "./proposals.ts";
+import { levelRefusal } from "./topic-rules.ts";
+import type { TopicRulesDeps } from "./topic-rules.ts";
+
+type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
+
+/** The limit in force. While a server lacks the level, it is the default, whatever the topic stores. */
+export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
+  const bytes = storedLimit(to, deps);
+  if (bytes === limits.recordBytesMax) return bytes;
+  return levelRefusal(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : limits.recordBytesMax;
+}
+
+function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
+  return recordLimitOf(to && log.topics.named(to.topic)?.settings);
+}
+
+/** Names the older servers in the refusal of a size that the topic allows. Other errors stay as they are. */
+export function withOlderServers(
+  error: unknown,
+  to: TopicPartition | undefined,
+  deps: Deps,
+): unknown {
+  if (!(error instanceof ProglogError) || !error.code.endsWith("_TOO_LARGE")) return error;
+  const { code, details } = error;
+  const bytes = Number(details["bytes"]);
+  const tooEarly =
+    bytes <= storedLimit(to, deps) ? levelRefusal(LARGE_RECORDS_LEVEL, deps) : undefined;
+  if (tooEarly === undefined) return error;
+  // A server that has not answered yet may only be starting.
+  if (tooEarly.retryable) return tooEarly;
+  const message = `max.message.bytes allows these ${bytes} bytes, but needs a newer version of proglog on ${tooEarly.details["servers"] ?? ""}: upgrade all servers first`;
+  return new ProglogError(code, message, { details });
+}
+
+/** Whether the entry of a proposal can have batches of more than `batchBytesMax`. */
+export function needsLargeEntry(content: Content): boolean {
+  if (content.kind === "record") return recordBytes(content.record) > limits.recordBytesMax;
+  if (content.kind === "batch") return content.batch.length > limits.batchBytesMax;
+  if (content.kind === "batches") return partsBytes(content.batches) > limits.batchBytesMax;
+  if (content.kind !== "compaction" || content.step.kind !== "batches") return false;
+  return content.step.payload.length > limits.batchBytesMax;
+}
