@@ -111,8 +111,8 @@ export const sseHeartbeatMs = 15_000;
 export const recordJsonCharsMax: number = 6 * readableBatchBytesMax + 32 * readableHeadersMax;
 /** A gRPC message: a batch of maximum size with its envelope. */
 export const grpcMessageBytesMax: number = batchBytesMax + 64 * KiB;
-/** One of a method that appends: a large record, with the other outputs of its handler. */
-export const grpcAppendBytesMax: number = largeRecordBytesMax + grpcMessageBytesMax;
+/** One of a method that appends: a large batch, with the envelopes of many parts or outputs. */
+export const grpcAppendBytesMax: number = largeBatchBytesMax + 1 * MiB;
 /** The maximum of `setTimeout`, about 24 days. After a longer time, it would call back at once. */
 export const timerMsMax: number = 2 ** 31 - 1;
 /** Attempts of a call, or of a stream without progress: two seconds, enough for a restart. */
@@ -152,6 +152,8 @@ export const smallInflatedBytesMax: number = 2 * MiB;
 export const producerBatchesMax = 5;
 /** The requests in one message of ProduceBatches. */
 export const severalBatchesMax = 512;
+/** The batches of one append to several topics: more than `batchBytesMax` has room for. */
+export const appendPartsMax = 32_768;
 /** The name of a producer. */
 export const producerNameBytesMax = 256;
 
@@ -171,7 +173,10 @@ export const workBatchRecordsMax: number = workLeasesMax;
 export const ratePerSecondMin = 0.001;
 export const ratePerSecondMax = 1_000_000;
 export const groupConcurrencyMax = 1_000_000;
-/** The outputs of one call, by number and by bytes. They share an entry with the state of the group. A call with one result can have one large record besides. */
+/**
+ * The outputs of one call, by number and by bytes. They share an entry with the state of the group.
+ * Those of a single result can be as large as their topics allow.
+ */
 export const workOutputsMax = 10_000;
 export const workOutputsBytesMax: number = 1 * MiB;
 /** The records in one answer. A single larger one is allowed. */

@@ -201,10 +201,11 @@ export function connectOptionsOf(context: Context, options: ConnectionOptions): 
 
 export function connectTo(
   context: Context,
-  options: ClientOptions,
+  options: ClientOptions & Pick<ConnectOptions, "recordBytesMax">,
   address: string = addressOf(context, options),
 ): Client {
-  return connect(address, connectOptionsOf(context, options));
+  const { recordBytesMax } = options;
+  return connect(address, { ...connectOptionsOf(context, options), recordBytesMax });
 }
 
 /**

@@ -2,6 +2,7 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,
+  batchLimitOf,
   ProglogError,
   recordBytes,
   replaceRecords,
@@ -21,26 +22,35 @@ export function toAppend<R extends RecordInput>(record: R): R {
   return (record.timestampMs ?? 0) < 0 ? { ...record, timestampMs: undefined } : record;
 }
 
+/** Whether a record has more bytes or headers than a topic takes by default. */
+export function isOversized(record: RecordInput): boolean {
+  const headers = record.headers?.length ?? 0;
+  return recordBytes(record) > limits.recordBytesMax || headers > limits.recordHeadersMax;
+}
+
 /**
- * A batch for a record with more bytes or headers than an append may have; undefined for all other records. Topics
- * accept such a record only as it came there: in a compressed batch that the server does not look into. Throws
- * `RECORD_TOO_LARGE` if it does not fit into one; `place` is the start of the message.
+ * A batch for an oversized record. Beyond `recordLimit`, the target accepts it only in a compressed batch that the
+ * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `place` is the start of the message.
  */
-export function oversizedBatch(record: RecordInput, place: string): Uint8Array | undefined {
+export function oversizedBatch(
+  record: RecordInput,
+  place: string,
+  recordLimit: number = limits.recordBytesMax,
+): Uint8Array {
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
-  if (bytes <= limits.recordBytesMax && headers <= limits.recordHeadersMax) return undefined;
   const builder = new BatchBuilder({ bytesMax: Infinity });
   builder.addChecked(record, Date.now());
   const plain = builder.finish();
+  if (bytes <= recordLimit && headers <= limits.recordHeadersMax) return plain;
   const records = plain.subarray(BATCH_OVERHEAD_BYTES);
   if (records.length <= limits.readableBatchBytesMax && headers <= limits.readableHeadersMax) {
     const batch = replaceRecords(plain, encodeLz4(records), BATCH_CODEC.lz4);
-    if (batch.length <= limits.batchBytesMax) return batch;
+    if (batch.length <= batchLimitOf(recordLimit)) return batch;
   }
   throw new ProglogError(
     "RECORD_TOO_LARGE",
-    `${place} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${limits.batchBytesMax} bytes: erase it in the original to copy the rest`,
+    `${place} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes of the copy, or erase it in the original to copy the rest`,
   );
 }
 
@@ -68,7 +78,11 @@ export function watchOrigins(context: Context): (line: Uint8Array, place: string
  * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within
  * batches, and an append cannot have those.
  */
-export async function splitAtGaps(batch: Uint8Array, from: number): Promise<Uint8Array[]> {
+export async function splitAtGaps(
+  batch: Uint8Array,
+  from: number,
+  recordLimit?: () => Promise<number>,
+): Promise<Uint8Array[]> {
   const runs: Uint8Array[] = [];
   const builder = new BatchBuilder();
   let next = from;
@@ -81,7 +95,9 @@ export async function splitAtGaps(batch: Uint8Array, from: number): Promise<Uint
   while (cursor.next()) {
     const { offset } = cursor;
     const record = toAppend(cursor.record());
-    const oversized = oversizedBatch(record, `the record at offset ${offset}`);
+    const oversized = isOversized(record)
+      ? oversizedBatch(record, `the record at offset ${offset}`, await recordLimit?.())
+      : undefined;
     if (offset > next || oversized !== undefined) finish();
     if (oversized !== undefined) {
       stampBatch(oversized, offset, -1);

@@ -2,9 +2,10 @@
 import {
   checkNewTopicSettings,
   DEFAULT_TOPIC,
-  isInternalTopic,
   hasAppendTimes,
+  isInternalTopic,
   ProglogError,
+  recordLimitOf,
   settingsOfCopy,
   storedSettings,
 } from "#base";
@@ -63,6 +64,18 @@ export function currentTopicIfAny(
     if (ProglogError.from(error).code !== "UNKNOWN_LOG") throw error;
     return undefined;
   });
+}
+
+/** Asks for the largest record that a topic takes. */
+export function recordLimitIn(
+  client: Client,
+  name: string,
+): (signal: AbortSignal) => Promise<number> {
+  return async (signal) => {
+    const topic =
+      name === DEFAULT_TOPIC ? undefined : await currentTopicIfAny(client, name, signal);
+    return recordLimitOf(topic?.settings);
+  };
 }
 
 /** The offset of the next append, as the leader knows it; 0 if that append creates the topic. */

@@ -18,7 +18,12 @@ import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
-import { findTopic, noticeOfAppendTimes, noticeOfOtherTopics } from "../topic-shape.ts";
+import {
+  findTopic,
+  noticeOfAppendTimes,
+  noticeOfOtherTopics,
+  recordLimitIn,
+} from "../topic-shape.ts";
 
 interface MirrorOptions extends ConnectionOptions, PartitionsChoice {
   readonly from: string;
@@ -125,6 +130,7 @@ async function mirrorPartition(
       target,
       shift,
       shiftFlag: String,
+      recordLimit: recordLimitIn(mirrored, topic),
       isCompacted: compactedIn(original, mirrored, topic),
     },
     options.name ?? producerNameOf({ topic, partition }),

@@ -14,6 +14,7 @@ import {
   keySeparatorOption,
   partitionsOption,
   topicOf,
+  wholeNumber,
   withDefaultPartition,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
@@ -36,6 +37,7 @@ interface ProduceOptions extends ClientOptions, PartitionsChoice {
   readonly keySeparator?: string;
   readonly header?: readonly RecordHeader[];
   readonly format: Format;
+  readonly recordBytesMax?: number;
 }
 
 /** After this time without an acknowledgement, a warning says which server is not answering. */
@@ -85,6 +87,11 @@ export function define(command: Command, run: Run): void {
         "-z, --compression <codec>",
         "compress the batches; the topic default does not accept lz4 (default: none)",
       ).choices(["none", "gzip", "lz4"]),
+    )
+    .option(
+      "--record-bytes-max <bytes>",
+      "the largest record, for a topic that raises max.message.bytes (default: 1048576)",
+      wholeNumber(limits.recordBytesMax, limits.largeRecordBytesMax),
     )
     .option("--json", "print each acknowledgement as a JSON line")
     .action(async (_topic: unknown, options: ProduceOptions) => {
@@ -196,7 +203,9 @@ async function* recordsOf(
       "the input has only CR as line ends, so it is read as one line: convert it with tr '\\r' '\\n'",
     ),
   );
-  for await (const line of readTextLines(input, "standard input", LINE_BYTES_MAX[options.format])) {
+  const { format, recordBytesMax = limits.recordBytesMax } = options;
+  const lineBytesMax = Math.ceil(LINE_BYTES_MAX[format] * (recordBytesMax / limits.recordBytesMax));
+  for await (const line of readTextLines(input, "standard input", lineBytesMax)) {
     lineNumber += 1;
     isLastEmpty = line.length === 0;
     if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {

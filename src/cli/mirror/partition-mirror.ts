@@ -6,6 +6,7 @@ import {
   checkBatchChecksum,
   DEFAULT_TOPIC,
   gapBatch,
+  isCompressed,
   MAY_BE_INCOMPLETE,
   onAbort,
   portableBatch,
@@ -14,8 +15,8 @@ import {
 } from "#base";
 import type { TopicPartition } from "#base";
 import type { Producer, RecordsOptions } from "#clients/node";
-import { openBatch } from "#storage/compression";
-import { oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
+import { cursorIn, openBatch } from "#storage/compression";
+import { isOversized, oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
@@ -75,6 +76,7 @@ export class PartitionMirror {
 
   async #send(producer: Producer, options: RecordsOptions, stop: AbortController): Promise<void> {
     const { source, target, shift } = this.pair;
+    const recordLimit = this.pair.recordLimit?.bind(undefined, stop.signal);
     const pieces = new Pieces(target, stop.signal);
     // The offset after everything that the producer or `pieces` has got.
     let taken = this.next;
@@ -105,7 +107,7 @@ export class PartitionMirror {
           continue;
         }
         if (batchHasGaps(batch)) {
-          for (const run of await splitAtGaps(batch, taken)) {
+          for (const run of await splitAtGaps(batch, taken, recordLimit)) {
             await addGapTo(batchBaseOffset(run));
             await addPiece(run);
           }
@@ -118,9 +120,10 @@ export class PartitionMirror {
           const { offset } = cursor;
           const record = toAppend(cursor.record());
           // A producer rejects such a record.
-          const oversized = oversizedBatch(record, `the record at offset ${offset}`);
-          if (oversized !== undefined) {
-            await addPiece(oversized);
+          if (isOversized(record)) {
+            await addPiece(
+              oversizedBatch(record, `the record at offset ${offset}`, await recordLimit?.()),
+            );
             continue;
           }
           if (!pieces.isEmpty) await flushPieces();
@@ -140,7 +143,12 @@ export class PartitionMirror {
 /** Whether a batch can be copied as a whole. */
 function isPiece(batch: Uint8Array, from: number): boolean {
   const isSmall = batch.length <= limits.mirrorPiecesBytesMax;
-  return isSmall && !batchHasGaps(batch) && batchBaseOffset(batch) === from;
+  if (!isSmall || batchHasGaps(batch) || batchBaseOffset(batch) !== from) return false;
+  if (isCompressed(batch)) return true;
+  // A dead letter can have more headers than the target accepts in a plain batch.
+  const cursor = cursorIn(batch, undefined);
+  while (cursor.next()) if (cursor.isOversized) return false;
+  return true;
 }
 
 /** Each partition has its own name, because a producer ends the earlier one of its name. */

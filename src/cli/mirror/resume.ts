@@ -22,6 +22,8 @@ export interface PartitionPair {
   readonly target: Topic;
   /** Whether compaction can have removed records of one of them. */
   readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
+  /** The largest record that the target takes. Default: that of a topic without settings. */
+  readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
   /** The offset in the source that is offset 0 of the target. */
   readonly shift: number;
   /** The value of `--shift` that gives this partition another shift. */

@@ -13,6 +13,7 @@ import {
   findTopic,
   noticeOfAppendTimes,
   noticeOfSettings,
+  recordLimitIn,
   shapeOf,
 } from "../topic-shape.ts";
 import { PartitionMirror, producerNameOf } from "./partition-mirror.ts";
@@ -300,6 +301,7 @@ export class TopicMirror {
         partition,
         create: this.#createsByAppend && partition === 0,
       }),
+      recordLimit: recordLimitIn(mirrored, topic),
       isCompacted: compactedIn(original, mirrored, topic),
       shift: this.#shiftOf(partition),
       shiftFlag: (shift: number): string =>

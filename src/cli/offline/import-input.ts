@@ -1,13 +1,6 @@
 /** Reads what `log export` has written. */
 import { readRecordLine } from "#protocols/api";
-import {
-  batchSizeAt,
-  invalid,
-  isCompressed,
-  ProglogError,
-  validateBatch,
-  validateBatchHeader,
-} from "#base";
+import { batchSizeAt, invalid, ProglogError, validateBatchHeader } from "#base";
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";
 import { toAppend, watchOrigins } from "../copied-record.ts";
@@ -78,24 +71,32 @@ function offsetIn(line: Uint8Array): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-/** Reads consecutive batches, and checks each completely. */
+/** Reads consecutive batches, and checks the checksum of each before its records are used. */
 export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator<ImportItem> {
   let rest: Buffer = Buffer.alloc(0);
+  const later: Buffer[] = [];
+  let missingBytes = 0;
   for await (const chunk of chunks) {
-    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
+    // The chunks of a large batch are joined only once.
+    later.push(chunk);
+    missingBytes -= chunk.length;
+    if (missingBytes > 0) continue;
+    rest = Buffer.concat([rest, ...later.splice(0)]);
     for (let size = firstItemBytes(rest); size > 0; size = firstItemBytes(rest)) {
+      missingBytes = size - rest.length;
+      if (missingBytes > 0) break;
       const item = rest.subarray(0, size);
       rest = rest.subarray(size);
       if (beginsMark(item)) {
         yield readMark(item, BETWEEN_BATCHES);
         continue;
       }
-      if (isCompressed(item)) validateBatchHeader(item);
-      else validateBatch(item);
+      validateBatchHeader(item, false, limits.largeRecordBytesMax);
       const cursor = await openBatch(item);
       while (cursor.next()) yield { record: toAppend(cursor.record()), offset: cursor.offset };
     }
   }
+  rest = Buffer.concat([rest, ...later]);
   // The rest is not complete: this throws the reason.
   if (beginsMark(rest)) yield readMark(rest, BETWEEN_BATCHES);
   else if (rest.length > 0) batchSizeAt(rest, 0);
@@ -103,7 +104,7 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
 
 const BETWEEN_BATCHES = "a line between the batches";
 
-/** The size of the first batch or mark; 0 if it is not complete. */
+/** The size of the first batch or mark; 0 if it is not known yet. */
 function firstItemBytes(bytes: Buffer): number {
   if (bytes.length < 12) return 0;
   if (beginsMark(bytes)) {
@@ -112,13 +113,13 @@ function firstItemBytes(bytes: Buffer): number {
     return size;
   }
   const size = 12 + bytes.readInt32BE(8);
-  if (size > limits.batchBytesMax || size <= 12) {
+  if (size > limits.largeBatchBytesMax || size <= 12) {
     throw new ProglogError(
       "CORRUPT_BATCH",
       `a batch has an impossible size, ${size} bytes: the input is not from log export --format batches`,
     );
   }
-  return size <= bytes.length ? size : 0;
+  return size;
 }
 
 function checkMarkBytes(bytes: number, place: string): void {

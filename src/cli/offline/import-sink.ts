@@ -56,6 +56,7 @@ export class ClusterSink implements ImportSink {
 
   async create({ name, partitions, settings }: TopicShape): Promise<void> {
     await this.#client.createTopic(name, { partitions, settings, signal: this.#signal });
+    this.#isCurrent = false;
   }
 
   async change(name: string, settings: TopicSettings): Promise<void> {

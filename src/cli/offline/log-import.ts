@@ -1,9 +1,9 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
-import { DEFAULT_TOPIC, misconfigured, unknownPartition } from "#base";
+import { DEFAULT_TOPIC, misconfigured, recordLimitOf, unknownPartition } from "#base";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
-import { oversizedBatch } from "../copied-record.ts";
+import { isOversized, oversizedBatch } from "../copied-record.ts";
 import { counted } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
@@ -79,9 +79,10 @@ async function sendAll(
       router.watchOffset(offset);
       read += 1;
       if (read <= skip) continue;
-      const place = `record ${read} of the input`;
-      const batch = target.topic === DEFAULT_TOPIC ? undefined : oversizedBatch(record, place);
-      await (batch === undefined ? sink.send(record) : sink.sendBatch(batch));
+      if (target.topic !== DEFAULT_TOPIC && isOversized(record)) {
+        const recordLimit = recordLimitOf((await sink.topic(target.topic))?.settings);
+        await sink.sendBatch(oversizedBatch(record, `record ${read} of the input`, recordLimit));
+      } else await sink.send(record);
       sent += 1;
       progress.show(() => `${sent} records`);
     }

@@ -43,6 +43,7 @@ export function openConsumer(
       return encodeTexts(record, (text) => encoder.encode(text));
     },
     framingBytes: FRAMING_BYTES,
+    recordBytesMax: endpoint.recordBytesMax,
     started: keepAlive,
   };
   return new GroupConsumer(ports, topic, group, options);

@@ -9,7 +9,13 @@ import {
   type TopicPartition,
   Warnings,
 } from "#base";
-import { laterEnd, type OwnEnd, type SignalOptions, type WholeTopicsDefault } from "#clients/core";
+import {
+  checkRecordBytesMax,
+  laterEnd,
+  type OwnEnd,
+  type SignalOptions,
+  type WholeTopicsDefault,
+} from "#clients/core";
 import { readEvents } from "./event-stream.ts";
 import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
@@ -24,6 +30,8 @@ export interface BrowserOptions extends PasswordOptions {
    * `include` sends cookies and client certificates to another origin. Default: that of `fetch`.
    */
   readonly credentials?: "omit" | "same-origin" | "include" | undefined;
+  /** The largest output of a consumer, for topics that raise `max.message.bytes`: 1 MiB (default) to 16 MiB. */
+  readonly recordBytesMax?: number | undefined;
 }
 
 export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
@@ -43,6 +51,7 @@ export class Endpoint {
   readonly #attemptsMax: number;
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly warnings: Warnings = new Warnings(warn);
+  readonly recordBytesMax: number;
   readonly #base: string;
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
@@ -55,6 +64,7 @@ export class Endpoint {
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
     this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
+    this.recordBytesMax = checkRecordBytesMax(options.recordBytesMax);
     this.#credentials = options.credentials;
     this.#authorization = basicAuthorization(options);
     if (this.#authorization !== undefined && protocolOf(url) !== "https:") {

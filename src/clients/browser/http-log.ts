@@ -106,6 +106,7 @@ const OPTIONS: Readonly<Record<keyof AnyBrowserOptions, true>> = {
   credentials: true,
   username: true,
   password: true,
+  recordBytesMax: true,
   partition: true,
 };
 

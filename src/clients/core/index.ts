@@ -17,7 +17,7 @@ export type * from "./worker/consumer-types.ts";
 export { unshared } from "./worker/delivery.ts";
 export { GroupConsumer } from "./worker/group-consumer.ts";
 export { nextWorkerName } from "./worker/names.ts";
-export { checkWholeTopic } from "./worker/options.ts";
+export { checkRecordBytesMax, checkWholeTopic } from "./worker/options.ts";
 export type {
   HandlerSpan,
   KeptLeases,

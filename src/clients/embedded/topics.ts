@@ -4,9 +4,10 @@ import {
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   hasAppendTimes,
+  LARGE_RECORDS_LEVEL,
   offsetOutOfRange,
   ProglogError,
-  putU32,
+  recordLimitOf,
   rejected,
   stampAppendTime,
   stampBatch,
@@ -123,7 +124,7 @@ export class EmbeddedTopics {
         // Parts of damaged records may still be on the disk.
         if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
       });
-      this.#raiseLevel();
+      this.#writer.raiseLevel(TOPICS_LEVEL);
       const payload = encodeRemovals([], [erasure]);
       this.#writer.put(ENTRY_TYPE.removal, payload);
       await this.#writer.sync();
@@ -181,17 +182,9 @@ export class EmbeddedTopics {
     return this.#writer.log.topics;
   }
 
-  /** Before the first entry about topics, so that older versions refuse the log. */
-  #raiseLevel(): void {
-    if (this.#writer.log.control.featureLevel >= TOPICS_LEVEL) return;
-    const level = new Uint8Array(4);
-    putU32(level, 0, TOPICS_LEVEL);
-    this.#writer.put(ENTRY_TYPE.featureLevel, level);
-  }
-
   #putTopic(name: string, options: CreateTopicOptions = {}): void {
     const change = planChange({ kind: "create", name, ...options }, this.#table);
-    this.#raiseLevel();
+    this.#writer.raiseLevel(TOPICS_LEVEL);
     this.#put(change);
     this.#retention.schedule();
   }
@@ -228,7 +221,7 @@ export class EmbeddedTopics {
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
     });
     // The truncation can have removed the entry that raised it.
-    if (erasures.length > 0) this.#raiseLevel();
+    if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
     for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       this.#writer.put(ENTRY_TYPE.removal, payload);
@@ -289,7 +282,7 @@ class TopicRecords extends EmbeddedRecords {
 
   append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
     this.#used();
-    return this.#writer.append(records, (batch, appendedAt) => {
+    const place = (batch: Uint8Array, appendedAt: number): { baseOffset: number } => {
       const {
         topic,
         topicId,
@@ -299,9 +292,13 @@ class TopicRecords extends EmbeddedRecords {
       if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
       stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
       const payload = encodeParts([{ topicId, partition, batch }]);
+      if (batch.length > limits.batchBytesMax)
+        this.#writer.raiseLevel(LARGE_RECORDS_LEVEL, appendedAt);
       this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });
       return { baseOffset };
-    });
+    };
+    const settings = this.#writer.log.topics.named(this.#of.topic)?.settings;
+    return this.#writer.append(records, place, recordLimitOf(settings));
   }
 
   erase(from: number, to?: number): Promise<void> {

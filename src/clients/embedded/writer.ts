@@ -1,4 +1,4 @@
-import { encodeBatch, encodeTexts, ProglogError } from "#base";
+import { encodeBatch, encodeTexts, ENTRY_TYPE, ProglogError, putU32 } from "#base";
 import type { Clock, EntryType, ProducerRecord } from "#base";
 import { diskFull, nextAppendedAt } from "#storage/log";
 import type { Log } from "#storage/log";
@@ -37,6 +37,7 @@ export class EmbeddedWriter {
   async append<T>(
     records: readonly ProducerRecord[],
     place: (batch: Uint8Array, nowMs: number) => T,
+    recordBytesMax?: number,
   ): Promise<T> {
     if (records.length === 0) {
       throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
@@ -47,7 +48,7 @@ export class EmbeddedWriter {
     });
     return this.write(() => {
       const nowMs = this.#nextTime();
-      return place(encodeBatch(encoded, { nowMs }), nowMs);
+      return place(encodeBatch(encoded, { nowMs, recordBytesMax }), nowMs);
     });
   }
 
@@ -80,6 +81,14 @@ export class EmbeddedWriter {
       recordCount,
       payload,
     });
+  }
+
+  /** Before the first entry that needs the level, so that older versions refuse the log. */
+  raiseLevel(level: number, appendedAt: number = this.#nextTime()): void {
+    if (this.log.control.featureLevel >= level) return;
+    const payload = new Uint8Array(4);
+    putU32(payload, 0, level);
+    this.put(ENTRY_TYPE.featureLevel, payload, { appendedAt });
   }
 
   /**

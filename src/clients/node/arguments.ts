@@ -9,10 +9,11 @@ import { warnOfIgnoredFields } from "./warnings.ts";
 export function checkAppend(
   input: ProducerRecord,
   expectedOffset: number | undefined,
+  recordBytesMax?: number,
 ): RecordInput {
   const record = inBytes(input);
   try {
-    checkRecord(record);
+    checkRecord(record, recordBytesMax);
     if (expectedOffset !== undefined) checkOffset(expectedOffset, "expectedOffset");
   } catch (error) {
     throw notSent(error);

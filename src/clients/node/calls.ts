@@ -5,7 +5,7 @@ import {
   type RequestedTopic,
 } from "#protocols/api";
 import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore } from "#base";
-import { laterEnd, type OwnEnd } from "#clients/core";
+import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
 import { timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
@@ -33,6 +33,7 @@ export class Calls {
   readonly timeoutMs: number;
   /** For a call that can read a whole topic. */
   readonly slowTimeoutMs: number;
+  readonly recordBytesMax: number;
   readonly retry: RetryPolicy;
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
@@ -51,10 +52,11 @@ export class Calls {
 
   constructor(address: string, options: AnyConnectOptions) {
     checkTimeout(options.timeoutMs);
+    this.recordBytesMax = checkRecordBytesMax(options.recordBytesMax);
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
     this.#writesTraces = options.traceHeaders !== false;
-    this.consumers = new Consumers(this.connection, this.#writesTraces);
+    this.consumers = new Consumers(this.connection, this.#writesTraces, this.recordBytesMax);
     this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);

@@ -17,6 +17,7 @@ const OPTIONS: Readonly<Record<keyof AnyConnectOptions, true>> = {
   retry: true,
   partition: true,
   traceHeaders: true,
+  recordBytesMax: true,
 };
 
 /** Like `connect()`, and `topic(name)` means all partitions of the topic. */

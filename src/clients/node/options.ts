@@ -27,6 +27,11 @@ export interface ConnectOptions extends PasswordOptions {
   readonly retry?: RetryPolicy | undefined;
   /** False: records that are appended in a span of OpenTelemetry get no header `traceparent`. Default: true. */
   readonly traceHeaders?: boolean | undefined;
+  /**
+   * The largest record that the client sends: 1 MiB (default) to 16 MiB. Raise it together with `max.message.bytes`
+   * of the topic. Reading needs no option.
+   */
+  readonly recordBytesMax?: number | undefined;
 }
 
 export interface WholeTopicConnectOptions

@@ -94,7 +94,10 @@ export class Topic {
     return new Promise((resolve, reject) => {
       warnings.ofOptions("produce()", options, PRODUCE_OPTIONS);
       const { expectedOffset, signal } = options;
-      const record = withTrace(checkAppend(input, expectedOffset), this.#calls.traceHeaders());
+      const record = withTrace(
+        checkAppend(input, expectedOffset, this.#calls.recordBytesMax),
+        this.#calls.traceHeaders(),
+      );
       checkSignal(signal);
       const target = this.#target;
       this.#calls.unnamed.used(target);

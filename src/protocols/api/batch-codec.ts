@@ -160,6 +160,8 @@ function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) =
   while (reader.next()) {
     if (reader.field === 1) messages.push(decodeOne(reader.bytes()));
     else reader.skip();
+    if (messages.length > limits.appendPartsMax)
+      throw invalid(`a message has more than ${limits.appendPartsMax} batches`);
   }
   return messages;
 }

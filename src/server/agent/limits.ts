@@ -62,6 +62,8 @@ export const forwardedWorkCallBytes: number = 128 * 1024;
 /** The size of such a piece, and the number under way. */
 export const forwardedWorkPieceBytes: number = 1024 * 1024;
 export const forwardedWorkPiecesMax = 2;
+/** The answers that the leader keeps for one follower. Only large records reach this. */
+export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
 /** Further calls that wait for their turn. */
 export const forwardedWorkWaitingMax = 40_000;
 /** Polls that wait on a follower. */

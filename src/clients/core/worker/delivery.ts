@@ -1,4 +1,5 @@
 import {
+  batchLimitOf,
   checkNotInternal,
   checkRecord,
   checkTopicName,
@@ -147,14 +148,19 @@ class DeliveredRecord implements Delivery {
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
     const record = unshared(handling.ports.inBytes(input), input);
-    checkRecord(record);
+    const { recordBytesMax = limits.recordBytesMax } = handling.ports;
+    checkRecord(record, recordBytesMax);
+    const bytesMax =
+      recordBytesMax > limits.recordBytesMax
+        ? batchLimitOf(recordBytesMax)
+        : limits.workOutputsBytesMax;
     const outputs = (handling.outputs ??= []);
     const output = { topic, partition, record };
     const bytes = handling.outputsBytes + handling.sizeOf(output);
-    if (outputs.length >= limits.workOutputsMax || bytes > limits.workOutputsBytesMax) {
+    if (outputs.length >= limits.workOutputsMax || bytes > bytesMax) {
       throw new ProglogError(
         "BATCH_TOO_LARGE",
-        `one record can have ${limits.workOutputsMax} outputs with ${limits.workOutputsBytesMax} bytes, not ${outputs.length + 1} with ${bytes}: append more with a producer`,
+        `one record can have ${limits.workOutputsMax} outputs with ${bytesMax} bytes, not ${outputs.length + 1} with ${bytes}: append more with a producer`,
         { notAppended: true },
       );
     }

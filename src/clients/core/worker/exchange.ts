@@ -207,7 +207,9 @@ export class Exchange {
       if (next === undefined) break;
       outputs += next.result.outputs?.length ?? 0;
       bytes += next.bytes;
-      if (outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax) break;
+      const isFull = outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax;
+      // A result with large outputs has a call of its own.
+      if (isFull && results.length > 0) break;
       this.#queue.shift();
       this.#queuedBytes -= next.bytes;
       results.push(next.result);

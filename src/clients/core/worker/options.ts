@@ -164,6 +164,12 @@ export function checkNames(
   }
 }
 
+/** The option of a client, or its default. Throws `INVALID_ARGUMENT`. */
+export function checkRecordBytesMax(bytes: number | undefined): number {
+  checkWhole("recordBytesMax", bytes, limits.recordBytesMax, limits.largeRecordBytesMax);
+  return bytes ?? limits.recordBytesMax;
+}
+
 export function checkWhole(name: string, value: unknown, min: number, max: number): void {
   if (value === undefined || isWhole(value, min, max)) return;
   throw mustBe(name, `a whole number from ${min} to ${max}`, value);

@@ -28,6 +28,8 @@ export interface WorkerPorts {
   inBytes(record: ProducerRecord): RecordInput;
   /** What the protocol adds to each output and each of its headers, beyond their size in a batch. */
   readonly framingBytes?: number | undefined;
+  /** The client's option. If it is raised, it also limits the outputs of one record together. */
+  readonly recordBytesMax?: number | undefined;
   /** Called when a consumer starts. The returned function is called when it has ended. */
   readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
   /** Starts the span of a handler; undefined if the program does not trace. */

@@ -37,7 +37,7 @@ export class Consumers {
   #isClosing = false;
   #afterLast: (() => void) | undefined;
 
-  constructor(connection: Connection, writesTraces: boolean) {
+  constructor(connection: Connection, writesTraces: boolean, recordBytesMax: number) {
     this.#connection = connection;
     this.#streams = new WorkStreams(connection);
     this.#ports = {
@@ -50,6 +50,7 @@ export class Consumers {
       warn,
       heldBack: (topic) => heldByOldServer(connection, topic),
       inBytes,
+      recordBytesMax,
       started: (consumer) => this.#started(consumer),
       trace: (record, group) => startHandlerSpan(record, group, writesTraces),
     };

@@ -1,19 +1,20 @@
 import { BatchBuilder } from "#base";
+import type { BatchBuilderOptions } from "#base";
 import * as limits from "../limits.ts";
 
 /** Builders are reused, because each has a buffer. */
 export class Builders {
-  readonly #bytesMax: number;
+  readonly #options: BatchBuilderOptions;
   readonly #spare: BatchBuilder[] = [];
   #spareBytes = 0;
 
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+  constructor(bytesMax: number, recordBytesMax?: number) {
+    this.#options = { bytesMax, recordBytesMax };
   }
 
   take(): BatchBuilder {
     const builder = this.#spare.pop();
-    if (builder === undefined) return new BatchBuilder({ bytesMax: this.#bytesMax });
+    if (builder === undefined) return new BatchBuilder(this.#options);
     this.#spareBytes -= builder.capacityBytes;
     return builder;
   }

@@ -33,6 +33,7 @@ export interface BatchQueueOptions {
   readonly batchBytesMax: number;
   /** Bytes of the batches that are not acknowledged yet. */
   readonly bufferBytesMax: number;
+  readonly recordBytesMax?: number;
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
@@ -130,7 +131,7 @@ export class BatchQueue {
     this.#unplaced = new Destination(target, true);
     if (target.isWholeTopic === true) this.#uncounted.set(target.log, target);
     this.#enter(this.#own);
-    this.#builders = new Builders(options.batchBytesMax);
+    this.#builders = new Builders(options.batchBytesMax, options.recordBytesMax);
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
     this.#recordsMax =
       producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);

@@ -58,6 +58,9 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
 /** More than the head of a batch and that of its part in the entry. */
 const PART_OVERHEAD_BYTES = 128;
 
+/** For records that were in a batch before. */
+const CHECKED = { recordBytesMax: limits.largeRecordBytesMax };
+
 interface Part extends RequestedTarget {
   readonly batch: Uint8Array;
   readonly expectedOffset: number | undefined;
@@ -128,7 +131,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
       checkOffset(expectedOffset, "expectedOffset");
     }
     if (records.length === 0) throw invalid(`there are no records for the topic "${topic}"`);
-    const builder = new BatchBuilder();
+    const builder = new BatchBuilder({ recordBytesMax: calls.recordBytesMax });
     const nowMs = Date.now();
     for (const record of records) add(builder, inBytes(record), nowMs);
     return withFields(target, { batch: builder.finish(), expectedOffset });
@@ -151,7 +154,7 @@ function tracedIfRoom(
     bytes += batchesMax * (PART_OVERHEAD_BYTES + part.log.length);
     for (const record of records) bytes += recordSize(record);
     if (bytes > limits.batchBytesMax) return parts;
-    const builder = new BatchBuilder();
+    const builder = new BatchBuilder(CHECKED);
     for (const record of records) add(builder, record, 0);
     traced.push(withFields(part, { batch: builder.finish() }));
   }
@@ -163,7 +166,7 @@ function split(part: Part, count: number): Part[] {
   const builders = new Map<number, BatchBuilder>();
   for (const record of decodeBatch(part.batch)) {
     const partition = record.key === null ? keyless : partitionOfKey(record.key, count);
-    const builder = builders.get(partition) ?? new BatchBuilder();
+    const builder = builders.get(partition) ?? new BatchBuilder(CHECKED);
     builders.set(partition, builder);
     add(builder, record, 0);
   }

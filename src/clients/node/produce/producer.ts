@@ -142,6 +142,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       target,
       batchBytesMax,
       bufferBytesMax,
+      recordBytesMax: calls.recordBytesMax,
       compressor: compressorFor(options.compression),
       compressed: () => this.#delivery.pump(),
       unnamed: (to) => calls.unnamed.used(to),
@@ -333,7 +334,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
     const { signal } = options;
     const target = this.#targetOf(options);
-    checkRecord(record);
+    checkRecord(record, this.#calls.recordBytesMax);
     if (this.#waiting.length >= limits.producerWaitingMax) {
       throw new ProglogError(
         "RESOURCE_EXHAUSTED",

@@ -67,7 +67,7 @@ export class WholeTopic {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
     warnings.ofOptions("produce() of a whole topic", options, CALL_OPTIONS);
-    const record = unshared(checkAppend(input, undefined), input);
+    const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
     return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {

@@ -97,7 +97,7 @@ export class Offer implements Budget {
       const front = this.#frontOf(lane, poll);
       if (front === undefined && lane.list === group.probes && this.isBusy) break;
       if (front === undefined) continue;
-      if (bytes + front.bytes > limits.workRecordsBytesMax) break;
+      if (offered.length > 0 && bytes + front.bytes > limits.workRecordsBytesMax) break;
       const records = [front.record];
       bytes += front.bytes;
       const runMax = Math.min(poll.runRecords, recordsMax - count);

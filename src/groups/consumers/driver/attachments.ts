@@ -1,25 +1,20 @@
 /** The outputs and dead letters that are appended in one entry with the state. */
 import {
-  assert,
-  BATCH_CODEC,
-  BATCH_OVERHEAD_BYTES,
   BatchBuilder,
+  batchLimitOf,
   checkRecord,
   checkTopicName,
   DEFAULT_TOPIC,
-  encodeBatch,
   isInternalName,
   partitionOfKey,
   ProglogError,
-  recordBytes,
+  recordLimitOf,
   recordSize,
   rejected,
-  replaceRecords,
   unknownPartition,
   unknownTopic,
 } from "#base";
 import type { AppendTarget, RecordInput, TargetedBatch, TopicPartition, WorkOutput } from "#base";
-import { encodeLz4 } from "#storage/compression";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
@@ -51,7 +46,10 @@ export class Attachments {
       return false;
     }
     const { bytes, attachedBytes } = this.#changes;
-    return bytes + attachedBytes + entryBytesOf(attachments) <= limits.attachedEntryBytesMax;
+    const ownBytes = entryBytesOf(attachments);
+    // Large ones come on top of an ordinary entry, which is then full.
+    const countedBytes = ownBytes > limits.resultOutputsBytesMax ? 0 : ownBytes;
+    return bytes + attachedBytes + countedBytes <= limits.attachedEntryBytesMax;
   }
 
   add(attachments: readonly Attachment[]): void {
@@ -73,31 +71,18 @@ export class Attachments {
   }
 
   batches(nowMs: number): TargetedBatch[] {
-    return Array.from(this.#batches.values(), ({ to, records }) => ({
-      to,
-      batch: batchOf(records, nowMs),
-    }));
+    const batches: TargetedBatch[] = [];
+    if (this.#batches.size === 0) return batches;
+    const builder = new BatchBuilder();
+    for (const { to, records } of this.#batches.values()) {
+      // Unchecked, because with its origin a dead letter can exceed the limits of a record.
+      for (const record of records) {
+        while (!builder.addChecked(record, nowMs)) batches.push({ to, batch: builder.finish() });
+      }
+      batches.push({ to, batch: builder.finish() });
+    }
+    return batches;
   }
-}
-
-/**
- * With its origin, a dead letter can exceed the limits of a record. Servers, mirrors and clients accept such
- * a record in an lz4 batch, also those of 0.3.0. That is at most a few bytes per block larger than its records.
- */
-function batchOf(records: readonly RecordInput[], nowMs: number): Uint8Array {
-  if (!records.some(isOversized)) return encodeBatch(records, { nowMs });
-  const builder = new BatchBuilder();
-  const isWhole = records.every((record) => builder.addChecked(record, nowMs));
-  assert(isWhole, "attachments fit into a batch");
-  const plain = builder.finish();
-  return replaceRecords(plain, encodeLz4(plain.subarray(BATCH_OVERHEAD_BYTES)), BATCH_CODEC.lz4);
-}
-
-function isOversized(record: RecordInput): boolean {
-  return (
-    recordBytes(record) > limits.recordBytesMax ||
-    (record.headers?.length ?? 0) > limits.recordHeadersMax
-  );
 }
 
 /**
@@ -111,9 +96,12 @@ export function placeOutputs(
   turn: number,
 ): Attachment[] | ProglogError {
   try {
-    if (exceedsCall(outputs)) throw tooLarge(outputs.length);
+    const limit = outputs.reduce((most, { topic }) => Math.max(most, limitOf(topics, topic)), 0);
+    const isRaised = limit > limits.recordBytesMax;
+    if (!isRaised && exceedsCall(outputs)) throw tooLarge(outputs.length, limit);
     const placed = outputs.map((output) => placeOutput(topics, output, turn));
-    if (entryBytesOf(placed) > limits.resultOutputsBytesMax) throw tooLarge(outputs.length);
+    const bytesMax = isRaised ? batchLimitOf(limit) : limits.resultOutputsBytesMax;
+    if (entryBytesOf(placed) > bytesMax) throw tooLarge(outputs.length, limit);
     return placed;
   } catch (caught) {
     if (!(caught instanceof ProglogError)) throw caught;
@@ -129,7 +117,7 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
   }
   if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
-  checkRecord(record);
+  checkRecord(record, limitOf(topics, topic));
   const count = topics.named(topic)?.partitionCount;
   if (count === undefined) throw unknownTopic(topic);
   const key = record.key ?? undefined;
@@ -144,6 +132,13 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
     : { topic, partition, record };
 }
 
+function limitOf(topics: Topics, topic: string): number {
+  const bytes = recordLimitOf(topics.named(topic)?.settings);
+  return bytes > limits.recordBytesMax && topics.takesLargeRecords === true
+    ? bytes
+    : limits.recordBytesMax;
+}
+
 function entryBytesOf(attachments: readonly Attachment[]): number {
   let bytes = new Set(attachments.map(keyOf)).size * limits.attachedBatchBytes;
   for (const { record } of attachments) bytes += recordSize(record);
@@ -154,9 +149,9 @@ function keyOf({ topic, partition }: TopicPartition): string {
   return `${partition} ${topic}`;
 }
 
-function tooLarge(count: number): ProglogError {
+function tooLarge(count: number, bytesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `the ${count} outputs of one record do not fit into an entry: at most ${limits.workOutputsMax} with ${limits.workOutputsBytesMax} bytes are allowed, and fewer with many headers or partitions`,
+    `the ${count} outputs of one record do not fit into an entry: at most ${limits.workOutputsMax} with ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
   );
 }

@@ -126,7 +126,7 @@ export class Chunk implements KeyRange {
         this.#terms.push(term);
         this.#starts.push(this.#length);
       }
-      if (answerBytes(cursor) <= limits.workRecordsBytesMax) {
+      if (answerBytes(cursor) <= answerLimitOf(cursor)) {
         this.#length += end - start;
       } else {
         this.#pieces.push(bytes.subarray(copyFrom, start));
@@ -151,10 +151,17 @@ export class Chunk implements KeyRange {
     const key =
       keyEnd - keyStart > limits.unfitKeyBytesMax ? null : (cursor.key()?.slice() ?? null);
     const record: LeasedRecord = { offset, term, timestampMs, key, value: null, headers: [] };
-    const reason = `the record needs ${answerBytes(cursor)} bytes, and a worker can get at most ${limits.workRecordsBytesMax}`;
+    const reason = `the record needs ${answerBytes(cursor)} bytes, and a worker can get at most ${answerLimitOf(cursor)}`;
     (this.#unfit ??= new Map()).set(offset, { kind: "unfit", record, reason });
     this.#unfitBytes += limits.chunkBytesMin + (key?.length ?? 0);
   }
+}
+
+/** The server makes objects of all headers at once, so only a record with few of them can be large. */
+function answerLimitOf({ headerCount }: RecordCursor): number {
+  return headerCount > 2 * limits.recordHeadersMax
+    ? limits.workRecordsBytesMax
+    : limits.largeBatchBytesMax;
 }
 
 function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
@@ -173,7 +180,7 @@ export function* chunksOf(
 ): Generator<Chunk, void> {
   const [first] = batches;
   if (first === undefined) return;
-  const isLarge = (first.records?.length ?? 0) > limits.largeBatchKeptBytes;
+  const isLarge = (first.records ?? first.batch).length > limits.largeBatchKeptBytes;
   const from = isLarge ? offset : Math.min(offset, batchBaseOffset(first.batch));
   let chunk = new Chunk(from);
   let keptBytes = 0;

@@ -23,6 +23,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   }
   const { records } = groups.use(group);
   const { changes, nowMs } = group.context;
+  const mayBeLarge = groups.deps.topics.takesLargeRecords === true;
   let steps = 0;
   const { doomed } = group;
   for (let lane = doomed.first; lane !== undefined; lane = doomed.first) {
@@ -33,7 +34,9 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     const letters =
-      found.kind === "gone" ? [] : [{ topic, partition: 0, record: deadLetterOf(lane, found) }];
+      found.kind === "gone"
+        ? []
+        : [{ topic, partition: 0, record: deadLetterOf(lane, found, mayBeLarge) }];
     steps += limits.stepsPerCall;
     if (steps > limits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
       group.wake();

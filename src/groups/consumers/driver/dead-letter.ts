@@ -30,7 +30,11 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
 /** The letter for the front of a lane. A record that fails after a redrive keeps its first origin. */
-export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>): RecordInput {
+export function deadLetterOf(
+  lane: Lane,
+  found: Exclude<Found, { kind: "gone" }>,
+  mayBeLarge: boolean,
+): RecordInput {
   const { group, partition } = lane.source;
   const record = found.kind === "unreadable" ? undefined : found.record;
   const { key = null, value = null, headers = [] } = record ?? {};
@@ -52,7 +56,8 @@ export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>
   if (found.kind === "record") {
     const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
     const whole = { key, value, headers: all, timestampMs };
-    if (recordSize(whole) <= limits.deadLetterBytesMax) return whole;
+    const bytesMax = mayBeLarge ? limits.deadLetterBytesMax : limits.smallDeadLetterBytesMax;
+    if (recordSize(whole) <= bytesMax) return whole;
   }
   own.push(header(HEADER.omitted, whyOmitted(found).slice(0, limits.errorTextCharsMax)));
   const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;

@@ -10,6 +10,7 @@ import {
   ownerOfDerived,
   plannedExpiryOf,
   ProglogError,
+  recordLimitOf,
   relationOf,
   retentionOf,
   settingsForCopies,
@@ -19,7 +20,6 @@ import {
   withPlannedExpiry,
 } from "#base";
 import type { PlannedExpiry, TopicSettings, TopicState } from "#base";
-import { cursorIn, isUnreadable } from "#storage/compression";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import { isLetterOf } from "./dead-letter.ts";
@@ -81,25 +81,7 @@ export class DeadTopics {
     const log = findPartition(this.#deps.topics, { topic: topic.name, partition: 0 });
     const batches = await log.read(log.lowestOffset, limits.chunkBytesMax, signal);
     const records = batches.flatMap((batch) => (isCompressed(batch) ? [] : decodeBatch(batch)));
-    if (records.some((record) => isLetterOf(group, record))) return;
-    const large = batches.find(isCompressed);
-    if (large === undefined || !(await this.#beginsWithLetter(large, group))) throw notOwn(group);
-  }
-
-  /** For a compressed batch, as the largest letters have. */
-  async #beginsWithLetter(batch: Uint8Array, group: Owned): Promise<boolean> {
-    try {
-      const { records } = await this.#deps.inflate(
-        batch,
-        limits.smallInflatedBytesMax,
-        group.owner,
-      );
-      const cursor = cursorIn(batch, records);
-      return cursor.next() && isLetterOf(group, { headers: cursor.headers() });
-    } catch (caught) {
-      if (isUnreadable(caught)) return false;
-      throw caught;
-    }
+    if (!records.some((record) => isLetterOf(group, record))) throw notOwn(group);
   }
 
   /** Whether a letter can be appended now. Otherwise, `prepare` is needed. */
@@ -122,7 +104,11 @@ export class DeadTopics {
       const topicId = this.#topicOf(group)?.id;
       const relation = topicId === undefined ? "derived" : "shared";
       const settings = settingsForCopies(relation, group.topic, topics);
+      const hasLarge =
+        recordLimitOf(topics.withId(group.topicId)?.settings) > limits.recordBytesMax;
       const notes = {
+        // The server needs no setting for its letters, but a mirror or an import of them does.
+        ...(hasLarge && { "max.message.bytes": String(limits.largeRecordBytesMax) }),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
       };

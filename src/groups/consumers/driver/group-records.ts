@@ -148,10 +148,10 @@ export class GroupRecords implements RecordsOwner {
       return { kind: "unfit", record: letter.record, reason: found.reason };
     if (found?.kind !== "record") return found;
     const bytes = letter.bytes + found.bytes;
-    if (bytes <= limits.workRecordsBytesMax) {
+    if (bytes <= limits.largeBatchBytesMax) {
       return { kind: "record", record: completed(letter.record, found.record), bytes };
     }
-    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${limits.workRecordsBytesMax}`;
+    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${limits.largeBatchBytesMax}`;
     return { kind: "unfit", record: letter.record, reason };
   }
 }

@@ -1,3 +1,5 @@
+import { largeBatchBytesMax } from "../core/limits.ts";
+
 export * from "../core/limits.ts";
 export * from "../../../server/service/limits.ts";
 
@@ -33,8 +35,9 @@ export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
 
 /** The outputs of one result in an entry, with their frames. The rest is for the state. */
 export const resultOutputsBytesMax: number = 1728 * KiB;
-/** The largest record that a worker can get fits, with its origin and its error. */
-export const deadLetterBytesMax: number = resultOutputsBytesMax;
+/** A dead letter with its origin and its error; and the same while a server takes no large records. */
+export const deadLetterBytesMax: number = largeBatchBytesMax - 1 * KiB;
+export const smallDeadLetterBytesMax: number = resultOutputsBytesMax;
 /** An entry with outputs or dead letters. The change that they belong to fits in addition. */
 export const attachedEntryBytesMax: number = 1984 * KiB;
 /** More than the header of a batch, and its frame in an entry. */

@@ -116,7 +116,7 @@ test("a partition waits at a damaged batch, says why, and continues after its er
 
 test("a record that no answer can have holds its lane, or becomes a dead letter", () =>
   withRig(async (rig) => {
-    const records = concatBytes([recordOf(0, 1), recordOf(1, 3 * 2 ** 20), recordOf(2, 2)]);
+    const records = concatBytes([recordOf(0, 1), recordOf(1, 17 * 2 ** 20), recordOf(2, 2)]);
     await rig.topics.appendBatch(lz4Batch(3, encodeLz4(records)), { to: TO });
     const results = [resultOf(await rig.leaseOne(POLL))];
     assert.deepEqual(await rig.lease({ results, settings: { attempts: Infinity } }), []);

@@ -138,7 +138,7 @@ function checkResult({ lease, offset, outcome, delayMs, outputs }: WorkResult): 
   }
 }
 
-/** A result that is too large by itself fails its record, because no other call could have it. */
+/** A result that is above the limit by itself fails its record, unless its topics allow more. */
 function checkOutputsTotal(results: readonly WorkResult[]): void {
   let count = 0;
   let bytes = 0;

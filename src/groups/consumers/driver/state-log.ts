@@ -15,7 +15,7 @@ import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
 /** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
-const CHECKED = { isChecked: true };
+const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**

@@ -151,6 +151,14 @@ export class WorkReceiver {
   #keep(from: number, bytes: Buffer): number {
     const ticket = (this.#ticket = (this.#ticket + 1) >>> 0);
     const answers = this.#kept.get(from) ?? new Map<number, KeptAnswer>();
+    let keptBytes = bytes.length;
+    for (const answer of answers.values()) keptBytes += answer.bytes.length;
+    if (keptBytes > limits.forwardedWorkKeptBytesMax) {
+      throw limitError(
+        "read_memory",
+        "too many large records wait for this server: repeat the call, or call the leader",
+      );
+    }
     const cancelExpiry = this.#clock.after(limits.forwardTimeoutMs, () => this.#drop(from, ticket));
     this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
     // The follower has no more calls than these, so it has given up the oldest.
