@@ -70,7 +70,11 @@ export class RawProducer {
     const { transactionalId, producerId: id, producerEpoch: epoch } = this.#ids;
     for (const value of values) {
       const stamp = { id, epoch, sequence: this.#sequence++ };
-      const batch = encodeBatch([{ value: Buffer.from(value) }], { nowMs: 1, stamp });
+      const batch = encodeBatch([{ value: Buffer.from(value) }], {
+        nowMs: 1,
+        stamp,
+        recordBytesMax: Infinity,
+      });
       const partitionData = [{ index: 0, records: asTransactional(batch) }];
       const topicData = [{ name: this.#topic, partitionData }];
       const request = { transactionalId, acks: -1, timeoutMs: 60_000, topicData };

@@ -50,6 +50,26 @@ describe("flow control", () => {
     assert.equal(progress?.inflights.count, 0);
   });
 
+  test("a large entry is sent once, however often its follower is probed", () => {
+    const cluster = new Cluster([1, 2, 3]);
+    cluster.elect(1);
+    cluster.isolate(2);
+    cluster.raft(1).propose([bytes(4 * 2 ** 20)]);
+    cluster.run();
+    cluster.heal();
+    cluster.raft(1).reportUnreachable(2);
+    let sent = 0;
+    for (const isAnswered of [false, false, false, true]) {
+      cluster.lose = (message) => {
+        if (message.kind === "appendEntries") sent += message.entries.length;
+        return message.kind === "appendEntriesResponse" && !isAnswered;
+      };
+      cluster.tick(1);
+      cluster.run();
+    }
+    assert.deepEqual([sent, cluster.raft(2).lastIndex], [1, 2]);
+  });
+
   test("unacknowledged bytes are limited", () => {
     const limits = { messageBytesMax: 10, inflightBytesMax: 20 };
     const cluster = new Cluster([1, 2, 3], limits);

@@ -163,6 +163,16 @@ describe("links between replicas", () => {
     await Promise.all([a.close(), b.close()]);
   });
 
+  test("a large entry displaces none of the messages behind it", async (t) => {
+    const [a, b] = await servers(t);
+    await a.connected(b);
+    a.append(b, [recordsEntry(1, 9 * MiB)]);
+    for (let index = 2; index <= 100; index++) a.append(b, [recordsEntry(index, 1)]);
+    assert.equal(a.unreachable, 0);
+    await until(() => b.received.length === 100);
+    await Promise.all([a.close(), b.close()]);
+  });
+
   test("the number of queued messages is limited, even if they are small", async (t) => {
     const dial = { resolve: (): void => undefined };
     const waiting = new Promise<void>((resolve) => (dial.resolve = resolve));

@@ -5,6 +5,7 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   concatBytes,
+  CONSUMERS_LEVEL,
   encodeBatch,
   putVarint,
   replaceRecords,
@@ -146,4 +147,22 @@ test("large records, outputs and dead letters are spread over answers and entrie
     assert.deepEqual((await Promise.all(results.map((each) => rig.report(each)))).flat(), []);
     await rig.until(() => rig.summary.deadRecords === 3);
     assert.equal(rig.topics.listed.named("bills")?.partitions[0]?.nextOffset, 3);
+  }));
+
+test("while a server is older, large outputs fail, and a large letter gets its value at a redrive", (t) =>
+  withRig(async (rig) => {
+    t.mock.getter(rig.topics, "takesLargeRecords", () => false);
+    const settings = { "max.message.bytes": "9000000" };
+    await rig.replica.changeTopic({ kind: "create", name: "bills", settings });
+    await rig.topics.appendBatch(lz4Batch(1, encodeLz4(recordOf(0, 3_000_000))), { to: TO });
+    await rig.report(resultOf(await rig.leaseOne(POLL), "reject"));
+    await rig.until(() => rig.counts["dead"] === 1);
+    assert.equal((await rig.read(DEAD_TOPIC))[0]?.value, null);
+    await rig.consumers.table?.redrive(KEY);
+    const lease = await rig.leaseOne(POLL);
+    const value = lease.records[0]?.value ?? null;
+    assert.equal(value?.length, 3_000_000);
+    const outputs = [{ topic: "bills", record: { value } }];
+    assert.deepEqual(await rig.report(resultOf(lease, "done", { outputs })), ["BATCH_TOO_LARGE"]);
+    assert.equal(rig.replica.featureLevel, CONSUMERS_LEVEL);
   }));

@@ -2,12 +2,8 @@ import { isCompressed } from "#base";
 import { inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
+import { isStoredLarge } from "./large-batches.ts";
 import type { Run } from "./page.ts";
-
-/** Whether a batch is too large for a page even as it is stored. */
-export function isStoredLarge(batch: Uint8Array): boolean {
-  return batch.length > limits.batchBytesMax;
-}
 
 /** The batches as a run, or undefined if some of them are large or must be decompressed first. */
 export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {

@@ -14,7 +14,11 @@ import type { PartitionReader } from "../topics.ts";
 import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
-import { isStoredLarge } from "./inflate.ts";
+
+/** Whether a batch is too large for a page even as it is stored. */
+export function isStoredLarge(batch: Uint8Array): boolean {
+  return batch.length > limits.batchBytesMax;
+}
 
 /** A reader of a large batch. */
 export interface LargeReader {

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { packed } from "../../../../test/support/compressed.ts";
 import { recordToJsonPieces } from "#protocols/api";
-import { batchEndOffset, systemClock } from "#base";
+import { batchEndOffset, encodeBatch, systemClock } from "#base";
 import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
 import { Meter } from "../memory/meter.ts";
 import { LargeBatches } from "./large-batches.ts";
 import { LargeRead } from "./large-read.ts";
-import type { RecordEncoding, Step } from "./large-read.ts";
+import type { BatchEncoding, RecordEncoding, Step } from "./large-read.ts";
 
 const RECORD_BYTES = 1_200_000;
 const WHOLE: RecordEncoding<string> = { encode: ({ offset }) => String(offset) };
@@ -59,7 +59,11 @@ class Reader {
   offset = 0;
   text = "";
 
-  constructor({ large }: Server, partition: Partition, encoding = IN_PIECES) {
+  constructor(
+    { large }: Server,
+    partition: Partition,
+    encoding: RecordEncoding<string> | BatchEncoding<string> = IN_PIECES,
+  ) {
     const source = { large, log: partition as unknown as PartitionReader };
     const endOffset = batchEndOffset(partition.batch);
     this.#read = new LargeRead(source, endOffset, encoding, () => this.#wake());
@@ -146,4 +150,21 @@ test("a batch waits while connections hold the memory", async () => {
   other.close();
   server.pass(limits.largeBatchCheckMs);
   await read;
+});
+
+test("readers of a batch that is large as it is stored share one read, and wait for room", async () => {
+  const [server, partition] = [new Server(), new Partition()];
+  const value = Buffer.alloc(2 * RECORD_BYTES - 100);
+  partition.batch = encodeBatch([{ value }], { nowMs: 1, recordBytesMax: value.length });
+  const readers = [0, 1, 2].map(
+    () => new Reader(server, partition, { encodeBatch: () => "batch" }),
+  );
+  for (const reader of readers) reader.poll();
+  await readers[0]?.woken();
+  assert.deepEqual(
+    readers.map((reader) => reader.poll()?.chunk),
+    ["batch", "batch", undefined],
+  );
+  server.pass(limits.largeBatchCheckMs);
+  assert.deepEqual([readers[2]?.poll()?.chunk, partition.reads], ["batch", 1]);
 });

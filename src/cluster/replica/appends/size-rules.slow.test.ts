@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { encodeBatch, LARGE_RECORDS_LEVEL, TOPICS_LEVEL } from "#base";
+import type { Replica } from "../replica.ts";
+import { withReplica } from "../testing/sole-voter.ts";
+import type { OlderServer } from "./topic-rules.ts";
+
+const LIMIT = 3_000_000;
+const to = { topic: "documents", partition: 0 };
+const recordOf = (bytes: number) => ({ value: new Uint8Array(bytes) });
+const batchOf = (bytes: number): Uint8Array =>
+  encodeBatch([recordOf(bytes)], { nowMs: 1, recordBytesMax: bytes });
+
+const APPENDS: Record<string, (replica: Replica, bytes: number) => Promise<unknown>> = {
+  "a record": (replica, bytes) => replica.append(recordOf(bytes), { to }),
+  "a batch": (replica, bytes) => replica.appendBatch(batchOf(bytes), { to }),
+  "an append to several topics": (replica, bytes) =>
+    replica.appends.appendAll([{ to, batch: batchOf(bytes) }]),
+};
+
+for (const [name, append] of Object.entries(APPENDS)) {
+  test(`${name} can be large if the topic and all servers allow it, and raises the level`, () => {
+    const older: OlderServer[] = [];
+    const olderServers = (level: number) => (level < LARGE_RECORDS_LEVEL ? [] : older);
+    const tooLarge = { code: /_TOO_LARGE$/, notAppended: true };
+    return withReplica(
+      async (replica) => {
+        await replica.changeTopic({ kind: "create", name: to.topic });
+        await assert.rejects(append(replica, LIMIT), tooLarge);
+        const settings = { "max.message.bytes": String(LIMIT) };
+        await replica.changeTopic({ kind: "set", name: to.topic, settings });
+        await assert.rejects(append(replica, LIMIT + 1), tooLarge);
+
+        const validated = append(replica, LIMIT);
+        older.push({ name: "c", hasAnswered: true });
+        await assert.rejects(validated, {
+          notAppended: true,
+          message: /newer version of proglog on c/,
+        });
+        await assert.rejects(append(replica, 2 ** 20 + 1), tooLarge);
+        await append(replica, 2 ** 20);
+        assert.equal(replica.featureLevel, TOPICS_LEVEL);
+
+        older.pop();
+        await append(replica, LIMIT);
+        assert.equal(replica.featureLevel, LARGE_RECORDS_LEVEL);
+      },
+      { olderServers },
+    );
+  });
+}
