@@ -109,6 +109,7 @@ export function suggest(
   const broker = local(kafkaAddress);
   terminal.say(`or: kcat -b ${broker} -t default -C`);
   terminal.say(`or, with kafkajs: new Kafka({ brokers: ["${broker}"] })`);
+  terminal.say(`schema registry: http://${address}`);
 }
 
 /** Prints in one line which clients have which permissions. */

@@ -43,6 +43,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "groups/consumers/core",
   ],
   "protocols/kafka": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
+  "schemas/registry": ["base", "server/service", "schemas/formats"],
   "clients/core": ["base", "protocols/methods"],
   "clients/node": [
     "base",
@@ -75,6 +76,8 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "groups/consumers/core",
     "groups/consumers/driver",
     "protocols/kafka",
+    "schemas/formats",
+    "schemas/registry",
   ],
   "clients/browser": ["base", "protocols/methods", "clients/core"],
   console: ["base", "clients/browser"],

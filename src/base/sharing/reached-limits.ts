@@ -23,6 +23,8 @@ const REMEDIES = {
   waiting_reads: "Let the client follow fewer partitions, or spread its readers over the servers.",
   searches: "Let the client run fewer searches at once.",
   backups: "Run fewer backups at once.",
+  schemas: "Delete schemas that are not used, first softly and then permanently.",
+  schema_changes: "Let the client register fewer schemas at once.",
   partitions: "Delete topics that are not used.",
   erasures: "Run fewer erasures of one topic at once.",
   erased_ranges: "Delete old records, or shorten the retention.",

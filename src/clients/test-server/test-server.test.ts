@@ -111,7 +111,7 @@ describe("a server for tests", () => {
     await assert.rejects(startTestServer({ kafkaPort }), { code: "ADDRESS_IN_USE" });
   });
 
-  test("with a host, opens only the Kafka port there, and advertises it", async () => {
+  test("with a host, opens only the Kafka port and the registry there, and advertises them", async () => {
     // Linux has all of 127.0.0.0/8, and other systems only one address of it.
     const host = process.platform === "linux" ? "127.0.0.2" : "localhost";
     await using server = await startTestServer({ host });
@@ -122,6 +122,7 @@ describe("a server for tests", () => {
       brokers.map((broker) => [broker.host, `${broker.host}:${broker.port}`]),
       [[host, server.kafka]],
     );
+    assert.equal(new URL(server.schemaRegistry).hostname, host);
     for (const address of [server.address, server.agent.httpAddress, server.agent.gossipAddress]) {
       assert.match(address ?? "", /^127\.0\.0\.1:/);
     }

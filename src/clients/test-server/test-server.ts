@@ -21,7 +21,7 @@ export interface TestServerOptions {
   /** The port for Kafka's clients. Default: a free one. */
   readonly kafkaPort?: number | undefined;
   /**
-   * Opens the port for Kafka's clients, and no other, beyond loopback, for clients in containers.
+   * Opens Kafka's port and the schema registry, and nothing else, beyond loopback, for clients in containers.
    * `"0.0.0.0"` listens on all interfaces and advertises an address of this machine. A name is
    * advertised, with the same listening. Another IP address is used for both.
    */
@@ -50,6 +50,8 @@ export interface TestServer extends AsyncDisposable {
   readonly consoleUrl: string;
   /** The address for Kafka's clients, as in `new Kafka({ brokers: [server.kafka] })`. */
   readonly kafka: string;
+  /** The URL for clients of Confluent's schema registry: `httpUrl`, or with `host` a port of its own. */
+  readonly schemaRegistry: string;
   readonly agent: Agent;
   /** Like `client()`, and `topic(name)` means all partitions of the topic. */
   client(options: WholeTopicConnectOptions): WholeTopicClient;
@@ -99,7 +101,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
       fsync: "relaxed",
       ...settings,
     };
-    agent = await startAgent(config, { kafkaListener });
+    agent = await startAgent(config, { kafkaListener, registryListener: kafkaListener });
     await createTopics(agent, topics);
     return runningServer(agent, removeData);
   } catch (error) {
@@ -126,6 +128,7 @@ function runningServer(agent: Agent, removeData: () => Promise<void>): TestServe
     agent,
     address: agent.rpcAddress,
     httpUrl: `http://${agent.httpAddress ?? agent.rpcAddress}`,
+    schemaRegistry: `http://${agent.registryAddress ?? agent.httpAddress ?? agent.rpcAddress}`,
     consoleUrl: agent.consoleUrl ?? "",
     kafka: agent.kafkaAddress ?? "",
     client,

@@ -24,6 +24,9 @@ import type { Headers } from "./origin.ts";
 
 export const JSON_TYPE = "application/json";
 
+/** Appends without any origin are the server's own, and wait for each other's validation. */
+const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
+
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
   readonly limits: HttpLimits;
@@ -47,14 +50,16 @@ export class Exchange {
    * failure of a POST carries `proglog-not-appended`.
    */
   proposed = false;
-  /** The caller of the append; undefined without a gate. */
-  origin: AppendOrigin | undefined;
+  /** The caller of the append. */
+  origin: AppendOrigin = ANONYMOUS;
   /** Replaces the caller of the connection, if the server accepts passwords. */
   caller: Caller | undefined;
   /** What the caller may use; undefined without a gate. */
   access: CallAccess | undefined;
   /** Headers of every answer. */
   headers: Headers = {};
+  /** The JSON of a failure. */
+  errorBody: (failure: ProglogError) => unknown = errorBody;
   /** Telemetry of this request. */
   readonly call: ObservedCall;
   /** The memory held for this request. */
@@ -91,7 +96,7 @@ export class Exchange {
 
   /** The name of the caller; empty without a gate. */
   get subject(): string {
-    return this.origin?.subject ?? "";
+    return this.origin.subject;
   }
 
   /** Aborted when the client disconnects. */
@@ -210,7 +215,7 @@ export class Exchange {
     const nothing = failure.notAppended || (!this.proposed && this.request.method === "POST");
     const own: Record<string, string> = {};
     if (nothing) own[NOT_APPENDED_HEADER] = "1";
-    this.json(status, errorBody(failure), Object.assign(own, headers));
+    this.json(status, this.errorBody(failure), Object.assign(own, headers));
   }
 
   #ended(): void {

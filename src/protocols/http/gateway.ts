@@ -10,13 +10,15 @@ import {
   withFields,
 } from "#base";
 import type { CallObserver, Clock, Observer, ServerStatus } from "#base";
-import { permissionOfRoute, WorkCalls } from "#server/service";
+import { METHODS } from "#protocols/methods";
+import { OPERATIONS, permissionOfRoute, WorkCalls } from "#server/service";
 import type {
   Caller,
   ClusterControl,
+  ExternalPort,
   Gate,
   Meter,
-  ExternalPort,
+  RegistryControl,
   Tails,
   WorkControl,
 } from "#server/service";
@@ -33,6 +35,12 @@ import * as limits from "./limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
 import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
+import {
+  answerRegistry,
+  isRegistryPath,
+  REGISTRY_METHODS,
+  registryErrorBody,
+} from "./schema-registry.ts";
 import { topicIn } from "./topics.ts";
 
 export interface HttpGatewayOptions extends Partial<OriginOptions> {
@@ -50,6 +58,10 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly control?: ClusterControl | undefined;
   /** Answers the calls of workers. Default: their path returns 404. */
   readonly work?: WorkControl | undefined;
+  /** Answers the paths of the schema registry. Default: they return 404. */
+  readonly registry?: RegistryControl | undefined;
+  /** All other paths return 404. */
+  readonly isRegistryOnly?: boolean | undefined;
   /** Serves the console, from the package or from a directory. Default: its paths return 404. */
   readonly console?: boolean | { readonly directory: string } | undefined;
   readonly observer?: Observer;
@@ -77,6 +89,7 @@ export class HttpGateway implements ExchangeHost {
   readonly #originCheck: OriginCheck;
   readonly #console: ConsoleFiles | undefined;
   readonly #gate: Gate | undefined;
+  readonly #routes: typeof ROUTES;
   readonly #context: GatewayContext;
   readonly #streams = new Set<OpenStream>();
   /** The number of open requests. */
@@ -97,6 +110,7 @@ export class HttpGateway implements ExchangeHost {
     });
     this.calls = options.calls ?? silentCallObserver;
     this.#gate = options.gate;
+    this.#routes = options.isRegistryOnly === true ? new Map() : ROUTES;
     const acceptsPasswords = (this.acceptsPasswords = options.gate?.logins !== undefined);
     this.#originCheck = new OriginCheck({
       allowedOrigins,
@@ -119,6 +133,7 @@ export class HttpGateway implements ExchangeHost {
       status: options.status,
       external: options.external,
       control: options.control,
+      registry: options.registry,
       work: new WorkCalls(options),
     };
     this.server = this.#createServer();
@@ -184,6 +199,8 @@ export class HttpGateway implements ExchangeHost {
   async #serve(exchange: Exchange): Promise<void> {
     const { request, path, open } = exchange;
     const method = request.method ?? "";
+    const registry = isRegistryPath(path) ? this.#context.registry : undefined;
+    if (registry !== undefined) exchange.errorBody = registryErrorBody;
     try {
       const isOfConsole =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
@@ -210,7 +227,11 @@ export class HttpGateway implements ExchangeHost {
         open.account,
       );
       exchange.caller = login instanceof Promise ? await this.#awaitLogin(login, exchange) : login;
-      const route = ROUTES.get(path);
+      if (registry !== undefined) {
+        await this.#serveRegistry(registry, exchange, method);
+        return;
+      }
+      const route = this.#routes.get(path);
       if (route === undefined) {
         throw new ProglogError("UNKNOWN_METHOD", `the path ${quote(path)} does not exist`);
       }
@@ -239,6 +260,22 @@ export class HttpGateway implements ExchangeHost {
     return caller;
   }
 
+  async #serveRegistry(
+    registry: RegistryControl,
+    exchange: Exchange,
+    method: string,
+  ): Promise<void> {
+    const { request } = exchange;
+    if (method === "OPTIONS") {
+      const preflight = { ...PREFLIGHT_HEADERS, "access-control-allow-methods": REGISTRY_METHODS };
+      exchange.empty(204, { allow: REGISTRY_METHODS, ...(isPreflight(request) && preflight) });
+      return;
+    }
+    if (!isRead(request)) this.#originCheck.requireNamed(request, "schemas");
+    if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
+    await answerRegistry(registry, exchange);
+  }
+
   async #serveConsole(exchange: Exchange, method: string): Promise<void> {
     if (this.#console === undefined) {
       const message = "the console is off: start the server with --console";
@@ -252,7 +289,9 @@ export class HttpGateway implements ExchangeHost {
   #enter(gate: Gate, exchange: Exchange, method: string): void {
     const { response, path } = exchange;
     const caller = exchange.caller ?? gate.callerOf(exchange.open.socket);
-    const permission = permissionOfRoute(method, path);
+    const permission = isRegistryPath(path)
+      ? OPERATIONS[METHODS.CallSchemaRegistry.permission]
+      : permissionOfRoute(method, path);
     const access = gate.accessOf(caller, permission, `${method} ${path}`);
     // The handlers check groups, and the topics of a list.
     const refusal =

@@ -103,11 +103,11 @@ export class OriginCheck {
   }
 
   /** Throws `PERMISSION_DENIED` for a page that only `*` allows. */
-  requireNamed(request: IncomingMessage): void {
+  requireNamed(request: IncomingMessage, what = "topics"): void {
     const { origin } = request.headers;
     if (origin === undefined || this.#isOwn(request, origin)) return;
     if (origin !== "*" && this.#origins.has(origin.toLowerCase())) return;
-    const message = `the origin ${quote(origin)} may not create, change or delete topics, because * does not cover that: name it in --http-allow-origin`;
+    const message = `the origin ${quote(origin)} may not create, change or delete ${what}, because * does not cover that: name it in --http-allow-origin`;
     throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
   }
 

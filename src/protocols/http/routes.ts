@@ -16,6 +16,7 @@ import {
 } from "./operations.ts";
 import type { RequestPurpose } from "./origin.ts";
 import { produceRecords } from "./produce.ts";
+import { isRegistryPath } from "./schema-registry.ts";
 import { search } from "./search.ts";
 import { changeTopic, createTopic, getTopic, getTopics } from "./topic-routes.ts";
 import { work } from "./work.ts";
@@ -90,6 +91,7 @@ const KINDS: ReadonlyMap<string, CallKind> = new Map(
     .map((name) => [name, kind(name)]),
 );
 const OF_CONSOLE = kind(`GET ${CONSOLE_PATH}`);
+const OF_REGISTRY = kind("schema registry");
 const OTHER = kind("other");
 
 /**
@@ -97,9 +99,10 @@ const OTHER = kind("other");
  * for all others, because clients can send any number of different paths.
  */
 export function kindOf(method: string, path: string): CallKind {
-  return (
-    KINDS.get(`${method} ${path}`) ?? (method === "GET" && isConsolePath(path) ? OF_CONSOLE : OTHER)
-  );
+  const known = KINDS.get(`${method} ${path}`);
+  if (known !== undefined) return known;
+  if (isRegistryPath(path)) return OF_REGISTRY;
+  return method === "GET" && isConsolePath(path) ? OF_CONSOLE : OTHER;
 }
 
 function kind(method: string): CallKind {

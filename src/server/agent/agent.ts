@@ -27,6 +27,8 @@ export interface Agent extends AsyncDisposable {
   readonly externalAddress: string | undefined;
   /** The address of the port for Kafka's clients, if any. */
   readonly kafkaAddress: string | undefined;
+  /** The address of the port that `registryListener` has opened. */
+  readonly registryAddress?: string | undefined;
   /** The URL of the console, if it is on. */
   readonly consoleUrl: string | undefined;
   /** The address for gossip. */
@@ -106,6 +108,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     httpAddress,
     externalAddress,
     kafkaAddress,
+    registryAddress: listeners.registryAddress,
     consoleUrl,
     gossipAddress: gossip.address,
     healthAddress: health?.address,

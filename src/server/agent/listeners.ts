@@ -35,7 +35,7 @@ export interface KafkaListener {
 
 interface ListenersOptions extends Pick<
   HttpGatewayOptions,
-  "readiness" | "metrics" | "status" | "work"
+  "readiness" | "metrics" | "status" | "work" | "registry"
 > {
   readonly tails: Tails;
   readonly transactions: Transactions;
@@ -53,6 +53,7 @@ interface ListenersOptions extends Pick<
   /** The same for Kafka's clients; undefined if that server has no port for them. */
   readonly kafkaOf: (name: string) => string | undefined;
   readonly kafkaListener?: KafkaListener | undefined;
+  readonly registryListener?: KafkaListener | undefined;
   /** Coordinates while there is a port for the members of consumer groups. */
   readonly groups: GroupService;
   /** The protocol between servers, on the same port as gRPC. */
@@ -69,6 +70,7 @@ export class Listeners {
   httpAddress: string | undefined;
   externalAddress: string | undefined;
   kafkaAddress: string | undefined;
+  registryAddress: string | undefined;
   readonly #config: AgentConfig;
   readonly #observer: Observer;
   readonly #host: string;
@@ -76,6 +78,7 @@ export class Listeners {
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
   readonly #kafka: KafkaServer;
+  readonly #registry: (KafkaListener & { readonly gateway: HttpGateway }) | undefined;
   readonly #groups: GroupService;
   readonly #security: Security;
   readonly #peers: Protocol;
@@ -85,6 +88,7 @@ export class Listeners {
   #httpMux: Mux | undefined;
   #externalMux: Mux | undefined;
   #kafkaMux: Mux | undefined;
+  #registryMux: Mux | undefined;
   /** Kept after the port is closed, because its last connections still need it. */
   #externalPort: number | undefined;
 
@@ -114,6 +118,13 @@ export class Listeners {
       hasTls: config.serverTlsCertFile !== "",
       console: config.console,
     });
+    const { registryListener } = options;
+    if (registryListener !== undefined) {
+      const own = registryListener.advertisedHost.toLowerCase();
+      const allowedHosts: HostCheck = (host) => host === own || isAddress(host) || isPrivate(host);
+      const gateway = new HttpGateway({ ...options, gate, allowedHosts, isRegistryOnly: true });
+      this.#registry = { ...registryListener, gateway };
+    }
     const http = this.#gateway.receiveStream;
     this.#grpc = new GrpcServer({ ...options, gate, external, http });
     this.#grpc.setServing(false);
@@ -185,6 +196,7 @@ export class Listeners {
       this.externalAddress = this.#addressOf(this.#externalMux.address);
     }
     await this.#openKafka();
+    await this.#openRegistry();
     this.#security.onRenewal(() => this.#renew());
   }
 
@@ -199,6 +211,21 @@ export class Listeners {
       else socket.destroy();
     };
     return { ...protocol, accept };
+  }
+
+  async #openRegistry(): Promise<void> {
+    if (this.#registry === undefined) return;
+    const { gateway, host, advertisedHost } = this.#registry;
+    const protocols = [this.#shared(http1Protocol(gateway.server))];
+    const { tls } = this.#security;
+    this.#registryMux = await Mux.listen({
+      host,
+      port: 0,
+      protocols,
+      observer: this.#observer,
+      tls,
+    });
+    this.registryAddress = this.#addressOf(this.#registryMux.address, advertisedHost);
   }
 
   async #openKafka(): Promise<void> {
@@ -234,7 +261,12 @@ export class Listeners {
   /** Rejects new calls and completes running ones. Connections of other servers stay open. */
   async drain(): Promise<void> {
     for (const port of this.#ports) port.stop();
-    this.#draining ??= Promise.all([this.#gateway.close(), this.#grpc.drain(), this.#drainKafka()]);
+    this.#draining ??= Promise.all([
+      this.#gateway.close(),
+      this.#registry?.gateway.close(),
+      this.#grpc.drain(),
+      this.#drainKafka(),
+    ]);
     await this.#draining;
   }
 
@@ -250,7 +282,7 @@ export class Listeners {
   }
 
   get #ports(): readonly Mux[] {
-    const all = [this.#mux, this.#httpMux, this.#externalMux, this.#kafkaMux];
+    const all = [this.#mux, this.#httpMux, this.#externalMux, this.#kafkaMux, this.#registryMux];
     return all.filter((port) => port !== undefined);
   }
 

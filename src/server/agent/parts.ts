@@ -1,10 +1,11 @@
 /** The parts of a server, in the order of their start. Each registers how it stops. */
-import { silentObserver } from "#base";
+import { SCHEMAS_LEVEL, silentObserver } from "#base";
 import type { ArchiveStatus, ProglogError } from "#base";
 import type { Profile } from "#cluster/gossip";
 import { directoryState } from "#storage/log";
 import type { Disk } from "#storage/log";
 import type { ClusterLog, ReplicaTiming } from "#cluster/replica";
+import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import { Archiving, storeOf } from "./archive/archiving.ts";
 import { backupsOf } from "./archive/pack-source.ts";
@@ -50,6 +51,8 @@ export interface AgentOptions extends ObservationOptions {
    * client that reaches the port can read and write everything.
    */
   readonly kafkaListener?: KafkaListener | undefined;
+  /** Opens a further port on this host, which has only the schema registry. The same warning applies. */
+  readonly registryListener?: KafkaListener | undefined;
   /** Cancels the start, and stops the parts that have started. Has no effect after the start. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -197,6 +200,7 @@ export interface Services extends Pick<AgentGroups, "groups" | "work"> {
   readonly topics: ClusterLog;
   readonly tails: Tails;
   readonly report: ServerReport;
+  readonly registry: SchemaRegistry;
 }
 
 export function startServices(
@@ -213,6 +217,14 @@ export function startServices(
     readRefusal: () => cluster.readiness.readRefusal,
   });
   gate?.useTopics(topics);
+  const registry = new SchemaRegistry({
+    topics,
+    observer,
+    latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
+    levelRefusal: () => replica.levelRefusal(SCHEMAS_LEVEL),
+  });
+  replica.appends.validator = registry.validator;
+  stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics);
   tails.observer = observer;
   tails.onRead = (records) => observer.count("read_records_total", records);
@@ -237,7 +249,7 @@ export function startServices(
     updateGroups: updateMetrics,
   });
   cluster.includeWarningsOf(report);
-  return { topics, tails, groups, work, report };
+  return { topics, tails, groups, work, report, registry };
 }
 
 /** The ports for clients and other servers. */
@@ -245,7 +257,7 @@ export async function openListeners(
   { config, options, stops, drains, telemetry, status }: Startup,
   { data, archiving, security }: Storage,
   cluster: Cluster,
-  { topics, tails, groups, work, report }: Services,
+  { topics, tails, groups, work, report, registry }: Services,
 ): Promise<Listeners> {
   const { observer, observesCalls, metrics } = telemetry;
   const listeners = new Listeners(config, {
@@ -260,6 +272,8 @@ export async function openListeners(
     externalOf: cluster.addresses.externalOf,
     kafkaOf: cluster.addresses.kafkaOf,
     kafkaListener: options.kafkaListener,
+    registryListener: options.registryListener,
+    registry,
     groups,
     work,
     observer,

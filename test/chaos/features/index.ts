@@ -8,6 +8,7 @@ import type { Feature } from "./feature.ts";
 import { freshness } from "./freshness.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
 import { payments } from "./payments.ts";
+import { schemas } from "./schemas.ts";
 import { transactions } from "./transactions.ts";
 
 /**
@@ -21,6 +22,7 @@ export const FEATURES: readonly Feature[] = [
   consumers,
   erasure,
   compaction,
+  schemas,
   answers,
   freshness,
   archive,

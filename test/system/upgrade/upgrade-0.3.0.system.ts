@@ -6,6 +6,7 @@ import { needsClients } from "../kafka/kafka-clients.ts";
 import { COMPACTION_FLAGS } from "../support/compaction.ts";
 import { FeatureLoad } from "./upgrade-features.ts";
 import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
+import { assertSchemasRefused } from "./upgrade-schemas.ts";
 import { assertIncompleteReads, readDuringTransactions } from "./upgrade-transactions.ts";
 import { assertControlsRefused, assertPauseHolds, assertWorkersOfBoth } from "./upgrade-workers.ts";
 import { installRelease, PRESENT, replaceAll } from "./upgrade.ts";
@@ -28,7 +29,8 @@ test(
       released,
       upgraded: PRESENT,
       progress: () => load.step(),
-      afterUpgrade: async (_, rest) => {
+      afterUpgrade: async (at, rest) => {
+        if (rest.length > 0) await assertSchemasRefused(cluster, at);
         if (rest.length > 0) return assertControlsRefused(cluster, "before");
         await readDuringTransactions(cluster, released);
         await assertWorkersOfBoth(cluster, released, "after");

@@ -1,0 +1,32 @@
+/** The paths of Confluent's API for schemas. The registry has their routes, because gRPC uses them too. */
+import { messageOf, WIRE_STATUS } from "#protocols/api";
+import type { ProglogError } from "#base";
+import type { RegistryControl } from "#server/service";
+import type { Exchange } from "./exchange.ts";
+
+const CONTENT_TYPE = "application/vnd.schemaregistry.v1+json";
+
+/** Confluent's serializers ask for associations first, and need a 404 in the registry's form. */
+const PATHS = /^\/(?:schemas|subjects|compatibility|config|mode|contexts|associations)(?:\/|$)/;
+
+export const REGISTRY_METHODS = "GET, HEAD, POST, PUT, DELETE, OPTIONS";
+
+export function isRegistryPath(path: string): boolean {
+  return PATHS.test(path);
+}
+
+export async function answerRegistry(registry: RegistryControl, exchange: Exchange): Promise<void> {
+  const { request, path, search, access, signal } = exchange;
+  const method = request.method === "HEAD" ? "GET" : request.method;
+  const hasBody = method === "POST" || method === "PUT";
+  const body = hasBody ? (await exchange.readBody("BATCH_TOO_LARGE")).toString() : "";
+  exchange.proposed = true;
+  const target = search === "" ? path : `${path}?${search}`;
+  const answer = await registry.call({ method, path: target, body }, access, signal);
+  exchange.answer(answer.status, CONTENT_TYPE, answer.body);
+}
+
+/** An error of the server in the form that the registry's clients read, such as 40301 for the status 403. */
+export function registryErrorBody(failure: ProglogError): unknown {
+  return { error_code: 100 * WIRE_STATUS[failure.code].http + 1, message: messageOf(failure) };
+}

@@ -1,0 +1,80 @@
+/** A soft deletion hides a version, and keeps its schema for readers. A permanent one can follow. */
+import { noSubject, refusal } from "./errors.ts";
+import { flag, versionNumber } from "./request.ts";
+import type { Call } from "./request.ts";
+import type { Row, StubRow, SubjectRow, Version } from "./rows.ts";
+import { LATEST } from "./table.ts";
+import type { Table } from "./table.ts";
+
+const NOT_DELETED = "was not deleted first before being permanently deleted";
+const DELETED = "was soft deleted. Set permanent=true to delete permanently";
+
+/** The subject loses its settings too. */
+export function deleteSubject(call: Call, name: string): Promise<number[]> {
+  const isPermanent = flag(call, "permanent");
+  return call.store.change(call, (table) => {
+    call.access.check("administer", name);
+    const [versions, live] = [table.versions(name, true), table.versions(name)];
+    if (versions.length === 0) throw noSubject(name);
+    if (isPermanent && live.length > 0)
+      throw refusal("subjectNotDeleted", `Subject '${name}' ${NOT_DELETED}`);
+    if (!isPermanent && live.length === 0)
+      throw refusal("subjectDeleted", `Subject '${name}' ${DELETED}`);
+    const deleted = isPermanent ? versions : live;
+    const rows = rowsWithout(table, { kind: "subject", name, versions }, deleted, isPermanent);
+    return { answer: deleted.map(({ version }) => version), rows };
+  });
+}
+
+export function deleteVersion(call: Call, name: string, version: string): Promise<number> {
+  const isPermanent = flag(call, "permanent");
+  const number = versionNumber(version);
+  return call.store.change(call, (table) => {
+    call.access.check("administer", name);
+    const found = table.version(name, number, isPermanent || number !== LATEST);
+    const what = `Subject '${name}' Version ${found.version}`;
+    if (isPermanent && !found.deleted) throw refusal("versionNotDeleted", `${what} ${NOT_DELETED}`);
+    if (!isPermanent && found.deleted) throw refusal("versionDeleted", `${what} ${DELETED}`);
+    return {
+      answer: found.version,
+      rows: rowsWithout(table, table.subject(name), [found], isPermanent),
+    };
+  });
+}
+
+function rowsWithout(
+  table: Table,
+  row: SubjectRow,
+  deleted: readonly Version[],
+  isPermanent: boolean,
+): Row[] {
+  const { name } = row;
+  table.checkWritable(name);
+  const numbers = new Set(deleted.map(({ version }) => version));
+  const kept = table.versions(name, isPermanent).filter(({ version }) => !numbers.has(version));
+  const keptIds = new Set(kept.map(({ id }) => id));
+  // A soft-deleted schema can still be read, so it prevents the permanent deletion of its references.
+  const isUsed = (id: number): boolean =>
+    keptIds.has(id) ||
+    table.subjectsById
+      .of(id)
+      .some(
+        (other) =>
+          other !== name && (isPermanent || table.versions(other).some((each) => each.id === id)),
+      );
+  for (const each of deleted) {
+    const referrer = table.referrersOf(name, each).find(isUsed);
+    if (referrer === undefined) continue;
+    const message = `One or more references exist to version ${each.version} of the subject '${name}': first delete the schema ${referrer}${isPermanent ? " permanently" : ""}`;
+    throw refusal("referenced", message);
+  }
+  if (!isPermanent) {
+    const versions = row.versions.map((each): Version =>
+      numbers.has(each.version) ? { ...each, deleted: true } : each,
+    );
+    return [{ ...row, versions }];
+  }
+  const unused = [...new Set(deleted.map(({ id }) => id))].filter((id) => !isUsed(id));
+  const stubs = unused.map((id): StubRow => ({ kind: "stub", id, hash: table.schema(id).hash }));
+  return [{ ...row, versions: kept }, ...stubs];
+}

@@ -1,0 +1,22 @@
+export { recordBytesMax } from "../../base/limits.ts";
+
+const MiB = 1024 * 1024;
+
+/** All rows, which every server holds in memory. Clients have shares of it. */
+export const rowsBytesMax: number = 32 * MiB;
+/** What a row counts besides its key and value, for its objects and index entries. */
+export const rowOverheadBytes = 128;
+/** The row of a subject lists all its versions, and their deletion must fit into one batch. */
+export const versionsMax = 5_000;
+export const referencesMax = 1_000;
+export const subjectCharsMax = 1_000;
+/** Clients have signed 32-bit integers for ids and versions. */
+export const idMax: number = 2 ** 31 - 1;
+/** The schemas in one list. Many subjects can have the same schema, so the size of the rows is no bound. */
+export const listBytesMax: number = 8 * MiB;
+/** The reasons in one answer about an incompatible schema. */
+export const reasonsMax = 20;
+/** The changes that wait for their turn on one server. */
+export const waitingChangesMax = 1_000;
+/** How often a change is decided, if other changes come first each time. */
+export const attemptsMax = 200;

@@ -1,0 +1,68 @@
+import { isTopicName, ProglogError, validatedParts } from "#base";
+import type { TopicLookup } from "#base";
+import { OPERATIONS } from "#server/service";
+import type { CallAccess } from "#server/service";
+import type { Table } from "./table.ts";
+
+/** The operation for each need: with the subject `T-key` or `T-value` for the topic `T`, and with any other. */
+const NEEDS = {
+  read: ["describeTopic", "list"],
+  produce: ["produce", "createProducer"],
+  administer: ["administerTopic", "administerCluster"],
+} as const;
+
+type Need = keyof typeof NEEDS;
+
+function topicOf(subject = ""): string | undefined {
+  const topic = /^(.+)-(?:key|value)$/.exec(subject)?.[1];
+  return topic !== undefined && isTopicName(topic) ? topic : undefined;
+}
+
+/** What one client may do with subjects. Without a subject, a need is about the whole registry. */
+export class SubjectAccess {
+  readonly #access: CallAccess | undefined;
+  readonly #topics: TopicLookup;
+
+  /** Without `access`, the server has no access list. */
+  constructor(access: CallAccess | undefined, topics: TopicLookup) {
+    this.#access = access;
+    this.#topics = topics;
+  }
+
+  allows(need: Need, subject?: string): boolean {
+    const topic = topicOf(subject);
+    const access = this.#accessFor(need, topic);
+    if (access === undefined) return true;
+    return topic === undefined ? access.allowsSomething : access.allows(topic);
+  }
+
+  /** Throws `PERMISSION_DENIED`, and logs that. An administrator needs no permission to produce. */
+  check(need: Need, subject?: string): void {
+    if (need === "produce" && this.allows("administer", subject)) return;
+    const topic = topicOf(subject);
+    const access = this.#accessFor(need, topic);
+    const error = topic === undefined ? access?.refusalAtStart() : access?.refusal(topic);
+    if (error !== undefined) throw error;
+  }
+
+  /** If its topic validates, a producer could otherwise register `{}`, which accepts every record. */
+  checkNewVersion(subject: string): void {
+    const settings = this.#topics.named(topicOf(subject) ?? "")?.settings;
+    this.check(validatedParts(settings) === undefined ? "produce" : "administer", subject);
+  }
+
+  allowsId(table: Table, id: number): boolean {
+    if (this.#access === undefined) return true;
+    return table.subjectsById.of(id).some((subject) => this.allows("read", subject));
+  }
+
+  /** It does not name the subjects, whose topics are hidden from the client. */
+  denialOf(schema: number | string): ProglogError {
+    const message = `${this.#access?.caller.subject} not permitted to read the schema ${schema}: that needs a permission for one of its topics`;
+    return new ProglogError("PERMISSION_DENIED", message, { notAppended: true });
+  }
+
+  #accessFor(need: Need, topic: string | undefined): CallAccess | undefined {
+    return this.#access?.withPermission(OPERATIONS[NEEDS[need][topic === undefined ? 1 : 0]]);
+  }
+}

@@ -1,0 +1,170 @@
+/** The routes that read schemas, subjects and versions. */
+import { noSchema, noSubject, refusal } from "./errors.ts";
+import * as limits from "./limits.ts";
+import { flag, paged, versionNumber } from "./request.ts";
+import type { Call } from "./request.ts";
+import { keyOf } from "./rows.ts";
+import type { SchemaRow, Version } from "./rows.ts";
+import type { Table } from "./table.ts";
+
+export interface SchemaAnswer {
+  readonly schema: string;
+  readonly [field: string]: unknown;
+}
+
+export function schemaAnswer({ guid, type, text, references, metadata }: SchemaRow): SchemaAnswer {
+  const shown = references.map(({ name, subject, version }) => ({ name, subject, version }));
+  return {
+    guid,
+    schemaType: type,
+    references: shown.length > 0 ? shown : undefined,
+    metadata,
+    schema: text,
+  };
+}
+
+async function formatted(call: Call, table: Table, row: SchemaRow): Promise<SchemaAnswer> {
+  const answer = schemaAnswer(row);
+  if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return answer;
+  return { ...answer, schema: await call.formats.serialize(table.resolved(row), call) };
+}
+
+export async function versionAnswer(
+  call: Call,
+  table: Table,
+  subject: string,
+  version: Version,
+): Promise<SchemaAnswer> {
+  return { subject, ...version, ...(await formatted(call, table, table.schema(version.id))) };
+}
+
+/** The current table, for a client that may read the subject. */
+export async function tableFor(call: Call, subject: string | undefined): Promise<Table> {
+  const table = await call.store.current(call.signal);
+  call.access.check("read", subject);
+  return table;
+}
+
+type Reader = Pick<Call, "store" | "access">;
+
+export function readableSchemas(
+  { access }: Reader,
+  table: Table,
+  name: number | string,
+): SchemaRow[] {
+  return table.schemasNamed(name).filter(({ id }) => access.allowsId(table, id));
+}
+
+/** A table that has the schema if it exists. An id keeps its schema, so a known one needs no leader. */
+export async function tableWith(
+  reader: Reader,
+  name: number | string,
+  signal?: AbortSignal,
+): Promise<Table> {
+  const table = await reader.store.local();
+  return readableSchemas(reader, table, name).length > 0 ? table : reader.store.current(signal);
+}
+
+function requireSchema(call: Call, table: Table, name: number | string): SchemaRow {
+  const [row] = readableSchemas(call, table, name);
+  if (row !== undefined) return row;
+  throw table.schemasNamed(name).length === 0 ? noSchema() : call.access.denialOf(name);
+}
+
+export async function getSchema(call: Call, name: number | string): Promise<SchemaAnswer> {
+  const table = await tableWith(call, name, call.signal);
+  return formatted(call, table, requireSchema(call, table, name));
+}
+
+export async function idsOfGuid(call: Call, guid: string): Promise<object[]> {
+  const table = await call.store.current(call.signal);
+  requireSchema(call, table, guid);
+  return readableSchemas(call, table, guid).map(({ id }) => ({ context: ".", id }));
+}
+
+export async function usesOfId(call: Call, id: number): Promise<{ subject: string }[]> {
+  const table = await call.store.current(call.signal);
+  requireSchema(call, table, id);
+  return table
+    .usesOf(id, flag(call, "deleted"))
+    .filter(({ subject }) => call.access.allows("read", subject));
+}
+
+function listedVersions(call: Call, table: Table, subject: string): readonly Version[] {
+  if (!flag(call, "deletedOnly")) return table.versions(subject, flag(call, "deleted"));
+  return table.versions(subject, true).filter(({ deleted }) => deleted);
+}
+
+function listedSubjects(call: Call, table: Table): string[] {
+  // These two prefixes mean all contexts and the default one, which is the only one here.
+  const prefix = (call.query.get("subjectPrefix") ?? "").replace(/^:[*.]:/, "");
+  return [...table.subjects.keys()]
+    .filter((name) => name.startsWith(prefix) && listedVersions(call, table, name).length > 0)
+    .filter((name) => call.access.allows("read", name))
+    .sort();
+}
+
+export async function listSubjects(call: Call): Promise<string[]> {
+  const table = await call.store.current(call.signal);
+  const names = listedSubjects(call, table);
+  const isDeleted = (name: string): boolean => table.versions(name).length === 0;
+  return paged(call, flag(call, "deletedOnly") ? names.filter(isDeleted) : names);
+}
+
+export async function listSchemas(call: Call): Promise<object[]> {
+  const table = await call.store.current(call.signal);
+  const first = flag(call, "latestOnly") ? -1 : 0;
+  const all = listedSubjects(call, table).flatMap((subject) =>
+    listedVersions(call, table, subject)
+      .slice(first)
+      .map((version) => ({ subject, version })),
+  );
+  let bytes = 0;
+  return paged(call, all).map(({ subject, version }, count) => {
+    const row = table.schema(version.id);
+    bytes += subject.length + (table.rows.get(keyOf(row))?.bytes ?? 0);
+    if (bytes <= limits.listBytesMax) return { subject, ...version, ...schemaAnswer(row) };
+    const message = `The list has more than ${limits.listBytesMax} bytes: read it in pages, with offset and limit=${count}`;
+    throw refusal("invalidRequest", message);
+  });
+}
+
+export async function listVersions(call: Call, subject: string): Promise<number[]> {
+  const versions = listedVersions(call, await tableFor(call, subject), subject);
+  if (versions.length === 0) throw noSubject(subject);
+  return paged(call, versions).map(({ version }) => version);
+}
+
+export async function getVersion(
+  call: Call,
+  subject: string,
+  number: string,
+): Promise<SchemaAnswer> {
+  const table = await tableFor(call, subject);
+  const version = table.version(subject, versionNumber(number), flag(call, "deleted"));
+  return versionAnswer(call, table, subject, version);
+}
+
+/** The latest version whose metadata has each `key` with its `value`. */
+export async function getByMetadata(call: Call, subject: string): Promise<SchemaAnswer> {
+  const table = await tableFor(call, subject);
+  const [keys, values] = [call.query.getAll("key"), call.query.getAll("value")];
+  const version = listedVersions(call, table, subject).findLast(({ id }) => {
+    const metadata: { properties?: Record<string, string> } = table.schema(id).metadata ?? {};
+    return keys.every((key, at) => metadata.properties?.[key] === (values[at] ?? ""));
+  });
+  if (version === undefined) throw noSchema();
+  return versionAnswer(call, table, subject, version);
+}
+
+export async function listReferrers(
+  call: Call,
+  subject: string,
+  number: string,
+): Promise<number[]> {
+  const table = await tableFor(call, subject);
+  const ids = table.referrersOf(subject, table.version(subject, versionNumber(number), true));
+  const isListed = (id: number): boolean =>
+    table.usesOf(id, flag(call, "deleted")).length > 0 && call.access.allowsId(table, id);
+  return paged(call, ids.filter(isListed));
+}

@@ -1,0 +1,186 @@
+/** Adds a version to a subject. */
+import {
+  candidateOf,
+  incompatibilities,
+  isSame,
+  resolveReferences,
+  versionsToCompare,
+} from "./candidate.ts";
+import type { Candidate } from "./candidate.ts";
+import { overtaken, refusal } from "./errors.ts";
+import * as limits from "./limits.ts";
+import { schemaAnswer } from "./reads.ts";
+import { checkSubjectName, choice, fieldsOf, givenNumber, givenSchema } from "./request.ts";
+import type { Call, Fields } from "./request.ts";
+import { guidOf, POLICIES } from "./rows.ts";
+import type { Config, SchemaRow, Version } from "./rows.ts";
+import type { Decision } from "./store.ts";
+import type { Table } from "./table.ts";
+
+/** What a request states besides its schema. */
+interface Wanted {
+  readonly subject: string;
+  readonly id: number | undefined;
+  readonly version: number | undefined;
+  readonly guid: string | undefined;
+  /** For a subject that is new. */
+  readonly policy: Config["compatibilityPolicy"] | undefined;
+}
+
+/**
+ * Parsing and comparing can take seconds, so they come before the turn to write. They are repeated if what
+ * they relied on has changed by then.
+ */
+export async function register(call: Call, subject: string): Promise<object> {
+  checkSubjectName(subject);
+  call.access.check("produce", subject);
+  const fields = fieldsOf(call);
+  const [given, wanted] = [givenSchema(fields), wantedOf(subject, fields)];
+  const basisOf = (table: Table): string => {
+    const mode = table.modeOf(subject);
+    const references = resolveReferences(call, table, given, mode === "IMPORT");
+    const compared = mode === "IMPORT" ? [] : versionsToCompare(table, subject);
+    return JSON.stringify([table.topicId, mode, table.configOf(subject), references, compared]);
+  };
+  for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
+    const table = await call.store.current(call.signal);
+    const basis = basisOf(table);
+    const candidate = await candidateOf(call, table, subject, given);
+    if (basisOf(table) !== basis) continue;
+    const { rows, answer: repeated } = decide(call, table, candidate, wanted);
+    if (rows === undefined) return repeated;
+    if (table.modeOf(subject) !== "IMPORT") await checkCompatible(call, table, subject, candidate);
+    const answer = await call.store.change<object | undefined>(call, (now) =>
+      basisOf(now) === basis ? decide(call, now, candidate, wanted) : { answer: undefined },
+    );
+    if (answer !== undefined) return answer;
+  }
+  throw overtaken();
+}
+
+function wantedOf(subject: string, fields: Fields): Wanted {
+  const guid = fields["guid"] || undefined;
+  const isGuid = typeof guid === "string" && /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(guid);
+  if (guid !== undefined && !isGuid) throw refusal("invalidRequest", '"guid" must be a UUID');
+  return {
+    subject,
+    id: givenNumber(fields, "id"),
+    version: givenNumber(fields, "version"),
+    guid: isGuid ? guid.toLowerCase() : undefined,
+    policy: choice(fields["compatibilityPolicy"], POLICIES, "invalidLevel", "compatibility policy"),
+  };
+}
+
+async function checkCompatible(
+  call: Call,
+  table: Table,
+  subject: string,
+  { schema }: Candidate,
+): Promise<void> {
+  const level = table.configOf(subject).compatibilityLevel;
+  const reasons = await incompatibilities(
+    call,
+    table,
+    subject,
+    schema,
+    versionsToCompare(table, subject),
+  );
+  if (reasons.length === 0) return;
+  const message = `Schema being registered is incompatible with an earlier schema for subject "${subject}", whose level is ${level}: ${reasons.join("; ")}`;
+  throw refusal("incompatible", message);
+}
+
+/** The decision has no rows if the subject has the schema already. */
+function decide(call: Call, table: Table, candidate: Candidate, wanted: Wanted): Decision<object> {
+  const { subject, policy } = wanted;
+  const isImport = table.modeOf(subject) === "IMPORT";
+  // An import that is repeated finds the versions that it has deleted since.
+  const present = table
+    .versions(subject, isImport && wanted.version !== undefined)
+    .findLast(
+      ({ id, version }) =>
+        isSame(candidate, table.schema(id)) &&
+        id === (wanted.id ?? id) &&
+        version === (wanted.version ?? version),
+    );
+  if (present !== undefined) return { answer: answerOf(present, table.schema(present.id)) };
+  // Ids belong to all clients, and one import could use them up.
+  if (isImport) call.access.check("administer");
+  call.access.checkNewVersion(subject);
+  table.checkWritable(subject);
+
+  const schema = isImport
+    ? importedRow(table, candidate, wanted)
+    : rowFor(table, candidate, wanted);
+  const added = { version: versionFor(table, wanted, isImport), id: schema.id };
+  const former = table.subject(subject);
+  const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
+  const takesPolicy =
+    former.versions.length === 0 && table.configOf(subject).compatibilityPolicy === undefined;
+  const config =
+    takesPolicy && policy ? { ...former.config, compatibilityPolicy: policy } : former.config;
+  const row = { ...former, versions, config };
+  const isStored = table.ids.get(schema.id) === schema;
+  return { answer: answerOf(added, schema), rows: isStored ? [row] : [schema, row] };
+}
+
+function answerOf({ id, version }: Version, schema: SchemaRow): object {
+  return { id, version, ...schemaAnswer(schema) };
+}
+
+function rowFor(table: Table, { hash, content }: Candidate, wanted: Wanted): SchemaRow {
+  const known = table.schemasNamed(hash).find(({ id }) => id === (wanted.id ?? id));
+  if (known !== undefined) return known;
+  if (wanted.id !== undefined) {
+    throw refusal(
+      "notPermitted",
+      `Subject '${wanted.subject}' is not in import mode, so a schema cannot state its id`,
+    );
+  }
+  // An import can have taken the highest id.
+  let id = table.nextId > limits.idMax ? 1 : table.nextId;
+  while (table.ids.has(id)) id += 1;
+  return checkGuid(table, { kind: "schema", id, hash, guid: guidOf(hash), ...content });
+}
+
+function importedRow(table: Table, candidate: Candidate, { subject, id, guid }: Wanted): SchemaRow {
+  if (id === undefined) {
+    throw refusal(
+      "notPermitted",
+      `Subject '${subject}' is in import mode, so a schema needs its id`,
+    );
+  }
+  const { hash, content } = candidate;
+  const former = table.ids.get(id);
+  if (former !== undefined && !isSame(candidate, former)) {
+    throw refusal(
+      "notPermitted",
+      `The id ${id} belongs to another schema, even if that was deleted`,
+    );
+  }
+  if (former?.kind !== "schema")
+    return checkGuid(table, { kind: "schema", id, hash, guid: guid ?? guidOf(hash), ...content });
+  if (former.guid === (guid ?? former.guid)) return former;
+  throw refusal("otherId", `The schema ${id} has the GUID ${former.guid}, not ${guid}`);
+}
+
+function checkGuid(table: Table, row: SchemaRow): SchemaRow {
+  if (table.schemasNamed(row.guid).every(({ hash }) => hash === row.hash)) return row;
+  throw refusal("otherId", `The GUID ${row.guid} belongs to another schema`);
+}
+
+function versionFor(table: Table, wanted: Wanted, isImport: boolean): number {
+  const { name, versions } = table.subject(wanted.subject);
+  const next = (versions.at(-1)?.version ?? 0) + 1;
+  const { version = next } = wanted;
+  if (versions.length >= limits.versionsMax || version > limits.idMax) {
+    const message = `Subject '${name}' can have ${limits.versionsMax} versions, with numbers below 2^31: delete some permanently`;
+    throw refusal("notPermitted", message);
+  }
+  if (isImport ? versions.every((each) => each.version !== version) : version === next)
+    return version;
+  throw refusal(
+    "notPermitted",
+    `Subject '${name}' cannot get this schema as version ${version}: its next version is ${next}`,
+  );
+}

@@ -1,0 +1,73 @@
+import { ProglogError } from "#base";
+import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse, RecordValidator } from "#base";
+import { SchemaFormats } from "#schemas/formats";
+import type { FindSchema } from "#schemas/formats";
+import type { CallAccess, RegistryControl, Topics } from "#server/service";
+import { registryCodeOf } from "./errors.ts";
+import * as limits from "./limits.ts";
+import { SubjectAccess } from "./permissions.ts";
+import { readableSchemas, tableWith } from "./reads.ts";
+import type { Call } from "./request.ts";
+import { dispatch } from "./routes.ts";
+import { Store } from "./store.ts";
+import type { StoreDeps } from "./store.ts";
+import { Validator } from "./validator.ts";
+import type { ValidatorDeps } from "./validator.ts";
+
+/** The registry of one server. It reads nothing and starts no thread before its first use. */
+export class SchemaRegistry implements RegistryControl, AsyncDisposable {
+  readonly formats: SchemaFormats;
+  readonly validator: RecordValidator;
+  readonly #topics: Topics;
+  readonly #store: Store;
+
+  constructor(deps: StoreDeps & ValidatorDeps) {
+    this.#topics = deps.topics;
+    this.#store = new Store(deps);
+    this.formats = new SchemaFormats(deps.observer);
+    this.validator = new Validator(deps, this.#store, this.formats);
+  }
+
+  async call(
+    { method = "", path: target = "", body = "" }: CallSchemaRegistryRequest,
+    access: CallAccess | undefined,
+    signal?: AbortSignal,
+  ): Promise<CallSchemaRegistryResponse> {
+    const [path = ""] = target.split("?", 1);
+    const call: Call = {
+      store: this.#store,
+      formats: this.formats,
+      access: new SubjectAccess(access, this.#topics),
+      client: access?.caller.subject ?? "",
+      title: `${method} ${target.slice(0, limits.subjectCharsMax)}`,
+      query: new URLSearchParams(target.slice(path.length)),
+      body,
+      signal,
+    };
+    try {
+      const answer = await dispatch(call, method, path);
+      return { status: 200, body: typeof answer === "string" ? answer : JSON.stringify(answer) };
+    } catch (error) {
+      const code = registryCodeOf(error);
+      if (code === undefined) throw error;
+      const answer = { error_code: Number(code), message: ProglogError.from(error).message };
+      return { status: Number(code.slice(0, 3)), body: JSON.stringify(answer) };
+    }
+  }
+
+  /** Finds every schema that the client may read, whatever its subject. */
+  finder(access: CallAccess | undefined): FindSchema {
+    const reader = { store: this.#store, access: new SubjectAccess(access, this.#topics) };
+    return async (_part, name) => {
+      if (name === undefined) return "the record names no schema";
+      const table = await tableWith(reader, name);
+      const [row] = readableSchemas(reader, table, name);
+      return row === undefined ? `the schema ${name} is unknown` : table.resolved(row);
+    };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#store.close();
+    await this.formats[Symbol.asyncDispose]();
+  }
+}

@@ -1,0 +1,118 @@
+/** The stored form of the registry: each row is a record with its key, and JSON as the value. */
+import { createHash } from "node:crypto";
+import { ProglogError, SCHEMAS_TOPIC } from "#base";
+import type { SchemaType } from "#schemas/formats";
+
+export const LEVELS = [
+  "NONE",
+  "BACKWARD",
+  "BACKWARD_TRANSITIVE",
+  "FORWARD",
+  "FORWARD_TRANSITIVE",
+  "FULL",
+  "FULL_TRANSITIVE",
+] as const;
+export const POLICIES = ["STRICT", "LENIENT"] as const;
+export const MODES = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"] as const;
+export type Mode = (typeof MODES)[number];
+
+/** A field is absent unless it was set. */
+export interface Config {
+  readonly compatibilityLevel?: (typeof LEVELS)[number];
+  readonly compatibilityPolicy?: (typeof POLICIES)[number];
+  readonly normalize?: boolean;
+}
+
+export interface Settings {
+  readonly config?: Config | undefined;
+  readonly mode?: Mode | undefined;
+}
+
+export interface Reference {
+  /** What the text of the schema calls it. */
+  readonly name: string;
+  readonly subject: string;
+  readonly version: number;
+}
+
+/** What makes two schemas the same. */
+export interface SchemaContent {
+  readonly type: SchemaType;
+  readonly text: string;
+  readonly references: readonly (Reference & { readonly id: number })[];
+  readonly metadata?: object | undefined;
+}
+
+export interface SchemaRow extends SchemaContent {
+  readonly kind: "schema";
+  readonly id: number;
+  readonly hash: string;
+  /** From the hash, unless an import has given it. */
+  readonly guid: string;
+}
+
+/** Replaces the row of a schema that no subject has any more. */
+export interface StubRow {
+  readonly kind: "stub";
+  readonly id: number;
+  readonly hash: string;
+}
+
+export interface Version {
+  readonly version: number;
+  readonly id: number;
+  /** Soft-deleted: its schema can still be read by its id. */
+  readonly deleted?: true;
+}
+
+export interface SubjectRow extends Settings {
+  readonly kind: "subject";
+  readonly name: string;
+  /** In ascending order. */
+  readonly versions: readonly Version[];
+}
+
+export interface GlobalRow extends Settings {
+  readonly kind: "global";
+}
+
+export type Row = SchemaRow | StubRow | SubjectRow | GlobalRow;
+
+/** `owner` is the client to whose share the row counts. */
+export type OwnedRow = Row & { readonly owner: string };
+
+const KINDS: readonly unknown[] = ["schema", "stub", "subject", "global"];
+
+export function keyOf(row: Row): string {
+  if (row.kind === "global") return "global";
+  return row.kind === "subject" ? `subject/${row.name}` : `schema/${row.id}`;
+}
+
+/** A row that is not understood is never skipped, because its id could then be given again. */
+export function decodeRow(value: Uint8Array | null, offset: number): OwnedRow {
+  let cause: unknown;
+  try {
+    const row = JSON.parse(new TextDecoder().decode(value ?? undefined)) as OwnedRow;
+    if (KINDS.includes(row.kind)) return row;
+  } catch (error) {
+    cause = error;
+  }
+  const message = `offset ${offset} of ${SCHEMAS_TOPIC} is no row of the schema registry: if a newer version has written it, upgrade this server; otherwise restore a backup`;
+  throw new ProglogError("UNSUPPORTED_FORMAT", message, { cause });
+}
+
+/** It has no ids in it, so it is the same in every cluster. */
+export function hashOf(content: SchemaContent, hashOfId: (id: number) => string): string {
+  const references = content.references.map(({ name, subject, version, id }) => [
+    name,
+    subject,
+    version,
+    hashOfId(id),
+  ]);
+  const parts = [content.type, content.text, references, content.metadata];
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex");
+}
+
+export function guidOf(hash: string): string {
+  return hash.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, "$1-$2-$3-$4-$5");
+}

@@ -1,0 +1,134 @@
+/** The routes `/config` and `/mode`. Without a subject, they are about the whole registry. */
+import { isDeepStrictEqual } from "node:util";
+import { noSubject, refusal } from "./errors.ts";
+import { tableFor } from "./reads.ts";
+import { checkSubjectName, choice, fieldsOf, flag, refuseUnsupported } from "./request.ts";
+import type { Call, Fields } from "./request.ts";
+import { LEVELS, MODES, POLICIES } from "./rows.ts";
+import type { Config, GlobalRow, Row, Settings, SubjectRow } from "./rows.ts";
+import type { Table } from "./table.ts";
+
+const UNSUPPORTED = [
+  "alias",
+  "compatibilityGroup",
+  "defaultMetadata",
+  "overrideMetadata",
+  "defaultRuleSet",
+  "overrideRuleSet",
+];
+
+function rowOf(table: Table, subject: string | undefined): GlobalRow | SubjectRow {
+  return subject === undefined ? table.global : table.subject(subject);
+}
+
+/** The row with another value of a setting; none if it has that value. */
+function rowsWith<Name extends keyof Settings>(
+  table: Table,
+  subject: string | undefined,
+  name: Name,
+  value: Settings[Name],
+): Row[] {
+  checkSubjectName(subject ?? "");
+  const row = rowOf(table, subject);
+  return isDeepStrictEqual(row[name], value) ? [] : [{ ...row, [name]: value }];
+}
+
+function lacks(table: Table, subject: string | undefined, name: keyof Settings): subject is string {
+  return subject !== undefined && table.subject(subject)[name] === undefined;
+}
+
+export async function getConfig(call: Call, subject?: string): Promise<Config> {
+  const table = await tableFor(call, subject);
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "config"))
+    return table.configOf(subject);
+  throw refusal(
+    "noConfig",
+    `Subject '${subject}' does not have subject-level compatibility configured`,
+  );
+}
+
+function givenConfig(fields: Fields): Config {
+  refuseUnsupported(fields, UNSUPPORTED);
+  const { compatibility, compatibilityLevel, compatibilityPolicy, normalize } = fields;
+  const level = choice(
+    compatibility ?? compatibilityLevel,
+    LEVELS,
+    "invalidLevel",
+    "compatibility level",
+  );
+  const policy = choice(compatibilityPolicy, POLICIES, "invalidLevel", "compatibility policy");
+  const config = {
+    ...(level && { compatibilityLevel: level }),
+    ...(policy && { compatibilityPolicy: policy }),
+    ...(typeof normalize === "boolean" && { normalize }),
+  };
+  if (Object.keys(config).length > 0) return config;
+  throw refusal(
+    "invalidLevel",
+    'The body needs "compatibility", "compatibilityPolicy" or "normalize"',
+  );
+}
+
+/** Changes the given fields, and keeps the others. */
+export function setConfig(call: Call, subject?: string): Promise<object> {
+  const given = givenConfig(fieldsOf(call));
+  const { compatibilityLevel, ...others } = given;
+  const answer = { compatibility: compatibilityLevel, ...others };
+  return call.store.change(call, (table) => {
+    const inForce = table.configOf(subject);
+    // The producers of kafkajs set the level after their first registration.
+    const isRepeated =
+      subject !== undefined && isDeepStrictEqual({ ...inForce, ...given }, inForce);
+    call.access.check(isRepeated ? "produce" : "administer", subject);
+    if (!call.access.allows("administer", subject)) return { answer };
+    table.checkWritable(subject);
+    const config = { ...rowOf(table, subject).config, ...given };
+    return { answer, rows: rowsWith(table, subject, "config", config) };
+  });
+}
+
+export function deleteConfig(call: Call, subject?: string): Promise<Config> {
+  return call.store.change(call, (table) => {
+    call.access.check("administer", subject);
+    if (lacks(table, subject, "config")) throw noSubject(subject);
+    table.checkWritable(subject);
+    return { answer: table.configOf(subject), rows: rowsWith(table, subject, "config", undefined) };
+  });
+}
+
+export async function getMode(call: Call, subject?: string): Promise<object> {
+  const table = await tableFor(call, subject);
+  if (flag(call, "defaultToGlobal") || !lacks(table, subject, "mode"))
+    return { mode: table.modeOf(subject) };
+  throw refusal("noMode", `Subject '${subject}' does not have subject-level mode configured`);
+}
+
+export function setMode(call: Call, subject?: string): Promise<object> {
+  const mode = choice(fieldsOf(call)["mode"], MODES, "invalidMode", "mode");
+  if (mode === undefined) throw refusal("invalidMode", 'The body needs "mode"');
+  return call.store.change(call, (table) => {
+    call.access.check("administer", subject);
+    if (mode === "IMPORT") call.access.check("administer");
+    if (mode === "IMPORT" && table.modeOf(subject) !== mode && !flag(call, "force")) {
+      const names = subject === undefined ? [...table.subjects.keys()] : [subject];
+      if (names.some((name) => table.versions(name).length > 0)) {
+        throw refusal(
+          "notPermitted",
+          "Cannot import where schemas exist, unless you add force=true",
+        );
+      }
+    }
+    return { answer: { mode }, rows: rowsWith(table, subject, "mode", mode) };
+  });
+}
+
+export function deleteMode(call: Call, subject?: string): Promise<object> {
+  return call.store.change(call, (table) => {
+    call.access.check("administer", subject);
+    if (lacks(table, subject, "mode")) throw noSubject(subject);
+    return {
+      answer: { mode: table.modeOf(subject) },
+      rows: rowsWith(table, subject, "mode", undefined),
+    };
+  });
+}

@@ -1,0 +1,171 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  decodeBatch,
+  encodeBatch,
+  hasCode,
+  isInternalName,
+  limitError,
+  ProglogError,
+  reported,
+  SCHEMAS_TOPIC,
+  Semaphore,
+  throwIfAborted,
+} from "#base";
+import type { Observer, RecordInput } from "#base";
+import { scanTopic } from "#server/service";
+import type { PartitionReader, Topics } from "#server/service";
+import { overtaken, refusal } from "./errors.ts";
+import * as limits from "./limits.ts";
+import { decodeRow, keyOf } from "./rows.ts";
+import type { Row } from "./rows.ts";
+import { Table } from "./table.ts";
+import type { SizedRow } from "./table.ts";
+
+export interface StoreDeps {
+  readonly topics: Topics;
+  readonly observer: Observer;
+  /** Why the topic cannot be created yet. An older leader would create it as an ordinary one. */
+  readonly levelRefusal: () => ProglogError | undefined;
+}
+
+export interface Writer {
+  readonly client: string;
+  readonly signal: AbortSignal | undefined;
+  /** The request, for the log. */
+  readonly title: string;
+}
+
+export interface Decision<Answer> {
+  readonly answer: Answer;
+  readonly rows?: readonly Row[];
+}
+
+const PARTITION = { topic: SCHEMAS_TOPIC, partition: 0 };
+
+/** Keeps the table up to date with its topic, and appends changes. */
+export class Store {
+  readonly #deps: StoreDeps;
+  /** Changes of one server would only refuse each other. */
+  readonly #turn = new Semaphore(1);
+  readonly #closed = new AbortController();
+  #table = new Table();
+  #reading: Promise<void> | undefined;
+
+  constructor(deps: StoreDeps) {
+    this.#deps = deps;
+  }
+
+  /** The table with all that this server knows to be committed. It can change at each later `await`. */
+  async local(): Promise<Table> {
+    // A reading that began earlier can end too early, or be that of a deleted topic.
+    if (this.#reading !== undefined) await this.#reading;
+    const { topics } = this.#deps;
+    const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
+    if (this.#reading === undefined) {
+      if (this.#table.topicId !== log?.topicId) this.#table = new Table(log?.topicId);
+      if (log === undefined || this.#table.nextOffset >= log.highWatermark) return this.#table;
+      this.#reading = this.#read(log, this.#table).finally(() => (this.#reading = undefined));
+    }
+    await this.#reading;
+    return this.#table;
+  }
+
+  /** The table with all changes that any server has acknowledged. */
+  async current(signal?: AbortSignal): Promise<Table> {
+    await this.#deps.topics.readBarrier(signal);
+    return this.local();
+  }
+
+  /** Commits the rows of a decision. `decide` is called again if another server has written meanwhile. */
+  change<Answer>(writer: Writer, decide: (table: Table) => Decision<Answer>): Promise<Answer> {
+    const { client, signal } = writer;
+    if (!this.#turn.mayWait(client, limits.waitingChangesMax)) {
+      throw this.#full("schema_changes", "too many changes of schemas wait: retry later", client);
+    }
+    return this.#turn.run(async () => {
+      for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
+        throwIfAborted(signal);
+        const table = await this.current(signal);
+        const { answer, rows = [] } = decide(table);
+        if (rows.length === 0 || (await this.#append(table, rows, writer))) return answer;
+      }
+      throw overtaken();
+    }, client);
+  }
+
+  close(): void {
+    this.#closed.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
+  }
+
+  /** Applies the rows together at the end: a part of a compacted topic is no state that ever existed. */
+  async #read(log: PartitionReader, table: Table): Promise<void> {
+    const latest = new Map<string, SizedRow>();
+    const onBatch = (batch: Uint8Array, from: number): void => {
+      for (const record of decodeBatch(batch)) {
+        if (record.offset < from) continue;
+        const row = decodeRow(record.value, record.offset);
+        latest.set(keyOf(row), { row, bytes: bytesOf(record) });
+      }
+    };
+    const { signal } = this.#closed;
+    table.nextOffset = await scanTopic(log, signal, nextTurn, onBatch, table.nextOffset);
+    for (const sized of latest.values()) table.apply(sized);
+  }
+
+  /** Resolves with false if the table was outdated. */
+  async #append(table: Table, rows: readonly Row[], { client, title }: Writer): Promise<boolean> {
+    const { topics, observer, levelRefusal } = this.#deps;
+    if (!isInternalName(SCHEMAS_TOPIC, topics)) {
+      const message = `The registry needs the name of your topic ${SCHEMAS_TOPIC}: copy its records to another topic, and delete it`;
+      throw refusal("notPermitted", message);
+    }
+    const tooEarly = levelRefusal();
+    if (tooEarly !== undefined) throw tooEarly;
+    const batch = encodeBatch(this.#recordsOf(table, rows, client), { nowMs: Date.now() });
+    const to = { ...PARTITION, create: table.topicId === undefined };
+    try {
+      await topics.appendBatch(batch, { to, expectedOffset: table.nextOffset });
+    } catch (error) {
+      if (hasCode(error, "OFFSET_MISMATCH") || hasCode(error, "UNKNOWN_LOG")) return false;
+      throw error;
+    }
+    observer.log("info", "schemas.changed", { request: title, subject: client || undefined });
+    return true;
+  }
+
+  #recordsOf(table: Table, rows: readonly Row[], client: string): RecordInput[] {
+    let grownBytes = 0;
+    const records = rows.map((row) => {
+      const former = table.rows.get(keyOf(row));
+      const owned = { ...row, owner: former?.row.owner ?? client };
+      const record = { key: Buffer.from(keyOf(row)), value: Buffer.from(JSON.stringify(owned)) };
+      const bytes = bytesOf(record);
+      if (bytes > limits.recordBytesMax) {
+        const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${limits.recordBytesMax} are allowed`;
+        throw refusal("tooLarge", message);
+      }
+      // Settings and soft deletions take a few bytes too, and a full registry needs them to make room.
+      if (former === undefined || addsSchema(row, table))
+        grownBytes += bytes - (former?.bytes ?? 0);
+      return record;
+    });
+    if (grownBytes <= 0 || table.bytes.admits(client, grownBytes)) return records;
+    const message = `this client has used its share of the registry's ${limits.rowsBytesMax} bytes: delete schemas permanently`;
+    throw this.#full("schemas", message, client);
+  }
+
+  #full(limit: "schemas" | "schema_changes", message: string, client: string): ProglogError {
+    const details = { retryable: String(limit === "schema_changes") };
+    const error = limitError(limit, message, { details, notAppended: true });
+    return reported(this.#deps.observer, error, client);
+  }
+}
+
+function addsSchema(row: Row, table: Table): boolean {
+  if (row.kind !== "subject") return row.kind === "schema";
+  return row.versions.length > table.subject(row.name).versions.length;
+}
+
+function bytesOf({ key, value }: RecordInput): number {
+  return (key?.length ?? 0) + (value?.length ?? 0) + limits.rowOverheadBytes;
+}

@@ -1,0 +1,177 @@
+import { assert, Quota } from "#base";
+import type { Schema } from "#schemas/formats";
+import { noSubject, refusal } from "./errors.ts";
+import * as limits from "./limits.ts";
+import { keyOf } from "./rows.ts";
+import type {
+  Config,
+  GlobalRow,
+  Mode,
+  OwnedRow,
+  SchemaContent,
+  SchemaRow,
+  StubRow,
+  SubjectRow,
+  Version,
+} from "./rows.ts";
+
+/** The number that stands for the latest version. */
+export const LATEST = -1;
+
+export interface SizedRow {
+  readonly row: OwnedRow;
+  readonly bytes: number;
+}
+
+class Index<Key, Value> {
+  readonly #values = new Map<Key, Set<Value>>();
+
+  of(key: Key): Value[] {
+    return [...(this.#values.get(key) ?? [])];
+  }
+
+  set(key: Key, value: Value, isPresent: boolean): void {
+    const values = this.#values.get(key) ?? new Set();
+    if (isPresent) this.#values.set(key, values.add(value));
+    else if (values.delete(value) && values.size === 0) this.#values.delete(key);
+  }
+}
+
+/** The rows of the registry up to an offset of its topic, with their indexes. */
+export class Table {
+  /** Undefined while the topic does not exist. */
+  readonly topicId: number | undefined;
+  nextOffset = 0;
+  /** Above all ids that were ever given. */
+  nextId = 1;
+  global: GlobalRow = { kind: "global" };
+  readonly rows: Map<string, SizedRow> = new Map();
+  readonly subjects: Map<string, SubjectRow> = new Map();
+  readonly ids: Map<number, SchemaRow | StubRow> = new Map();
+  readonly bytes: Quota = new Quota(limits.rowsBytesMax);
+  /** By hash and by GUID. Only imports can give one schema several ids. */
+  readonly idsByName: Index<string, number> = new Index();
+  /** With soft-deleted versions. */
+  readonly subjectsById: Index<number, string> = new Index();
+  readonly referrersById: Index<number, number> = new Index();
+  readonly #resolved = new WeakMap<SchemaContent, Schema>();
+
+  constructor(topicId?: number) {
+    this.topicId = topicId;
+  }
+
+  /** Compaction changes the order of rows, so a row may come before those that it names. */
+  apply(sized: SizedRow): void {
+    const { row } = sized;
+    const former = this.rows.get(keyOf(row));
+    if (former !== undefined) this.#index(former, false);
+    this.#index(sized, true);
+    this.rows.set(keyOf(row), sized);
+    if (row.kind === "global") this.global = row;
+    else if (row.kind === "subject") this.subjects.set(row.name, row);
+    else {
+      this.ids.set(row.id, row);
+      this.nextId = Math.max(this.nextId, row.id + 1);
+    }
+  }
+
+  #index({ row, bytes }: SizedRow, isPresent: boolean): void {
+    this.bytes.add(row.owner, isPresent ? bytes : -bytes);
+    if (row.kind === "subject") {
+      for (const { id } of row.versions) this.subjectsById.set(id, row.name, isPresent);
+    } else if (row.kind === "schema") {
+      for (const name of [row.hash, row.guid]) this.idsByName.set(name, row.id, isPresent);
+      for (const { id } of row.references) this.referrersById.set(id, row.id, isPresent);
+    }
+  }
+
+  /** The schemas with an id, a GUID or a hash. */
+  schemasNamed(name: number | string): SchemaRow[] {
+    const ids = typeof name === "number" ? [name] : this.idsByName.of(name).sort((a, b) => a - b);
+    return ids.map((id) => this.ids.get(id)).filter((row) => row?.kind === "schema");
+  }
+
+  /** For the id of a version or of a reference. */
+  schema(id: number): SchemaRow {
+    const row = this.ids.get(id);
+    assert(row?.kind === "schema", "versions and references have their schemas");
+    return row;
+  }
+
+  /** With its references. It is one object for each schema, because the thread caches by identity. */
+  resolved(content: SchemaContent): Schema {
+    let schema = this.#resolved.get(content);
+    if (schema === undefined) {
+      const references = content.references.map(({ name, id }) => ({
+        name,
+        schema: this.resolved(this.schema(id)),
+      }));
+      schema = { type: content.type, text: content.text, references };
+      this.#resolved.set(content, schema);
+    }
+    return schema;
+  }
+
+  /** An empty row if there is none. */
+  subject(name: string): SubjectRow {
+    return this.subjects.get(name) ?? { kind: "subject", name, versions: [] };
+  }
+
+  versions(subject: string, withDeleted = false): readonly Version[] {
+    const { versions } = this.subject(subject);
+    return withDeleted ? versions : versions.filter(({ deleted }) => !deleted);
+  }
+
+  /** Throws if the subject or the version does not exist. */
+  version(subject: string, number: number, withDeleted = false): Version {
+    const versions = this.versions(subject, withDeleted);
+    if (versions.length === 0) throw noSubject(subject);
+    const found = versions.findLast(({ version }) => number === LATEST || version === number);
+    if (found === undefined) throw refusal("noVersion", `Version ${number} not found.`);
+    return found;
+  }
+
+  /** The versions that have a schema. */
+  usesOf(id: number, withDeleted: boolean): { subject: string; version: number }[] {
+    return this.subjectsById
+      .of(id)
+      .sort()
+      .flatMap((subject) =>
+        this.versions(subject, withDeleted)
+          .filter((each) => each.id === id)
+          .map(({ version }) => ({ subject, version })),
+      );
+  }
+
+  /** The ids of the schemas that refer to a version. */
+  referrersOf(subject: string, { id, version }: Version): number[] {
+    const refers = (referrer: number): boolean =>
+      this.schema(referrer).references.some(
+        (to) => to.subject === subject && to.version === version,
+      );
+    return this.referrersById
+      .of(id)
+      .filter(refers)
+      .sort((a, b) => a - b);
+  }
+
+  /** What is in force for a subject, or for subjects without settings. */
+  configOf(subject = ""): Config & Required<Pick<Config, "compatibilityLevel">> {
+    return {
+      compatibilityLevel: "BACKWARD",
+      ...this.global.config,
+      ...this.subject(subject).config,
+    };
+  }
+
+  modeOf(subject = ""): Mode {
+    const { mode = "READWRITE" } = this.global;
+    return mode === "READONLY_OVERRIDE" ? mode : (this.subject(subject).mode ?? mode);
+  }
+
+  checkWritable(subject: string | undefined): void {
+    if (!this.modeOf(subject).startsWith("READONLY")) return;
+    const what = subject === undefined ? "The registry" : `Subject '${subject}'`;
+    throw refusal("notPermitted", `${what} is in read-only mode: change it with PUT /mode`);
+  }
+}

@@ -1,0 +1,94 @@
+import { ProglogError, validatedParts } from "#base";
+import type { RecordInput, RecordValidator, TopicSettings } from "#base";
+import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
+import type { Topics } from "#server/service";
+import type { Store } from "./store.ts";
+import type { Table } from "./table.ts";
+
+export interface ValidatorDeps {
+  readonly topics: Topics;
+  /** With changes that are not committed yet, because an append comes after those. */
+  readonly latestSettingsOf: (topic: string) => TopicSettings | undefined;
+}
+
+type Check = (parts: readonly RecordPart[], find: FindSchema) => Promise<readonly InvalidRecord[]>;
+
+/** Checks the records of a topic `T` against the versions of the subjects `T-key` and `T-value`. */
+export class Validator implements RecordValidator {
+  readonly #topics: Topics;
+  readonly #store: Store;
+  readonly #formats: SchemaFormats;
+  readonly #partsOf: (topic: string) => readonly RecordPart[] | undefined;
+
+  constructor(deps: ValidatorDeps, store: Store, formats: SchemaFormats) {
+    this.#topics = deps.topics;
+    this.#partsOf = (topic) => validatedParts(deps.latestSettingsOf(topic));
+    this.#store = store;
+    this.#formats = formats;
+  }
+
+  async checkBatch(topic: string, batch: Uint8Array, client: string): Promise<void> {
+    const [invalid] = await this.#check(topic, async (parts, find) => {
+      const first = await this.#formats.checkBatch(batch, parts, find, { client });
+      return first === undefined ? [] : [first];
+    });
+    if (invalid !== undefined) throw errorOf(topic, invalid, invalid.position);
+  }
+
+  async checkRecords(
+    topic: string,
+    records: readonly RecordInput[],
+    client: string,
+  ): Promise<ReadonlyMap<number, ProglogError>> {
+    const invalid = await this.#check(topic, (parts, find) =>
+      this.#formats.checkRecords(records, parts, find, { client }),
+    );
+    return new Map(invalid.map((each) => [each.position, errorOf(topic, each, 0)]));
+  }
+
+  /**
+   * A leader has all schemas, and if it was deposed, its append fails anyway. But a refusal is final, so
+   * it needs a read barrier.
+   */
+  async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {
+    const parts = this.#partsOf(topic);
+    if (parts === undefined) return [];
+    const table = await (this.#topics.isLeading ? this.#store.local() : this.#store.current());
+    const { nextOffset } = table;
+    const invalid = await check(parts, finderIn(table, topic));
+    if (invalid.length === 0) return invalid;
+    const current = await this.#store.current();
+    const isSame = current === table && current.nextOffset === nextOffset;
+    return isSame ? invalid : check(parts, finderIn(current, topic));
+  }
+}
+
+function finderIn(table: Table, topic: string): FindSchema {
+  return (part, name) => {
+    const subject = `${topic}-${part}`;
+    const isNamed = (id: number): boolean =>
+      name === undefined || name === id || name === table.schema(id).guid;
+    const found = table
+      .subject(subject)
+      .versions.findLast(({ id, deleted }) => !deleted && isNamed(id));
+    if (found !== undefined) return table.resolved(table.schema(found.id));
+    return name === undefined
+      ? `the subject ${subject} has no schema: register one`
+      : `the schema ${name} is not a version of the subject ${subject}`;
+  };
+}
+
+function errorOf(
+  topic: string,
+  { message, part, field }: InvalidRecord,
+  position: number,
+): ProglogError {
+  return new ProglogError(
+    "INVALID_ARGUMENT",
+    `the topic "${topic}" validates its records: ${message}`,
+    {
+      details: { topic, position: String(position), part, field },
+      notAppended: true,
+    },
+  );
+}

@@ -1,0 +1,210 @@
+/** Every way to append meets the schema of its topic, also through a follower. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import {
+  asTransactional,
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  encodeBatch,
+  ProglogError,
+  SCHEMAS_LEVEL,
+} from "../../src/base/index.ts";
+import { openLog } from "../../src/clients/embedded/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
+import { RawProducer } from "../kafka/raw-producer.ts";
+import { startCluster, until } from "../support/cluster.ts";
+import { asLz4, asSnappy, asZstd, compressed } from "../support/compressed.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { runCli } from "../support/server.ts";
+import { valuesIn } from "../support/stored-state.ts";
+import { Ledger } from "./ledger.ts";
+import { avro, RegistryApi } from "./registry-api.ts";
+
+const ORDER = {
+  schemaType: "JSON",
+  schema: '{"type":"object","properties":{"cents":{"type":"integer"}}}',
+};
+const [GOOD, BAD] = ['{"cents":1}', '{"cents":"one"}'];
+const VALIDATES = { "schema.validation": "value" };
+const REFUSED = { code: "INVALID_ARGUMENT", message: /cents/, notAppended: true };
+
+const recordsOf = (...values: string[]) => values.map((value) => ({ value: Buffer.from(value) }));
+const batchOf = (...values: string[]): Uint8Array =>
+  encodeBatch(recordsOf(...values), { nowMs: 1 });
+
+test("schemas in a cluster", async (t) => {
+  const cluster = await startCluster(t, 3, { settings: { kafkaPort: "auto", fsync: "relaxed" } });
+  const leader = await cluster.untilLed();
+  const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
+  await using client = connect(`ipv4:${leader.rpcAddress}`);
+  await using distant = connect(`ipv4:${follower.rpcAddress}`);
+  const api = new RegistryApi(follower.rpcAddress);
+  await until(() =>
+    cluster.agents.every(({ replica }) => replica.levelRefusal(SCHEMAS_LEVEL) === undefined),
+  );
+  const create = async (name: string, schema: object = ORDER) => {
+    await client.createTopic(name, { settings: VALIDATES });
+    return api.register(`${name}-value`, schema);
+  };
+
+  await t.test("writers on all servers agree on ids and versions", async () => {
+    const ledger = new Ledger((message) => assert.fail(message));
+    const apis = cluster.agents.map(({ rpcAddress }) => new RegistryApi(rpcAddress));
+    await Promise.all(
+      Array.from({ length: 12 }, () => apis.map((each) => ledger.register(each, api))).flat(),
+    );
+    assert.equal(ledger.acknowledged, 36);
+    for (const each of apis) await ledger.compare(each);
+  });
+
+  await t.test("calls that share a message keep their own outcomes and their order", async () => {
+    const values = Array.from({ length: 30 }, (_, at) => (at % 3 === 1 ? BAD : `{"cents":${at}}`));
+    for (const [name, through] of Object.entries({ near: client, far: distant })) {
+      await create(name);
+      for (const sent of [values, [BAD, BAD, BAD]]) {
+        await Promise.all(
+          sent.map((value) => {
+            const appended = through.topic(name).produce({ value });
+            return value === BAD ? assert.rejects(appended, REFUSED) : appended;
+          }),
+        );
+      }
+      assert.deepEqual(
+        await valuesIn(client, name),
+        values.filter((value) => value !== BAD),
+      );
+    }
+  });
+
+  await t.test(
+    "one record refuses a request over HTTP, and an append to several topics",
+    async () => {
+      await create("web");
+      await client.createTopic("free");
+      const body = JSON.stringify({ records: [{ value: GOOD }, { value: BAD }] });
+      const response = await fetch(`http://${follower.rpcAddress}/v1/records?topic=web`, {
+        method: "POST",
+        body,
+      });
+      assert.match(await response.text(), /record 1 .*cents/);
+      const batches = ["free", "web"].map((topic) => ({
+        to: { topic, partition: 0 },
+        batch: batchOf(BAD),
+      }));
+      await assert.rejects(leader.replica.appendAll(batches), REFUSED);
+      for (const name of ["free", "web"]) assert.deepEqual(await valuesIn(client, name), []);
+    },
+  );
+
+  await t.test("Kafka's batches are checked in every codec, and in transactions", async () => {
+    await create("orders");
+    using kafka = await KafkaClient.open(leader.kafkaAddress ?? "");
+    const producer = await RawProducer.start(kafka, "cashier");
+    const send = async (
+      records: Uint8Array,
+      transactionalId: string | null = null,
+    ): Promise<string> => {
+      const topicData = [{ name: "orders", partitionData: [{ index: 0, records }] }];
+      const { responses } = await kafka.ask(PRODUCE, 9, {
+        transactionalId,
+        acks: -1,
+        timeoutMs: 60_000,
+        topicData,
+      });
+      const answer = responses[0]?.partitionResponses[0];
+      return `${answer?.errorCode} ${answer?.errorMessage}`;
+    };
+    const inAllCodecs = (batch: Uint8Array): Uint8Array[] => {
+      const plain = batch.subarray(BATCH_OVERHEAD_BYTES);
+      return [
+        batch,
+        compressed(batch),
+        compressed(batch, asSnappy(plain), BATCH_CODEC.snappy),
+        compressed(batch, asLz4(plain), BATCH_CODEC.lz4),
+        compressed(batch, asZstd(plain), BATCH_CODEC.zstd),
+      ];
+    };
+    for (const batch of inAllCodecs(batchOf(GOOD, BAD)))
+      assert.match(await send(batch), /^87 .*record 1 .*cents/);
+    for (const batch of inAllCodecs(batchOf(GOOD))) assert.match(await send(batch), /^0 /);
+    await producer.send(GOOD);
+    const stamp = { id: producer.ids.producerId, epoch: producer.ids.producerEpoch, sequence: 1 };
+    const invalid = asTransactional(encodeBatch(recordsOf(BAD), { nowMs: 1, stamp }));
+    assert.match(await send(invalid, "cashier"), /^87 /);
+    assert.equal(await producer.end("commit"), 0);
+    assert.deepEqual(await valuesIn(client, "orders"), Array<string>(6).fill(GOOD));
+  });
+
+  await t.test("a record must name a present version of its own subject", async () => {
+    const { id, guid } = await create("named", avro("Own", { n: "int" }));
+    const other = await api.register("other", avro("Other", { n: "int" }));
+    const topic = client.topic("named");
+    const send = (schemaId: number) =>
+      topic.produce({ value: Uint8Array.of(0, 0, 0, 0, schemaId, 2) });
+    const headers = { __value_schema_id: Buffer.from(`01${guid.replaceAll("-", "")}`, "hex") };
+    await send(id);
+    await topic.produce({ value: Uint8Array.of(2), headers });
+    await topic.produce({ key: "a", value: null });
+    await assert.rejects(send(other.id), /not a version of the subject named-value/);
+    await api.ask("DELETE /subjects/named-value");
+    await assert.rejects(send(id), /not a version/);
+  });
+
+  await t.test(
+    "an invalid output fails only its record, whose dead letter is not checked",
+    async () => {
+      await create("receipts");
+      await create("jobs.g.dead");
+      await client.createTopic("jobs");
+      for (const value of [BAD, GOOD]) await client.topic("jobs").produce({ value });
+      const options = { attempts: 1, follow: false, onError: () => undefined };
+      await distant
+        .topic("jobs")
+        .consumer("g", options)
+        .run((job) => job.produce("receipts", { value: job.text() }));
+      assert.deepEqual(await valuesIn(client, "receipts"), [GOOD]);
+      assert.deepEqual(await valuesIn(client, "jobs.g.dead"), [BAD]);
+    },
+  );
+
+  await t.test(
+    "an append that waits behind the creation of its topic is not taken unchecked",
+    async () => {
+      const created = leader.replica.changeTopic({
+        kind: "create",
+        name: "new",
+        settings: VALIDATES,
+      });
+      const appended = leader.replica.appendBatch(batchOf(BAD), {
+        to: { topic: "new", partition: 0 },
+      });
+      await Promise.all([created, assert.rejects(appended, ProglogError)]);
+    },
+  );
+
+  await t.test("a key from before the validation can be erased", async () => {
+    await client.createTopic("users", { settings: { "cleanup.policy": "compact" } });
+    await client.topic("users").produce({ key: "ann", value: "a" });
+    const validate = (parts: string) =>
+      client.changeTopic("users", { settings: { "schema.validation": parts } });
+    await assert.rejects(validate("true"), /must be "value"/);
+    await validate("key,value");
+    await assert.rejects(client.topic("users").produce({ key: "ann", value: null }), /users-key/);
+    assert.deepEqual((await client.eraseKey("users", "ann")).incomplete, []);
+    assert.equal((await client.topic("users").offsets()).next, 2, "it has a tombstone");
+  });
+
+  await t.test("without a server, such a topic takes no records", async () => {
+    const directory = join(cluster.folder, "embedded");
+    {
+      await using log = await openLog(directory);
+      await log.createTopic("a", { settings: VALIDATES });
+      await assert.rejects(log.topic("a").append([{ value: GOOD }]), /only a server/);
+    }
+    const args = ["log", "import", "--data-dir", directory, "--topic", "a"];
+    const { stderr } = await runCli(args, { input: '{"value":"a"}\n' });
+    assert.match(stderr, /only a running server/);
+  });
+});
