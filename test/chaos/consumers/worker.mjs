@@ -30,21 +30,38 @@ async function handle(record) {
   if (throws) throw new Error("a planned failure");
 }
 
-async function handleBatch(records) {
-  for (const record of records) {
-    const { key, number, fails } = record.json();
-    record.produce(batches, { key, value: JSON.stringify({ key, number }) });
-    if (fails === "once" && record.attempt === 1) throw new Error("a planned failure");
-  }
+function confirm(record, isBatch = false) {
+  const { key, number, fails } = record.json();
+  record.produce(batches, { key, value: JSON.stringify({ key, number, isBatch }) });
+  if (fails === "once" && record.attempt === 1) throw new Error("a planned failure");
+}
+
+async function confirmAll(records) {
+  for (const record of records) confirm(record, true);
   await sleep(100);
 }
 
+/** While a server has the last release, the group handles single records. */
+async function runBatches(closing) {
+  const common = { ...options, attempts: Infinity, onError: () => undefined };
+  const open = (more) => client.topic(topic).consumer(batches, { ...common, ...more });
+  while (!closing.aborted) {
+    try {
+      await open({ ratePerSecond: 2_000, groupConcurrency: 2, closeSignal: closing }).runBatch(
+        confirmAll,
+      );
+    } catch (error) {
+      if (!error.message.includes("upgrade all servers")) throw error;
+      await open({ closeSignal: AbortSignal.timeout(2_000) }).run(confirm);
+    }
+  }
+}
+
 const client = connect(address);
-const consumer = client.topic(topic).consumer(group, options);
-const limits = { attempts: Infinity, ratePerSecond: 2_000, groupConcurrency: 2 };
-const inBatches = client.topic(topic).consumer(batches, { ...options, ...limits });
-process.once("SIGTERM", () => void Promise.all([consumer.close(), inBatches.close()]));
-const batching = inBatches.runBatch(handleBatch, { onError: () => undefined });
+const closing = new AbortController();
+process.once("SIGTERM", () => closing.abort());
+const consumer = client.topic(topic).consumer(group, { ...options, closeSignal: closing.signal });
+const batching = runBatches(closing.signal);
 await consumer.run(handle, {
   onError: (error) => process.stderr.write(`${new Date().toISOString()} ${error}\n`),
 });

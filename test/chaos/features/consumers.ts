@@ -42,9 +42,11 @@ export async function consumers(scene: Scene): Promise<Part> {
       if ("letter" in output) controls.returned(output.letter);
       else journal.highest("outputs", outputs.push(output));
     }),
-    new Tail(scene, BATCHES, 1, (record) =>
-      journal.highest("outputs of batches", receipts.push(record.json<Numbered>())),
-    ),
+    new Tail(scene, BATCHES, 1, (record) => {
+      const receipt = record.json<Numbered & { readonly isBatch: boolean }>();
+      receipts.push(receipt);
+      if (receipt.isBatch) journal.count("outputs of batches", 1);
+    }),
     new Tail(scene, DEAD_LETTERS, 1, (record) =>
       journal.highest("dead letters", deadLetters.push(record.json<Numbered>())),
     ),
@@ -57,7 +59,7 @@ export async function consumers(scene: Scene): Promise<Part> {
   const neededByBatches = ledger.addReader(BATCHES);
   return {
     faults: [...workers.faults, controls.fault],
-    needs: ["outputs", "outputs of batches", "dead letters"],
+    needs: ["outputs", "dead letters"],
     run: () =>
       Promise.all([
         ...tails.map((tail) => tail.run()),

@@ -59,6 +59,8 @@ export async function assertControlsRefused(
       message: /upgrade all servers/,
       retryable: false,
     });
+    const limited = client.topic(name).consumer(name, { ...OPTIONS, ratePerSecond: 1 });
+    await assert.rejects(limited.run(String), /upgrade all servers/);
   }
 }
 
