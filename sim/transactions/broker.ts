@@ -61,6 +61,7 @@ export class Broker implements Companion {
       transactions: topics.transactions,
       consumers,
       control,
+      allowModernGroups: () => Promise.reject(new Error("these clients have classic groups")),
       onLeaderChange: (listener) => replica.onChange(listener),
       initialDelayMs: 0,
       clock,

@@ -52,6 +52,9 @@ export const SCHEMAS_LEVEL = 5;
 /** The level of a log that has had an append above `batchBytesMax`. Earlier versions would take it for damage. */
 export const LARGE_RECORDS_LEVEL = 5;
 
+/** The level of a log that has had groups with the protocol of KIP-848. */
+export const MODERN_GROUPS_LEVEL = 5;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

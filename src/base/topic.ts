@@ -45,6 +45,13 @@ export function allowsControls(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === CONTROLS_SETTINGS[STATE_SETTING];
 }
 
+/** Giving `GROUPS_TOPIC` these settings raises the log to `MODERN_GROUPS_LEVEL`. */
+export const MODERN_GROUPS_SETTINGS: TopicSettings = { [STATE_SETTING]: "modern-groups" };
+
+export function allowsModernGroups(settings: TopicSettings): boolean {
+  return settings[STATE_SETTING] === MODERN_GROUPS_SETTINGS[STATE_SETTING];
+}
+
 /** Finds the existing topics. */
 export interface TopicLookup {
   named(name: string): { readonly settings: TopicSettings } | undefined;

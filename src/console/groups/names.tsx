@@ -27,6 +27,8 @@ const STATES: ReadonlyMap<string, readonly [meaning: string, tone?: Tone]> = new
   ["Empty", ["The group has no members"]],
   ["PreparingRebalance", ["The group waits for its members to join", "warning"]],
   ["CompletingRebalance", ["The members wait for their partitions", "warning"]],
+  ["Assigning", ["The server divides the partitions among the members", "warning"]],
+  ["Reconciling", ["Partitions move between the members", "warning"]],
 ]);
 
 export function GroupState({

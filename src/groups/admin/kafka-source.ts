@@ -84,11 +84,12 @@ export class KafkaSource implements GroupSource {
     );
     let count = 0;
     let lagRecords = 0;
-    const isStable = group.groupState === "Stable";
+    // During a classic rebalance, the stored assignments are outdated.
+    const hasOwners = group.isModern ?? group.groupState === "Stable";
     await this.#progress.forEach(name, (progress) => {
       count += 1;
       lagRecords += progress.lagRecords;
-      first.add(isStable ? progress : { ...progress, member: null });
+      first.add(hasOwners ? progress : { ...progress, member: null });
     });
     const members = new AnswerBudget().take<GroupMember>(
       group.members.map((member) => ({

@@ -1,7 +1,7 @@
 /** The partitions of consumer groups: how far behind the group is, and which member has them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { GroupPartition as ShownPartition, TopicPartition } from "#base";
-import { CONSUMER } from "#groups/kafka/core";
+import { CONSUMER, partitionsIn } from "#groups/kafka/core";
 import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/core";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
@@ -54,6 +54,12 @@ export class ProgressReader {
         const topicId = this.#topics.named(topic)?.id;
         if (topicId === undefined || topicIds?.has(topicId) === false) continue;
         visitOnce({ topicId, partition }, id);
+      }
+    }
+    for (const [id, member] of [...(this.#table.modern(groupId) ?? [])]) {
+      for (const place of partitionsIn(member)) {
+        if (this.#isTurnOver()) await nextTurn();
+        if (topicIds?.has(place.topicId) !== false) visitOnce(place, id);
       }
     }
     for (const offset of this.#offsetsOf(groupId, topicIds)) {

@@ -198,6 +198,11 @@ export class KafkaCall {
     return number === undefined ? undefined : this.topics.withId(number)?.name;
   }
 
+  /** The reverse of `topicIdOf`, also for deleted topics; undefined if the id is of another cluster. */
+  topicNumberIn(id: string): number | undefined {
+    return this.#ids.numberIn(id);
+  }
+
   get #ids(): TopicIds {
     return (this.#topicIds ??= new TopicIds(this.topics.servers().clusterId));
   }

@@ -61,3 +61,5 @@ export const kafkaProducersMax = 10_000;
 export const kafkaElementsPerTurn = 1_000;
 /** The partitions, and the topics, in one answer to DescribeTopicPartitions; Kafka's default. */
 export const kafkaPagePartitionsMax = 2_000;
+/** A modern group with more memory than this is described in a turn of its own. */
+export const kafkaLargeGroupBytes: number = 16 * 1024;

@@ -1,5 +1,5 @@
 /** Assembles both kinds of groups: those of consumers, and those of Kafka's clients. */
-import { CONSUMERS_TOPIC, systemClock } from "#base";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC, MODERN_GROUPS_SETTINGS, systemClock } from "#base";
 import type { Observer } from "#base";
 import { Consumers } from "#groups/consumers/driver";
 import { Coordinator, GroupService } from "#groups/kafka/driver";
@@ -52,6 +52,13 @@ export function startGroups(
         transactions,
         consumers,
         control,
+        allowModernGroups: () =>
+          replica.changeTopic({
+            isOfServer: true,
+            kind: "set",
+            name: GROUPS_TOPIC,
+            settings: MODERN_GROUPS_SETTINGS,
+          }),
         onLeaderChange,
         initialDelayMs,
         sessionMs: { min: config.kafkaSessionTimeoutMin, max: config.kafkaSessionTimeoutMax },

@@ -1,10 +1,13 @@
 import {
   allowsControls,
+  allowsModernGroups,
   COMPACTION_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
+  GROUPS_TOPIC,
+  MODERN_GROUPS_LEVEL,
   isInternalName,
   otherPartitionCount,
   ProglogError,
@@ -233,6 +236,8 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   const isOfState =
     change.kind === "change" && change.topicId === topics.named(CONSUMERS_TOPIC)?.id;
   if (isOfState && allowsControls(change.settings)) return CONTROLS_LEVEL;
+  const isOfGroups = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
+  if (isOfGroups && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
   const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }

@@ -1,4 +1,5 @@
 import type { RequestId } from "./event.ts";
+import type { TopicPartitions } from "./modern/partitions.ts";
 
 /*
  * The replies have the fields of Kafka's responses, in their names and in what older versions allow.
@@ -33,6 +34,17 @@ export interface SyncReply {
 export interface HeartbeatReply {
   readonly kind: "heartbeat";
   readonly errorCode: number;
+}
+
+export interface ConsumerHeartbeatReply {
+  readonly kind: "consumerHeartbeat";
+  readonly errorCode: number;
+  readonly errorMessage: string | null;
+  readonly memberId: string | null;
+  readonly memberEpoch: number;
+  readonly heartbeatIntervalMs: number;
+  /** All partitions that the member may use; null if it knows them. */
+  readonly assignment: readonly TopicPartitions[] | null;
 }
 
 export interface LeaveReply {
@@ -71,6 +83,7 @@ export type GroupReply =
   | JoinReply
   | SyncReply
   | HeartbeatReply
+  | ConsumerHeartbeatReply
   | LeaveReply
   | CommitReply
   | DeleteOffsetsReply

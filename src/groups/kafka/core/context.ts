@@ -3,11 +3,15 @@ import type { GroupAction, GroupReply } from "./action.ts";
 import type { RequestId, Sender } from "./event.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import { type Member, Members, type Parked } from "./members.ts";
+import type { AssignableTopic, ModernGroup, ModernMember } from "./modern/group.ts";
 import type { GroupQuota } from "./quota.ts";
 import type { GroupTable } from "./table.ts";
 import type { OffsetChange } from "./stored.ts";
 
-/** `preparing` waits for JoinGroup of all members, `completing` for the leader's SyncGroup. */
+/**
+ * The state of the classic protocol. `preparing` waits for JoinGroup of all members, `completing` for the
+ * leader's SyncGroup.
+ */
 export type GroupState = "empty" | "preparing" | "completing" | "stable";
 
 /** What a group needs from its server. */
@@ -16,6 +20,8 @@ export interface GroupHost {
   readonly initialDelayMs: number;
   /** The session timeouts that members may ask for. */
   readonly sessionMs: { readonly min: number; readonly max: number };
+  readonly modernSessionMs: number;
+  readonly topicNamed: (name: string) => AssignableTopic | undefined;
   /** A higher token than all earlier ones, also of other groups and before a change of the leader. */
   nextToken(): number;
   readonly table: GroupTable;
@@ -30,6 +36,9 @@ export interface PendingMember {
 
 /** The deadline of the rebalance: for JoinGroup in `preparing`, and then for SyncGroup. */
 export const PHASE = { kind: "phase" } as const;
+
+/** The time at which a modern group continues to compute its targets, or to append its changes. */
+export const RESUME = { kind: "resume" } as const;
 
 /** A request for offsets that waits until they are committed. */
 export interface WaitingOffsets {
@@ -51,6 +60,7 @@ export interface Replacement {
 export type Purpose =
   | { readonly kind: "assignment"; readonly assignments: ReadonlyMap<string, Uint8Array> }
   | { readonly kind: "replacements"; readonly replacements: readonly Replacement[] }
+  | { readonly kind: "members"; readonly count: number }
   | { readonly kind: "emptied" }
   | { readonly kind: "owner" }
   | { readonly kind: "offsets"; readonly waiting: readonly WaitingOffsets[] }
@@ -74,7 +84,11 @@ export class GroupContext {
   leader = "";
   readonly members: Members = new Members();
   readonly pending: Map<string, PendingMember> = new Map();
-  readonly deadlines: Deadlines<Member | PendingMember | typeof PHASE> = new Deadlines();
+  /** Defined if the group has the protocol of KIP-848. `state` and `members` are empty then. */
+  modern: ModernGroup | undefined;
+  readonly deadlines: Deadlines<
+    Member | PendingMember | ModernMember | typeof PHASE | typeof RESUME
+  > = new Deadlines();
   /** The first rebalance of an empty group waits again if members were added, up to `leftMs`. */
   initial: { leftMs: number; isAwaited: boolean } | undefined;
   /** The token of the entry with the assignments of this generation, until it is committed. */
@@ -104,6 +118,16 @@ export class GroupContext {
   constructor(id: string, host: GroupHost) {
     this.id = id;
     this.host = host;
+  }
+
+  /** With either protocol. */
+  get hasMembers(): boolean {
+    return (this.modern ?? this).members.size > 0;
+  }
+
+  /** Whether changes of modern members are not committed yet. Entries about the whole group must not pass them. */
+  get hasJournal(): boolean {
+    return (this.modern?.journal.bytes ?? 0) > 0;
   }
 
   reply(request: RequestId, body: GroupReply): void {

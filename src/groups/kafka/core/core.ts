@@ -1,13 +1,23 @@
 import { assert } from "#base";
 import type { GroupAction } from "./action.ts";
-import { GroupContext } from "./context.ts";
+import { GroupContext, RESUME } from "./context.ts";
 import type { GroupHost } from "./context.ts";
 import { expire, leave } from "./departure.ts";
-import { type GroupDescription, describe } from "./description.ts";
+import {
+  describe,
+  describeModern,
+  type GroupDescription,
+  type ModernDescription,
+} from "./description.ts";
 import { encodeDeletedEntry } from "./entry-codec.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { DeleteEvent, GroupEvent, GroupRequest, RequestId } from "./event.ts";
 import { endReplacements, join } from "./join.ts";
+import { ModernGroup } from "./modern/group.ts";
+import { consumerHeartbeat } from "./modern/heartbeat.ts";
+import { renewSession } from "./modern/sessions.ts";
+import { endMembers, flushMembers, refuseWaiting } from "./modern/storing.ts";
+import { isAssigning, updateTargets } from "./modern/targets.ts";
 import { commit, deleteOffsets, endOffsets, flushOffsets, refuse } from "./offsets.ts";
 import { claim, type GroupUse, storeOwner, useOf } from "./owner.ts";
 import { refusalOf, refuseParked } from "./replies.ts";
@@ -24,9 +34,11 @@ export class GroupCore {
   /** The time of the last `wakeAt`, until it has passed. */
   #wakeAtMs = Infinity;
 
-  constructor(groupId: string, host: GroupHost) {
+  /** `modern`: the stored members, if they are decoded already. */
+  constructor(groupId: string, host: GroupHost, modern?: ModernGroup) {
     this.#group = new GroupContext(groupId, host);
     this.#group.owner = host.table.owner(groupId);
+    this.#group.modern = modern;
   }
 
   get id(): string {
@@ -35,6 +47,10 @@ export class GroupCore {
 
   get owner(): string {
     return this.#group.owner;
+  }
+
+  get modern(): ModernGroup | undefined {
+    return this.#group.modern;
   }
 
   get use(): GroupUse {
@@ -55,21 +71,27 @@ export class GroupCore {
       id.length +
       protocolType.length +
       members.bytes +
-      members.topicsBytes +
+      members.subscribers.bytes +
+      (this.modern?.bytes ?? 0) +
       pending.size * PENDING_BYTES
     );
   }
 
   /** Whether the replicated table says everything that this object knows. */
   get isIdle(): boolean {
-    const { state, pending, appends, emptying } = this.#group;
-    const isStored = appends.size === 0 && emptying === undefined;
-    return state === "empty" && pending.size === 0 && isStored;
+    const { state, pending, appends, emptying, hasMembers, hasJournal } = this.#group;
+    const isStored = appends.size === 0 && emptying === undefined && !hasJournal;
+    return state === "empty" && !hasMembers && pending.size === 0 && isStored;
   }
 
   /** The group for DescribeGroups and ListGroups; undefined if it does not exist. */
   describe(): GroupDescription | undefined {
     return this.#group.isKnown ? describe(this.#group) : undefined;
+  }
+
+  /** The same for ConsumerGroupDescribe; also undefined for a classic group. */
+  describeModern(): ModernDescription | undefined {
+    return this.modern && describeModern(this.#group, this.modern);
   }
 
   /** `subject`: the client of a request, if clients have identities. */
@@ -80,6 +102,7 @@ export class GroupCore {
     if ("request" in event) claim(group, event);
     if (nowMs >= this.#wakeAtMs) this.#wakeAtMs = Infinity;
     this.#dispatch(event);
+    if (group.modern !== undefined) this.#proceed(group.modern, event);
     // Only requests store it, so that a log that refuses entries is not asked without a pause.
     if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
@@ -93,6 +116,14 @@ export class GroupCore {
     return actions;
   }
 
+  /** All members that an event has changed share one computation and one entry. */
+  #proceed(modern: ModernGroup, { kind }: GroupEvent): void {
+    if (kind !== "tick" && kind !== "leave" && kind !== "consumerHeartbeat") return;
+    const mayStep = kind === "tick" || modern.computation === undefined;
+    if (mayStep && isAssigning(modern)) updateTargets(this.#group, modern);
+    flushMembers(this.#group, modern);
+  }
+
   #dispatch(event: GroupEvent): void {
     const group = this.#group;
     switch (event.kind) {
@@ -104,6 +135,9 @@ export class GroupCore {
         break;
       case "heartbeat":
         heartbeat(group, event);
+        break;
+      case "consumerHeartbeat":
+        consumerHeartbeat(group, event);
         break;
       case "leave":
         leave(group, event);
@@ -139,8 +173,12 @@ export class GroupCore {
 
   #delete(event: DeleteEvent): void {
     const group = this.#group;
-    if (group.state !== "empty") {
+    if (group.state !== "empty" || group.hasMembers) {
       group.reply(event.request, refusalOf(event, GROUP_ERROR.groupNotEmpty));
+      return;
+    }
+    if (group.hasJournal) {
+      group.reply(event.request, refusalOf(event, GROUP_ERROR.coordinatorLoading));
       return;
     }
     // Offsets that were committed before are deleted too.
@@ -162,6 +200,10 @@ export class GroupCore {
         break;
       case "replacements":
         endReplacements(group, purpose.replacements, isCommitted);
+        break;
+      case "members":
+        assert(group.modern !== undefined, "a group keeps its protocol while it has a journal");
+        endMembers(group, group.modern, purpose.count, isCommitted);
         break;
       case "emptied":
         if (isCommitted && group.emptying === token) group.emptying = undefined;
@@ -198,6 +240,10 @@ export class GroupCore {
       group.members.add(member);
       group.renew(member);
     }
+    if (stored.modern === undefined) return;
+    group.modern ??= new ModernGroup(stored.modern);
+    for (const member of group.modern.members.values()) renewSession(group, member);
+    if (group.hasMembers) group.deadlines.set(RESUME, group.nowMs);
   }
 
   /** Answers everything that waits, because the next leader does not know of it. */
@@ -205,6 +251,7 @@ export class GroupCore {
     const group = this.#group;
     const errorCode = GROUP_ERROR.notCoordinator;
     for (const member of group.members) refuseParked(group, member, errorCode);
+    if (group.modern !== undefined) refuseWaiting(group, group.modern);
     const offsets = [...group.waiting.requests];
     for (const purpose of group.appends.values()) {
       if (purpose.kind === "offsets") offsets.push(...purpose.waiting);

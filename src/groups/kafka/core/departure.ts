@@ -1,6 +1,9 @@
+import { assert } from "#base";
 import { type GroupContext, PHASE } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { LeaveEvent, Sender } from "./event.ts";
+import { dismiss, endSession } from "./modern/sessions.ts";
+import { replyAfter } from "./modern/storing.ts";
 import { completeIfJoined, endPhase, rebalance, removeMember } from "./rebalance.ts";
 
 /** The first version with several members in one request. */
@@ -15,7 +18,7 @@ export function leave(group: GroupContext, event: LeaveEvent): void {
     errorCode: leaveOne(group, sender),
   }));
   const isSingle = event.version < SEVERAL_SINCE;
-  group.reply(event.request, {
+  replyAfter(group, group.modern?.journal.last ?? 0, event.request, {
     kind: "leave",
     errorCode: isSingle ? (members[0]?.errorCode ?? GROUP_ERROR.none) : GROUP_ERROR.none,
     members: isSingle ? [] : members,
@@ -26,6 +29,7 @@ export function leave(group: GroupContext, event: LeaveEvent): void {
 
 function leaveOne(group: GroupContext, sender: Sender): number {
   if (group.dropPending(sender.memberId)) return GROUP_ERROR.none;
+  if (group.modern !== undefined) return dismiss(group, group.modern, sender);
   const { instanceId } = sender;
   const isRemoval = sender.memberId === "" && instanceId !== null;
   const memberId = isRemoval ? (group.members.idOf(instanceId) ?? "") : sender.memberId;
@@ -44,7 +48,10 @@ export function expire(group: GroupContext): void {
     else if (due.kind === "pending") {
       group.dropPending(due.id);
       completeIfJoined(group);
-    } else {
+    } else if (due.kind === "modern") {
+      assert(group.modern !== undefined, "a group keeps its protocol while it has members");
+      endSession(group, group.modern, due);
+    } else if (due.kind === "member") {
       // Its session has ended, or it is new and has waited too long.
       removeMember(group, due);
       rebalance(group);

@@ -1,5 +1,10 @@
-import { FieldReader, FieldWriter, ProglogError } from "#base";
+import { FieldWriter } from "#base";
+import type { FieldReader } from "#base";
+import { decodeMember } from "./modern/member-codec.ts";
+import { list, storedReader } from "./stored-reader.ts";
+import { NEW_GROUP } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
+import { CONSUMER } from "./subscription.ts";
 
 /**
  * Entries about groups, little-endian (`FieldWriter`):
@@ -12,6 +17,8 @@ import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./
  *     2 offsets  changes u32, then for each: topic id u64 · partition u32 · leader epoch i32 ·
  *                offset u64 · metadata text, or null to remove the offset
  *     3 deleted  nothing
+ *     4 members  group epoch i32, then changes up to the end: member id text · member bytes
+ *                (`modern/member-codec.ts`), or no bytes to remove it. Needs `MODERN_GROUPS_LEVEL`.
  *
  * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
  * metadata. A coordinator of 0.2.0 takes that for a deleted topic, so it can read entries and tables.
@@ -25,9 +32,18 @@ export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
  */
 export const NEGATIVE_TOPIC_IDS: number = 2 ** 52;
 const VERSION = 1;
-const KIND = { group: 1, offsets: 2, deleted: 3 } as const;
+const KIND = { group: 1, offsets: 2, deleted: 3, members: 4 } as const;
+
+export type MemberChange = readonly [id: string, member: Uint8Array];
 
 export type GroupEntry =
+  | {
+      readonly kind: "members";
+      readonly groupId: string;
+      /** A classic group without members, whose generation is the epoch. */
+      readonly group: Uint8Array;
+      readonly changes: readonly MemberChange[];
+    }
   | {
       readonly kind: "group";
       readonly groupId: string;
@@ -45,6 +61,27 @@ export type GroupEntry =
 export function encodeGroupEntry(groupId: string, group: StoredGroup): Uint8Array {
   const writer = begin(KIND.group, groupId);
   writeGroup(writer, group);
+  return writer.finish();
+}
+
+export function encodeMemberChanges(changes: Iterable<MemberChange>): Uint8Array {
+  const writer = new FieldWriter();
+  for (const [id, member] of changes) {
+    writer.text(id);
+    writer.bytes(member);
+  }
+  return writer.finish();
+}
+
+/** `changes` are results of `encodeMemberChanges`. */
+export function encodeMembersEntry(
+  groupId: string,
+  epoch: number,
+  changes: readonly Uint8Array[],
+): Uint8Array {
+  const writer = begin(KIND.members, groupId);
+  writer.u32(epoch);
+  for (const change of changes) writer.raw(change);
   return writer.finish();
 }
 
@@ -122,6 +159,13 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
       const changes = stored.filter((_, at) => (stored[at + 1]?.offset ?? 0) >= 0);
       return { kind: "offsets", groupId, changes };
     }
+    case KIND.members: {
+      const writer = new FieldWriter();
+      writeGroup(writer, { ...NEW_GROUP, generation: reader.i32(), protocolType: CONSUMER });
+      const changes: MemberChange[] = [];
+      while (!reader.isAtEnd) changes.push(readMemberChange(reader));
+      return { kind: "members", groupId, group: writer.finish(), changes };
+    }
     case KIND.deleted:
       reader.end();
       return { kind: "deleted", groupId };
@@ -148,15 +192,41 @@ export function changedPartitionsIn(payload: Uint8Array): GroupPartition[] {
 /** Decodes the content of an entry of the kind "group". */
 export function decodeGroup(bytes: Uint8Array): StoredGroup {
   const reader = storedReader(bytes, "a stored consumer group");
-  const group = {
+  const group = readGroup(reader);
+  reader.end();
+  return group;
+}
+
+/** Decodes a group of a table. `changes` are the members that follow a modern one. */
+export function splitGroup(bytes: Uint8Array): {
+  readonly group: Uint8Array;
+  readonly hasMembers: boolean;
+  readonly changes?: readonly MemberChange[];
+} {
+  const reader = storedReader(bytes, "a stored consumer group");
+  const hasMembers = readGroup(reader).members.length > 0;
+  if (reader.isAtEnd) return { group: bytes, hasMembers };
+  const group = bytes.slice(0, reader.at);
+  const changes = list(reader, readMemberChange);
+  reader.end();
+  return { group, hasMembers, changes };
+}
+
+function readMemberChange(reader: FieldReader): MemberChange {
+  const [id, member] = [reader.text(), reader.bytes()];
+  // A malformed member must not reach the table, where it would fail each new leader.
+  if (member.length > 0) decodeMember(member);
+  return [id, member];
+}
+
+function readGroup(reader: FieldReader): StoredGroup {
+  return {
     generation: reader.i32(),
     protocolType: reader.text(),
     protocol: reader.text(),
     leader: reader.text(),
     members: list(reader, readMember),
   };
-  reader.end();
-  return group;
 }
 
 /** The protocol type of a group that `decodeGroup` could read. */
@@ -164,11 +234,6 @@ export function protocolTypeIn(bytes: Uint8Array): string {
   const reader = storedReader(bytes, "a stored consumer group");
   reader.i32();
   return reader.text();
-}
-
-/** Throws `UNSUPPORTED_FORMAT` for malformed bytes, with a message that begins with `what`. */
-export function storedReader(bytes: Uint8Array, what: string): FieldReader {
-  return new FieldReader(bytes, (why) => new ProglogError("UNSUPPORTED_FORMAT", `${what} ${why}`));
 }
 
 function begin(kind: number, groupId: string): FieldWriter {
@@ -222,11 +287,4 @@ function readChange(reader: FieldReader): OffsetChange {
     offset: reader.u64(),
     metadata: reader.nullableText(),
   };
-}
-
-/** A wrong count ends with an error at the end of the bytes, because each item has some. */
-function list<T>(reader: FieldReader, read: (reader: FieldReader) => T): T[] {
-  const items: T[] = [];
-  for (let left = reader.u32(); left > 0; left--) items.push(read(reader));
-  return items;
 }

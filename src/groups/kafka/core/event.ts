@@ -1,3 +1,4 @@
+import type { TopicPartitions } from "./modern/partitions.ts";
 import type { GroupProtocol, StoredGroup } from "./stored.ts";
 
 /** Identifies a request of a client in its reply. The driver chooses it; it must be unique. */
@@ -46,6 +47,27 @@ export interface HeartbeatEvent extends Sender {
   readonly generationId: number;
 }
 
+/** ConsumerGroupHeartbeat. Null, or a negative timeout, means that a field has not changed. */
+export interface ConsumerHeartbeatEvent extends Sender {
+  readonly kind: "consumerHeartbeat";
+  readonly request: RequestId;
+  /** See `EPOCH` for 0 and below. */
+  readonly memberEpoch: number;
+  readonly clientId: string;
+  readonly clientHost: string;
+  /** Higher for a connection that this server has accepted later. */
+  readonly connection?: number;
+  readonly rackId: string | null;
+  readonly rebalanceTimeoutMs: number;
+  readonly assignor: string | null;
+  readonly names: readonly string[] | null;
+  /** An empty one ends the subscription by a pattern. */
+  readonly pattern: string | null;
+  /** The driver adds the topics that match the member's pattern, also if only they have changed. */
+  readonly matched?: readonly string[];
+  readonly owned: readonly TopicPartitions[] | null;
+}
+
 /** LeaveGroup. An empty member id with an instance id is a removal by an administrator. */
 export interface LeaveEvent {
   readonly kind: "leave";
@@ -73,7 +95,7 @@ export interface CommitEvent extends Sender {
   readonly kind: "commit";
   readonly request: RequestId;
   readonly version: number;
-  /** Negative for clients that are not members. */
+  /** The member epoch in a modern group. Negative for clients that are not members. */
   readonly generationId: number;
   readonly offsets: readonly CommittedPartition[];
   /** The offsets are only checked. The reply has their entry, which the commit of a transaction appends. */
@@ -99,6 +121,7 @@ export type GroupRequest =
   | JoinEvent
   | SyncEvent
   | HeartbeatEvent
+  | ConsumerHeartbeatEvent
   | LeaveEvent
   | CommitEvent
   | DeleteOffsetsEvent

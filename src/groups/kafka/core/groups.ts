@@ -2,10 +2,12 @@ import { assert, Deadlines } from "#base";
 import type { AppendAction, ReplyAction } from "./action.ts";
 import type { GroupHost } from "./context.ts";
 import { GroupCore } from "./core.ts";
-import type { GroupDescription } from "./description.ts";
+import type { GroupDescription, ModernDescription } from "./description.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupEvent, GroupRequest } from "./event.ts";
 import * as limits from "./limits.ts";
+import { fetchErrorOf } from "./modern/fencing.ts";
+import { ModernGroup } from "./modern/group.ts";
 import type { GroupUse } from "./owner.ts";
 import { GroupQuota, type GroupsUsage, type OnRefused } from "./quota.ts";
 import { refusalOf } from "./replies.ts";
@@ -16,6 +18,8 @@ export interface GroupsOptions {
   /** See `limits.groupInitialDelayMs`, the default. 0 for a server for development. */
   readonly initialDelayMs?: number;
   readonly sessionMs?: GroupHost["sessionMs"] | undefined;
+  /** For the assignors of modern groups. Default: there are no topics. */
+  readonly topicNamed?: GroupHost["topicNamed"];
 }
 
 /** Requests of members need the name of a group. Offsets can be stored without one. */
@@ -23,6 +27,7 @@ const OF_MEMBERS: ReadonlySet<GroupRequest["kind"]> = new Set([
   "join",
   "sync",
   "heartbeat",
+  "consumerHeartbeat",
   "leave",
 ]);
 
@@ -30,7 +35,27 @@ const OF_MEMBERS: ReadonlySet<GroupRequest["kind"]> = new Set([
 export type GroupsAction = ReplyAction | AppendAction;
 
 /** A group as ListGroups returns it. */
-export type ListedGroup = Pick<GroupDescription, "groupId" | "protocolType" | "groupState">;
+export type ListedGroup = Pick<
+  GroupDescription,
+  "groupId" | "protocolType" | "groupState" | "isModern"
+>;
+
+/** Does most of the work of `elected` for modern groups in steps, between which the table must not change. */
+export function* decodeModernGroups(
+  table: GroupTable,
+  into: Map<string, ModernGroup>,
+): Generator<void, void> {
+  let bytes = 0;
+  for (const groupId of table.groupIds) {
+    const members = table.modern(groupId);
+    if (members === undefined || members.size === 0) continue;
+    into.set(groupId, new ModernGroup(members));
+    bytes += table.bytesOf(groupId);
+    if (bytes < limits.groupRestoreStepBytes) continue;
+    bytes = 0;
+    yield;
+  }
+}
 
 /**
  * The coordinators of all groups of a server. Only the leader has any. Groups without members stay in
@@ -87,14 +112,15 @@ export class Groups {
    * This server leads, and the table has everything that was committed before. The table is read from
    * now on, and must have each entry before `appended` reports it.
    */
-  elected(table: GroupTable, nowMs: number): void {
+  elected(table: GroupTable, nowMs: number, decoded?: ReadonlyMap<string, ModernGroup>): void {
     assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
+    const { min = limits.groupSessionMsMin, max = limits.groupSessionMsMax } =
+      this.#options.sessionMs ?? {};
     const host: GroupHost = {
       initialDelayMs: this.#options.initialDelayMs ?? limits.groupInitialDelayMs,
-      sessionMs: this.#options.sessionMs ?? {
-        min: limits.groupSessionMsMin,
-        max: limits.groupSessionMsMax,
-      },
+      sessionMs: { min, max },
+      modernSessionMs: Math.min(max, Math.max(min, limits.groupModernSessionMs)),
+      topicNamed: this.#options.topicNamed ?? (() => undefined),
       nextToken: () => ++this.#lastToken,
       table,
       quota: new GroupQuota(table, this.#options.onRefused),
@@ -102,8 +128,8 @@ export class Groups {
     this.#standing = host;
     for (const groupId of table.groupIds) {
       const group = table.group(groupId);
-      if (group === undefined || group.members.length === 0) continue;
-      const core = new GroupCore(groupId, host);
+      if (group === undefined || (group.modern?.size ?? group.members.length) === 0) continue;
+      const core = new GroupCore(groupId, host, decoded?.get(groupId));
       this.#cores.set(groupId, core);
       this.#handle(core, { kind: "elected", group }, nowMs);
     }
@@ -143,14 +169,16 @@ export class Groups {
     return this.#handle(core, { kind: "appended", token, isCommitted }, nowMs);
   }
 
-  /** Handles all deadlines that have passed. */
+  /** Handles the deadlines that have passed. If that is much work, some remain for the next call. */
   tick(nowMs: number): GroupsAction[] {
     const actions: GroupsAction[] = [];
-    for (;;) {
+    for (let steps = 0; steps < limits.groupStepsPerTick;) {
       const core = this.#deadlines.takeDue(nowMs);
-      if (core === undefined) return actions;
+      if (core === undefined) break;
+      if (core.modern !== undefined) steps += 1;
       for (const action of this.#handle(core, { kind: "tick" }, nowMs)) actions.push(action);
     }
+    return actions;
   }
 
   /** Whether the group is stored, or has a member or a request in progress. */
@@ -162,6 +190,26 @@ export class Groups {
   describe(groupId: string): GroupDescription | undefined {
     const core = this.#cores.get(groupId);
     return core === undefined ? this.#stored(groupId)?.describe() : core.describe();
+  }
+
+  describeModern(groupId: string): ModernDescription | undefined {
+    return (this.#cores.get(groupId) ?? this.#stored(groupId))?.describeModern();
+  }
+
+  /** The approximate memory for the members of a modern group. */
+  modernBytesOf(groupId: string): number {
+    return this.#cores.get(groupId)?.modern?.bytes ?? 0;
+  }
+
+  /** The pattern of a modern member; empty if it has none, or is unknown. */
+  patternOf(groupId: string, memberId: string): string {
+    return this.#cores.get(groupId)?.modern?.members.get(memberId)?.settings.pattern ?? "";
+  }
+
+  /** The error code for OffsetFetch of a member. Only modern groups check it. */
+  fetchErrorOf(groupId: string, memberId: string, epoch: number): number {
+    const modern = (this.#cores.get(groupId) ?? this.#stored(groupId))?.modern;
+    return modern === undefined ? GROUP_ERROR.none : fetchErrorOf(modern, memberId, epoch);
   }
 
   /** Undefined if the group does not exist, or this server does not lead. */
@@ -182,15 +230,17 @@ export class Groups {
       const core = this.#cores.get(groupId);
       const group = core === undefined ? this.#listed(groupId) : core.describe();
       if (group === undefined) continue;
-      const { protocolType, groupState } = group;
-      yield { groupId, protocolType, groupState };
+      const { protocolType, groupState, isModern } = group;
+      yield { groupId, protocolType, groupState, ...(isModern && { isModern }) };
     }
   }
 
   /** Groups without a coordinator have no members. */
   #listed(groupId: string): ListedGroup | undefined {
     const protocolType = this.#host?.table.protocolType(groupId);
-    return protocolType === undefined ? undefined : { groupId, protocolType, groupState: "Empty" };
+    if (protocolType === undefined) return undefined;
+    const isModern = this.#host?.table.modern(groupId) !== undefined;
+    return { groupId, protocolType, groupState: "Empty", ...(isModern && { isModern }) };
   }
 
   /** The error for all requests to this server, or for the id of the group. */

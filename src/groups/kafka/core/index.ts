@@ -4,6 +4,8 @@
  * A consumer group shares the partitions of its topics: its members join, one of them assigns the
  * partitions, and all commit offsets. This is Kafka's classic protocol, with static members
  * (KIP-345, KIP-814), required member ids (KIP-394) and cooperative rebalances (KIP-429).
+ * In a modern group (KIP-848, `group.protocol=consumer`), the coordinator assigns the partitions, and
+ * moves them in the answers to heartbeats.
  *
  * This folder is a deterministic state machine without clock, random source, log and network. The
  * leader of the replicated log coordinates all groups:
@@ -14,6 +16,8 @@
  * - `GroupCore` is the coordinator of one group, with the events of `event.ts` and the actions of
  *   `action.ts`. `join`, `rebalance`, `sync`, `departure` and `offsets` are its rules; they share a
  *   `GroupContext`.
+ * - `modern/` has the rules of modern groups, on the same context. `heartbeat` is their entry, `targets`
+ *   decides where the partitions should be, `reconcile` moves them there, and `journal` orders the changes.
  * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is what is stored of the groups: the result of the last rebalance, and committed
@@ -50,11 +54,13 @@
  *   a change of the leader causes no rebalance, and loses no answered commit.
  * - Offsets that were accepted before an assignment are before it in the log. The new owner of a
  *   partition finds them.
+ * - A modern member gets a partition only after its former owner has confirmed the revocation, or was
+ *   removed.
  * - A request costs time for the members that it concerns. Only the begin and the end of a rebalance
  *   look at all of them.
  * - Everything has a limit: see `group…` in `limits`.
  *
- * A static member that restarts during a rebalance has a new id, which is committed with the next
+ * A static member that restarts during a classic rebalance has a new id, which is committed with the next
  * assignment. If the leader changes before that, the new process is refused with 82, and must be started
  * again.
  *
@@ -62,12 +68,15 @@
  * are deleted.
  */
 export type * from "./action.ts";
-export type { GroupDescription } from "./description.ts";
+export type { GroupDescription, ModernDescription } from "./description.ts";
 export { changedPartitionsIn, encodeEmptyEntry, groupIdIn } from "./entry-codec.ts";
 export { GROUP_ERROR } from "./error-codes.ts";
 export type * from "./event.ts";
-export { Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
-export { refusalOf } from "./replies.ts";
+export { decodeModernGroups, Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
+export { EPOCH, type ModernGroup, partitionsIn } from "./modern/group.ts";
+export type { TopicPartitions } from "./modern/partitions.ts";
+export { canGrowBy } from "./owner.ts";
+export { consumerError, refusalOf } from "./replies.ts";
 export type * from "./stored.ts";
 export { CONSUMER, topicsOf } from "./subscription.ts";
 export { type AppliedEntry, byText, GroupTable, type PartitionOffset } from "./table.ts";

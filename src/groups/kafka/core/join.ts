@@ -36,6 +36,9 @@ function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefine
   if (sessionTimeoutMs < sessionMs.min || sessionTimeoutMs > sessionMs.max) {
     return GROUP_ERROR.invalidSessionTimeout;
   }
+  // Only a group without members changes its protocol.
+  if (group.modern !== undefined && group.hasMembers) return GROUP_ERROR.inconsistentProtocol;
+  if (group.hasJournal) return GROUP_ERROR.coordinatorLoading;
   if (memberId !== "" && !group.isKnown) return GROUP_ERROR.unknownMember;
   const names = [event.instanceId ?? "", protocolType, ...protocols.map(({ name }) => name)];
   if (names.some(({ length }) => length > groupNameCharsMax)) return GROUP_ERROR.invalidRequest;
@@ -107,6 +110,7 @@ function add(group: GroupContext, id: string, event: JoinEvent): void {
   };
   group.isKnown = true;
   if (group.members.size === 0) {
+    group.modern = undefined;
     group.leader = id;
     group.protocolType = event.protocolType;
   }

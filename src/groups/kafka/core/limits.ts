@@ -37,3 +37,22 @@ export const groupInitialDelayMs = 3_000;
 export const groupNameCharsMax = 8_000;
 /** The text that a client stores with an offset; Kafka's default. */
 export const groupOffsetTextBytesMax = 4_096;
+
+/** The session timeout in modern groups, whose members cannot choose it; Kafka's default. */
+export const groupModernSessionMs = 45_000;
+/** The pause between their heartbeats, and the shortest one for a member that waits for partitions. */
+export const groupHeartbeatMs = 3_000;
+export const groupHeartbeatMsMin = 100;
+/** One stored member. Its entry also has three ids: of the group, its own, and its former one. */
+export const groupMemberBytesMax: number = groupEntryBytesMax - 72 * KiB;
+/** Changes of members that wait for the log. Beyond this, members must repeat their heartbeats. */
+export const groupJournalBytesMax: number = 2 * MiB;
+/** The pause before changes that the log has refused are appended again. */
+export const groupAppendPauseMs = 1_000;
+/** A group looks for new topics and partitions at most this often. */
+export const groupLookUpEveryMs = 1_000;
+/** The pieces of an assignor's work in one step, and the modern groups that get a step in one tick. */
+export const groupPiecesPerStep = 4_000;
+export const groupStepsPerTick = 8;
+/** The stored members that a new leader decodes in one step. */
+export const groupRestoreStepBytes: number = 256 * KiB;

@@ -1,7 +1,7 @@
 import { Shares } from "#base";
 import type { GroupProtocol, StoredMember } from "./stored.ts";
 import type { RequestId } from "./event.ts";
-import { topicsOf } from "./subscription.ts";
+import { Subscribers, topicsOf } from "./subscription.ts";
 
 /** A request that waits for the other members, or for the log. */
 export type Parked =
@@ -23,8 +23,6 @@ export interface Member extends StoredMember {
 
 /** The memory of a member apart from its texts and bytes. */
 const MEMBER_BYTES = 256;
-/** The same for a subscribed topic. */
-const TOPIC_BYTES = 64;
 
 /**
  * The members in the order of joining, with the counts that decide a rebalance, so that a request of
@@ -35,10 +33,7 @@ export class Members {
   readonly #idByInstance = new Map<string, string>();
   /** The number of members that support each protocol. */
   readonly #supporters = new Shares();
-  /** The number of members that subscribe to each topic. */
-  readonly #subscribers = new Map<string, number>();
-  #topics: readonly string[] | undefined;
-  #topicsBytes = 0;
+  readonly subscribers: Subscribers = new Subscribers();
   #joining = 0;
   #bytes = 0;
 
@@ -49,16 +44,6 @@ export class Members {
   /** The approximate memory for all members, without assignments. */
   get bytes(): number {
     return this.#bytes;
-  }
-
-  /** The topics that any member subscribes to. The same array as long as they stay the same. */
-  get topics(): readonly string[] {
-    return (this.#topics ??= [...this.#subscribers.keys()]);
-  }
-
-  /** The approximate memory for `topics`. */
-  get topicsBytes(): number {
-    return this.#topicsBytes;
   }
 
   /** Members with a parked JoinGroup. */
@@ -132,14 +117,7 @@ export class Members {
   }
 
   #countTopics(protocols: readonly GroupProtocol[], sign: 1 | -1): void {
-    for (const topic of topicsOf(protocols)) {
-      const before = this.#subscribers.get(topic) ?? 0;
-      if (before + sign === 0) this.#subscribers.delete(topic);
-      else this.#subscribers.set(topic, before + sign);
-      if (before > 0 && before + sign > 0) continue;
-      this.#topics = undefined;
-      this.#topicsBytes += sign * (TOPIC_BYTES + topic.length);
-    }
+    this.subscribers.count(topicsOf(protocols), sign);
   }
 
   #count(member: Member, sign: 1 | -1): void {

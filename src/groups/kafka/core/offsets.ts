@@ -9,6 +9,7 @@ import type {
   NamedPartition,
 } from "./event.ts";
 import * as limits from "./limits.ts";
+import { refusalOfMemberCommit } from "./modern/fencing.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
 import { CONSUMER, topicsIn } from "./subscription.ts";
@@ -99,7 +100,7 @@ export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: 
 
 function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
   const isMember = event.generationId >= 0;
-  if (!isMember && group.members.size === 0) return undefined;
+  if (!isMember && !group.hasMembers) return undefined;
   const { isTransactional = false } = event;
   // Before version 3, a producer cannot name the member whose offsets it commits.
   if (isTransactional && !isMember && event.memberId === "" && event.instanceId === null) {
@@ -109,6 +110,7 @@ function refusalOfCommit(group: GroupContext, event: CommitEvent): number | unde
     const since = isTransactional ? TRANSACTIONAL_NOT_FOUND_SINCE : NOT_FOUND_SINCE;
     return event.version >= since ? GROUP_ERROR.groupNotFound : GROUP_ERROR.illegalGeneration;
   }
+  if (group.modern !== undefined) return refusalOfMemberCommit(group.modern, event);
   const sender = group.senderOf(event);
   if (typeof sender === "number") return sender;
   if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;
@@ -178,7 +180,7 @@ function sizeOf(changes: readonly OffsetChange[]): number {
 
 /** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */
 function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
-  const subscribed = new Set<string>();
+  const subscribed = new Set(group.modern?.subscribers.topics);
   for (const member of group.members) {
     const topics =
       group.protocolType === CONSUMER ? topicsIn(subscriptionOf(group, member)) : undefined;

@@ -2,6 +2,7 @@
 import type { GroupContext } from "./context.ts";
 import { encodeOwnerEntry } from "./entry-codec.ts";
 import type { GroupRequest } from "./event.ts";
+import { EPOCH } from "./modern/group.ts";
 import { CONSUMER } from "./subscription.ts";
 
 /** Each list is the same array as long as it stays the same. */
@@ -22,23 +23,29 @@ export interface GroupUse {
 const NO_TOPICS: readonly string[] = [];
 
 export function useOf(group: GroupContext): GroupUse {
-  const { id, owner, members, protocolType, comingTopicIds, host } = group;
+  const { id, owner, members, modern, protocolType, comingTopicIds, host } = group;
   return {
     owner,
-    subscribed: protocolType === CONSUMER ? members.topics : NO_TOPICS,
+    subscribed: protocolType === CONSUMER ? (modern ?? members).subscribers.topics : NO_TOPICS,
     topicIds: [host.table.topicIdsOf(id), comingTopicIds],
-    isTaken: members.size > 0 || (protocolType !== CONSUMER && protocolType !== ""),
+    isTaken: group.hasMembers || (protocolType !== CONSUMER && protocolType !== ""),
   };
+}
+
+/** Whether the request can add a member or offsets. */
+export function canGrowBy(request: GroupRequest): boolean {
+  if (request.kind === "consumerHeartbeat") return request.memberEpoch === EPOCH.join;
+  return request.kind === "join" || request.kind === "commit";
 }
 
 /** Makes the subject of a request the owner, if the request begins to use the group. */
 export function claim(group: GroupContext, request: GroupRequest): void {
-  const { id, owner, subject, members, host } = group;
+  const { id, owner, subject, hasMembers, host } = group;
   if (subject === "" || subject === owner || !("memberId" in request)) return;
-  const isMember = members.get(request.memberId) !== undefined;
-  const isFirst = members.size === 0 && (request.kind === "join" || request.kind === "commit");
+  const isMember = (group.modern ?? group).members.get(request.memberId) !== undefined;
+  const isFirst = !hasMembers && canGrowBy(request);
   const bytes = host.table.bytesOf(id) + group.reserved.bytes;
-  const isUnused = bytes === 0 && members.size === 0;
+  const isUnused = bytes === 0 && !hasMembers;
   const isOpen = owner === "" || isUnused || host.quota.suggestsTakeover(group, bytes);
   if (isOpen && (isMember || isFirst)) group.owner = subject;
 }

@@ -73,6 +73,13 @@ export class GroupQuota {
     return size <= sizeMax;
   }
 
+  /** The same for memory that has no counterpart in the table yet. */
+  admitsHeld({ owner }: Asking, bytes: number): boolean {
+    if (bytes <= 0 || this.#heldRatio(owner, bytes) <= 1) return true;
+    this.#onRefused?.("group_members", owner);
+    return false;
+  }
+
   /** Whether the group may grow by these bytes. A change that needs no further bytes always fits. */
   fits({ owner, subject }: Asking, growth: Growth, bytes: number): boolean {
     if (bytes <= 0) return true;

@@ -1,4 +1,4 @@
-import type { GroupReply, JoinReply } from "./action.ts";
+import type { ConsumerHeartbeatReply, GroupReply, JoinReply } from "./action.ts";
 import type { GroupContext } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupRequest } from "./event.ts";
@@ -84,6 +84,21 @@ export function synced(group: GroupContext, member: Member): GroupReply {
   };
 }
 
+export function consumerError(
+  errorCode: number,
+  errorMessage: string | null = null,
+): ConsumerHeartbeatReply {
+  return {
+    kind: "consumerHeartbeat",
+    errorCode,
+    errorMessage,
+    memberId: null,
+    memberEpoch: 0,
+    heartbeatIntervalMs: 0,
+    assignment: null,
+  };
+}
+
 /** The reply to any request with one error for everything in it. */
 export function refusalOf(event: GroupRequest, errorCode: number): GroupReply {
   switch (event.kind) {
@@ -91,6 +106,8 @@ export function refusalOf(event: GroupRequest, errorCode: number): GroupReply {
       return joinError(errorCode, event.version, event.memberId);
     case "sync":
       return syncError(errorCode);
+    case "consumerHeartbeat":
+      return consumerError(errorCode);
     case "leave":
       return { kind: "leave", errorCode, members: [] };
     case "commit":

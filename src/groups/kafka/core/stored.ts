@@ -30,6 +30,8 @@ export interface StoredGroup {
   readonly leader: string;
   /** In the order of joining. */
   readonly members: readonly StoredMember[];
+  /** Only a modern group has this, in place of `members`: see `decodeMember`. By the id of the member. */
+  readonly modern?: ReadonlyMap<string, Uint8Array>;
 }
 
 /** The group before its first rebalance, and a group that only stores offsets. */

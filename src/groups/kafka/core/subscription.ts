@@ -45,3 +45,34 @@ export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   }
   return topics;
 }
+
+/** The memory for a subscribed topic apart from its name. */
+const TOPIC_BYTES = 64;
+
+/** The number of members that subscribe to each topic. */
+export class Subscribers {
+  readonly #counts = new Map<string, number>();
+  #topics: readonly string[] | undefined;
+  #bytes = 0;
+
+  /** The topics that any member subscribes to. The same array as long as they stay the same. */
+  get topics(): readonly string[] {
+    return (this.#topics ??= [...this.#counts.keys()]);
+  }
+
+  /** The approximate memory. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  count(topics: Iterable<string>, sign: 1 | -1): void {
+    for (const topic of topics) {
+      const before = this.#counts.get(topic) ?? 0;
+      if (before + sign === 0) this.#counts.delete(topic);
+      else this.#counts.set(topic, before + sign);
+      if (before > 0 && before + sign > 0) continue;
+      this.#topics = undefined;
+      this.#bytes += sign * (TOPIC_BYTES + topic.length);
+    }
+  }
+}

@@ -3,13 +3,16 @@ import type { Entry, FieldReader } from "#base";
 import {
   decodeEntry,
   decodeGroup,
+  encodeMemberChanges,
+  type MemberChange,
   OWNER_TOPIC_ID,
   protocolTypeIn,
-  storedReader,
+  splitGroup,
   withoutSign,
   withSign,
 } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
+import { storedReader } from "./stored-reader.ts";
 import { NEW_GROUP, NO_BYTES } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";
 
@@ -30,6 +33,8 @@ interface Row {
   hasMembers: boolean;
   /** As in its entry: most replicas never read it. Undefined for a group that has only offsets. */
   group: Uint8Array | undefined;
+  /** The members of a modern group. */
+  modern: Map<string, Uint8Array> | undefined;
   /** By topic, so that those of a deleted topic are found at once. */
   readonly offsets: Map<number, OffsetsByPartition>;
   /** The keys of `offsets`, until they change. */
@@ -42,6 +47,8 @@ const VERSION = 1;
 const HEAD_BYTES = 8;
 /** Two counts: the size of the group, and the number of its offsets. */
 const ROW_HEAD_BYTES = 8;
+/** A count, or the size of bytes. */
+const COUNT_BYTES = 4;
 /** Without the text. */
 const OFFSET_BYTES = 32;
 /** The bytes that are read or encoded in one step: up to 20 ms. */
@@ -101,7 +108,13 @@ export class GroupTable {
   group(groupId: string): StoredGroup | undefined {
     const row = this.#rows.get(groupId);
     if (row === undefined) return undefined;
-    return row.group === undefined ? NEW_GROUP : decodeGroup(row.group);
+    const group = row.group === undefined ? NEW_GROUP : decodeGroup(row.group);
+    return row.modern === undefined ? group : { ...group, modern: row.modern };
+  }
+
+  /** `modern` of `group`, without the cost of reading a classic group. */
+  modern(groupId: string): StoredGroup["modern"] {
+    return this.#rows.get(groupId)?.modern;
   }
 
   /** The protocol type of a group, without the cost of reading its members. */
@@ -190,6 +203,11 @@ export class GroupTable {
       case "group":
         this.#change(known ?? this.#add(change.groupId), (row) => setGroup(row, change));
         break;
+      case "members":
+        this.#change(known ?? this.#add(change.groupId), (row) =>
+          changeMembers(row, change.group, change.changes),
+        );
+        break;
       case "offsets":
         if (known === undefined && change.changes.every(({ metadata }) => metadata === null)) break;
         this.#change(known ?? this.#add(change.groupId), (row) => {
@@ -230,6 +248,9 @@ export class GroupTable {
    *               entry, or no bytes · offsets u32, then these
    *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
    *               metadata text
+   *
+   * The bytes of a modern group are those of an empty classic one, then members u32, then these as in
+   * their entries.
    *
    * Negative offsets follow the others, and the owner is the last offset: see `NEGATIVE_TOPIC_IDS` and
    * `OWNER_TOPIC_ID`.
@@ -293,8 +314,9 @@ export class GroupTable {
       const group = reader.bytes();
       const row = this.#add(groupId);
       this.#change(row, () => {
-        if (group.length > 0)
-          setGroup(row, { group, hasMembers: decodeGroup(group).members.length > 0 });
+        const stored = group.length > 0 ? splitGroup(group) : undefined;
+        if (stored?.changes !== undefined) changeMembers(row, stored.group, stored.changes);
+        else if (stored !== undefined) setGroup(row, stored);
         this.#readOffsets(reader, row);
       });
       // Otherwise, an outdated offset was left out.
@@ -332,6 +354,7 @@ export class GroupTable {
       bytes: headBytes(id),
       hasMembers: false,
       group: undefined,
+      modern: undefined,
       offsets: new Map(),
       topicIds: undefined,
       encoded: undefined,
@@ -431,12 +454,43 @@ function setGroup(
   row.bytes += group.length - (row.group?.length ?? 0);
   row.group = group;
   row.hasMembers = hasMembers;
+  if (row.modern === undefined) return;
+  for (const [id, member] of row.modern) row.bytes -= memberBytes(id, member);
+  row.bytes -= COUNT_BYTES;
+  row.modern = undefined;
 }
 
-function encodeRow({ id, owner, group, offsets }: Row): Uint8Array {
+function changeMembers(row: Row, group: Uint8Array, changes: readonly MemberChange[]): void {
+  row.bytes +=
+    group.length - (row.group?.length ?? 0) + (row.modern === undefined ? COUNT_BYTES : 0);
+  row.group = group;
+  row.modern ??= new Map();
+  for (const [id, member] of changes) {
+    row.bytes += memberBytes(id, member) - memberBytes(id, row.modern.get(id));
+    if (member.length === 0) row.modern.delete(id);
+    else row.modern.set(id, member);
+  }
+  row.hasMembers = row.modern.size > 0;
+}
+
+function memberBytes(id: string, { length }: Uint8Array = NO_BYTES): number {
+  return length === 0 ? 0 : textFieldBytes(id) + COUNT_BYTES + length;
+}
+
+function encodeGroup({ group = NO_BYTES, modern }: Row): Uint8Array {
+  if (modern === undefined) return group;
+  const writer = new FieldWriter();
+  writer.raw(group);
+  writer.u32(modern.size);
+  writer.raw(encodeMemberChanges([...modern].sort(([a], [b]) => byText(a, b))));
+  return writer.finish();
+}
+
+function encodeRow(row: Row): Uint8Array {
+  const { id, owner, offsets } = row;
   const writer = new FieldWriter();
   writer.text(id);
-  writer.bytes(group ?? NO_BYTES);
+  writer.bytes(encodeGroup(row));
   let count = owner === "" ? 0 : 1;
   for (const partitions of offsets.values()) count += partitions.size;
   writer.u32(count);

@@ -1,7 +1,27 @@
-import { GROUPS_TOPIC, ProglogError, reportLimit, TableUsage } from "#base";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import {
+  allowsModernGroups,
+  GROUPS_TOPIC,
+  isTopicName,
+  ProglogError,
+  reportLimit,
+  TableUsage,
+} from "#base";
 import type { Clock, Observer } from "#base";
-import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "#groups/kafka/core";
+import {
+  canGrowBy,
+  CONSUMER,
+  consumerError,
+  decodeModernGroups,
+  EPOCH,
+  GROUP_ERROR,
+  Groups,
+  refusalOf,
+  topicsOf,
+} from "#groups/kafka/core";
 import type {
+  ConsumerHeartbeatEvent,
+  ConsumerHeartbeatReply,
   GroupDescription,
   GroupReply,
   GroupRequest,
@@ -9,6 +29,7 @@ import type {
   GroupTable,
   JoinReply,
   ListedGroup,
+  ModernGroup,
 } from "#groups/kafka/core";
 import { LeaderState } from "#server/service";
 import type {
@@ -20,11 +41,12 @@ import type {
   Topics,
   Transactions,
 } from "#server/service";
-import { notCoordinating } from "./errors.ts";
+import { heartbeatErrorOf, notCoordinating } from "./errors.ts";
 import { ConsumerNames } from "./consumer-names.ts";
 import type { GroupOffsets } from "./consumer-names.ts";
 import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
+import { PatternMatches } from "./pattern-matches.ts";
 import { TransactionCoordinator } from "./transaction-coordinator.ts";
 
 export interface CoordinatorOptions {
@@ -35,6 +57,8 @@ export interface CoordinatorOptions {
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly control: ClusterControl;
+  /** Gives the existing `GROUPS_TOPIC` the `MODERN_GROUPS_SETTINGS`. Rejects if a server is too old for that. */
+  readonly allowModernGroups: () => Promise<void>;
   /** The wait for further members before the first rebalance of a group. */
   readonly initialDelayMs: number;
   /** The session timeouts that members may ask for. Default: Kafka's range. */
@@ -65,6 +89,7 @@ export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #groups: Groups;
   readonly #consumers: ConsumerNames;
+  readonly #patterns: PatternMatches;
   readonly #state: LeaderState<GroupLog>;
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
   /** The latest commit of each group that waits for the log. Commits are stored in their order. */
@@ -76,6 +101,7 @@ export class Coordinator {
   /** The sizes of the table and of the members when their usage was last reported. */
   #reportedBytes = 0;
   #lastRequest = 0;
+  #raisingLevel: Promise<void> | undefined;
   #onElected: (() => void) | undefined;
   /** The last term in which this server has led. */
   #lastTerm = 0;
@@ -87,9 +113,11 @@ export class Coordinator {
     this.#groups = new Groups({
       initialDelayMs: options.initialDelayMs,
       sessionMs: options.sessionMs,
+      topicNamed: (name) => options.topics.named(name),
       onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
     });
     this.#consumers = new ConsumerNames(options);
+    this.#patterns = new PatternMatches(options.topics);
     this.#offsetsUsage = new TableUsage(options.observer, "group_offsets");
     this.#membersUsage = new TableUsage(options.observer, "group_members");
     this.transactions = new TransactionCoordinator(options.transactions, {
@@ -143,11 +171,8 @@ export class Coordinator {
     const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
     if (this.#isUndecided(groupId)) await this.#consumers.load();
     if (access === undefined) return this.#pass(groupId, request, subject, onPassed);
-    const isConsumer =
-      request.kind === "join" && request.protocolType === CONSUMER && access.allowsSomething;
-    const own = isConsumer
-      ? { topics: [topicsOf(request.protocols)], owner: "", isTaken: false }
-      : undefined;
+    const subscribed = subscriptionIn(request, access);
+    const own = subscribed && { topics: [subscribed], owner: "", isTaken: false };
     await access.prepareFor({
       topics: [...(own?.topics ?? []), ...(this.#claimsOf(groupId)?.topics ?? [])],
     });
@@ -165,6 +190,44 @@ export class Coordinator {
       : reply;
   }
 
+  /** Like `handle`. It first matches the member's pattern, and raises the feature level for the first member. */
+  async consumerHeartbeat(
+    groupId: string,
+    event: Unnumbered<ConsumerHeartbeatEvent>,
+    client: GroupClient,
+  ): Promise<ConsumerHeartbeatReply> {
+    const { memberId, memberEpoch } = event;
+    const isJoin = memberEpoch === EPOCH.join;
+    const pattern = event.pattern ?? (isJoin ? "" : this.#groups.patternOf(groupId, memberId));
+    const added: { matched?: string[] } = event.pattern === "" ? { matched: [] } : {};
+    try {
+      if (pattern !== "" && memberEpoch >= EPOCH.join) {
+        added.matched = await this.#patterns.of(pattern, client.subject, client.access);
+      }
+      if (isJoin) await this.#raiseLevel();
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return consumerError(heartbeatErrorOf(error), error.message);
+    }
+    return this.handle<"consumerHeartbeat">(groupId, { ...event, ...added }, client);
+  }
+
+  /** An older coordinator would ignore modern members, and give their partitions to classic ones. */
+  async #raiseLevel(): Promise<void> {
+    const { topics, allowModernGroups } = this.#options;
+    if (allowsModernGroups(topics.named(GROUPS_TOPIC)?.settings ?? {})) return;
+    this.#raisingLevel ??= this.#withLog((log) => log.createTopic())
+      .then(allowModernGroups)
+      .finally(() => (this.#raisingLevel = undefined));
+    await this.#raisingLevel;
+  }
+
+  /** Lookups about modern groups. */
+  get modern(): Pick<Groups, "describeModern" | "modernBytesOf" | "fetchErrorOf"> {
+    this.#forgetUnused();
+    return this.#groups;
+  }
+
   #pass<Kind>(
     groupId: string,
     request: GroupRequest,
@@ -179,8 +242,7 @@ export class Coordinator {
     }
     const reply = new Promise<ReplyTo<Kind>>((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
-      const canGrow = request.kind === "commit" || request.kind === "join";
-      if (canGrow && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
+      if (canGrowBy(request) && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
       this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
     if (request.kind === "commit" && this.#replies.has(request.request)) {
@@ -345,9 +407,11 @@ export class Coordinator {
     const deleteBefore = (offset: number): Promise<unknown> =>
       control.ask("DeleteBefore", { log: GROUPS_TOPIC, offset });
     const log = await GroupLog.open({ topics, deleteBefore, observer }, session.signal);
+    const decoded = new Map<string, ModernGroup>();
+    for (const step of decodeModernGroups(log.table, decoded)) await nextTurn(step);
     session.signal.throwIfAborted();
     session.provide(log);
-    this.#groups.elected(log.table, this.#nowMs);
+    this.#groups.elected(log.table, this.#nowMs, decoded);
     this.#setTimer();
     this.#reportUsage();
   }
@@ -458,6 +522,14 @@ export class Coordinator {
       });
     });
   }
+}
+
+/** The topics that a request asks for. They are not decoded for a client without any permission. */
+function subscriptionIn(request: GroupRequest, access: CallAccess): Iterable<string> | undefined {
+  if (request.kind === "consumerHeartbeat")
+    return request.names?.filter((name) => isTopicName(name));
+  const isConsumer = request.kind === "join" && request.protocolType === CONSUMER;
+  return isConsumer && access.allowsSomething ? topicsOf(request.protocols) : undefined;
 }
 
 /** Whether the groups in memory are still the stored ones. After a wrong offset, another server may coordinate. */

@@ -1,7 +1,16 @@
 import { ProglogError } from "#base";
+import { GROUP_ERROR } from "#groups/kafka/core";
 
 /** This server cannot answer, and nothing was changed. */
 export function notCoordinating(): ProglogError {
   const text = "this server does not lead the cluster, or has not read the consumer groups: retry";
   return new ProglogError("NOT_LEADER", text, { notAppended: true });
+}
+
+/** The error code for a pattern that was refused, or for a feature level that could not be raised. */
+export function heartbeatErrorOf({ code, details }: ProglogError): number {
+  if (code === "INVALID_ARGUMENT") return GROUP_ERROR.invalidPattern;
+  if (code === "NOT_LEADER") return GROUP_ERROR.notCoordinator;
+  const needsUpgrade = details["retryable"] === "false";
+  return needsUpgrade ? GROUP_ERROR.unsupportedVersion : GROUP_ERROR.coordinatorNotAvailable;
 }

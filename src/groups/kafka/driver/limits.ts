@@ -17,3 +17,6 @@ export const consumersLoadWaitMs = 5_000;
 /** The pause before the refusal of a name is logged again, and the names that are logged in that time. */
 export const groupRefusalLogEveryMs = 60_000;
 export const groupRefusalsLoggedMax = 100;
+/** The remembered results of patterns, and the names in all of them. */
+export const groupPatternsKeptMax = 1_000;
+export const groupMatchesKeptMax = 500_000;

@@ -2,6 +2,7 @@ import type { Api } from "../api.ts";
 import * as fetch from "./fetch.ts";
 import * as groups from "./groups.ts";
 import * as metadata from "./metadata.ts";
+import * as modernGroups from "./modern-groups.ts";
 import * as offsets from "./offsets.ts";
 import * as produce from "./produce.ts";
 import * as reassignments from "./reassignments.ts";
@@ -16,6 +17,7 @@ const FAMILIES: readonly Readonly<Record<string, Api>>[] = [
   fetch,
   groups,
   metadata,
+  modernGroups,
   offsets,
   produce,
   reassignments,

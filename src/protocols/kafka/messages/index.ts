@@ -4,6 +4,7 @@ export * from "./fetch.ts";
 export * from "./groups.ts";
 export * from "./header.ts";
 export * from "./metadata.ts";
+export * from "./modern-groups.ts";
 export * from "./offsets.ts";
 export * from "./produce.ts";
 export * from "./reassignments.ts";

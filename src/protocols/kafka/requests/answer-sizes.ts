@@ -11,6 +11,7 @@ import * as limits from "../limits.ts";
 import type {
   ADD_PARTITIONS_TO_TXN,
   ALTER_REPLICA_LOG_DIRS,
+  CONSUMER_GROUP_DESCRIBE,
   CREATE_TOPICS,
   DELETE_TOPICS,
   DESCRIBE_CONFIGS,
@@ -165,6 +166,15 @@ export function describeGroups(
     }
     return bytes;
   });
+}
+
+/** The answer has each partition twice: where it is, and where it should be. */
+export function consumerGroupDescribe(
+  { groupIds }: RequestOf<typeof CONSUMER_GROUP_DESCRIBE>,
+  call: KafkaCall,
+): Promise<number> {
+  const { modern } = call.coordinator;
+  return sumEach(call, new Set(groupIds), (groupId) => 2 * modern.modernBytesOf(groupId));
 }
 
 export function listGroups(

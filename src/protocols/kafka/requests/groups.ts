@@ -42,8 +42,6 @@ const SEVERAL_GROUPS_SINCE = 8;
 const PROTOCOL_REQUIRED_SINCE = 5;
 /** From this version on, DescribeGroups has an error for an unknown group. */
 const NOT_FOUND_SINCE = 6;
-/** The type of all groups here, in contrast to those of the new protocol (KIP-848). */
-const CLASSIC = "classic";
 
 /** Bytes of a request are views of it, which would keep all of it in memory. */
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
@@ -259,13 +257,19 @@ export async function offsetFetch(
       ? NOTHING_PENDING
       : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
   const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
+  // Clients that are no members send a negative epoch.
+  const members = new Map(
+    groups.filter((each) => each.memberEpoch >= 0).map((each) => [each.groupId, each]),
+  );
   const readable = await answerEach(call, asked, async (each) => {
     // Programs read offsets right after a commit that they do not await. In Kafka, it needs no fsync.
     const commits =
       errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
     if (commits !== undefined) await commits;
     const refusal =
-      errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
+      errorCode ||
+      (await errorAbout(each.groupId, call)) ||
+      memberErrorOf(members.get(each.groupId), call);
     if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
     const offsets = call.coordinator.offsetsOf(each.groupId);
     if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
@@ -290,6 +294,14 @@ export async function offsetFetch(
     partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
   }));
   return { errorCode: code, topics: refused };
+}
+
+function memberErrorOf(
+  member: RequestOf<typeof OFFSET_FETCH>["groups"][number] | undefined,
+  { coordinator }: KafkaCall,
+): number {
+  if (member === undefined) return KAFKA_ERROR.none;
+  return coordinator.modern.fetchErrorOf(member.groupId, member.memberId ?? "", member.memberEpoch);
 }
 
 /** A repeated group gets one answer, with all topics that were asked for. */
@@ -406,9 +418,11 @@ export async function describeGroups(
   const described = await answerEach(call, new Set(groups), async (groupId) => {
     const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
     if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
-    const known = coordinator.describe(groupId);
+    const group = coordinator.describe(groupId);
+    const known = group?.isModern === true ? undefined : group;
     if (known === undefined && call.version >= NOT_FOUND_SINCE) {
-      const errorMessage = "there is no such group";
+      const errorMessage =
+        group === undefined ? "there is no such group" : "this is no classic group";
       return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId, ...unknown };
     }
     const authorizedOperations = includeAuthorizedOperations
@@ -430,23 +444,26 @@ export async function listGroups(
   const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
-  if (typesFilter.length > 0 && !typesFilter.some((type) => type.toLowerCase() === CLASSIC)) {
-    return { errorCode, groups: [] };
-  }
+  const types = new Set(typesFilter.map((type) => type.toLowerCase()));
   const { coordinator } = call;
-  const isWanted = ({ groupId, groupState }: ListedGroup): boolean =>
-    (states.size === 0 || states.has(groupState.toLowerCase())) &&
-    coordinator.isListedFor(groupId, call.access());
+  const isWanted = (group: ListedGroup): boolean =>
+    (types.size === 0 || types.has(typeOf(group))) &&
+    (states.size === 0 || states.has(group.groupState.toLowerCase())) &&
+    coordinator.isListedFor(group.groupId, call.access());
   const { table } = coordinator;
   await coordinator.prepareList();
   const isComplete = coordinator.knows();
   const groups = await answerEach(call, coordinator.list(), (group) =>
-    isWanted(group) ? [{ ...group, groupType: CLASSIC }] : [],
+    isWanted(group) ? [{ ...group, groupType: typeOf(group) }] : [],
   );
   // The list ends early when another server leads.
   return isComplete && coordinator.knows() && coordinator.table === table
     ? { errorCode, groups: groups.flat() }
     : { errorCode: KAFKA_ERROR.coordinatorNotAvailable, groups: [] };
+}
+
+function typeOf({ isModern }: ListedGroup): string {
+  return isModern === true ? "consumer" : "classic";
 }
 
 export async function deleteGroups(
@@ -465,7 +482,7 @@ export async function deleteGroups(
 }
 
 /** Why this group cannot be read, after `refusalOf` has found no reason. */
-async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
+export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
   const refusal = await coordinator.refusalToRead(groupId, call.access());
   // Another server may lead since the last turn, and without the table, all groups seem unknown.
@@ -475,7 +492,7 @@ async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
 }
 
 /** Why a request that reads the groups cannot be answered here. */
-function refusalOf(call: KafkaCall): number {
+export function refusalOf(call: KafkaCall): number {
   const { coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
   if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;

@@ -18,6 +18,7 @@ import {
 import { fetch } from "./fetch.ts";
 import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
+import { consumerGroupDescribe, consumerGroupHeartbeat } from "./modern-groups.ts";
 import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
 import { describeQuorum } from "./quorum.ts";
@@ -145,6 +146,10 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(apis.DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
     handler(apis.LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
     handler(apis.DELETE_GROUPS, groups.deleteGroups),
+    handler(apis.CONSUMER_GROUP_HEARTBEAT, consumerGroupHeartbeat),
+    handler(apis.CONSUMER_GROUP_DESCRIBE, consumerGroupDescribe, {
+      answerBytes: sizes.consumerGroupDescribe,
+    }),
     handler(apis.ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
       answerBytes: sizes.addPartitionsToTxn,
     }),

@@ -5,12 +5,20 @@ import { KAFKA_ERROR } from "../errors.ts";
 import type { API_VERSIONS } from "../messages/index.ts";
 
 const TRANSACTION_VERSION = "transaction.version";
+/** Version 1 has the protocol of KIP-848. */
+const GROUP_VERSION = "group.version";
 
 /** With version 2 (KIP-890), clients send no AddPartitionsToTxn, and each transaction has its own epoch. */
 export const FEATURES: Omit<ResponseOf<typeof API_VERSIONS>, "errorCode" | "apiKeys"> = {
-  supportedFeatures: [{ name: TRANSACTION_VERSION, minVersion: 1, maxVersion: 2 }],
+  supportedFeatures: [
+    { name: TRANSACTION_VERSION, minVersion: 1, maxVersion: 2 },
+    { name: GROUP_VERSION, minVersion: 1, maxVersion: 1 },
+  ],
   finalizedFeaturesEpoch: 1,
-  finalizedFeatures: [{ name: TRANSACTION_VERSION, minVersionLevel: 2, maxVersionLevel: 2 }],
+  finalizedFeatures: [
+    { name: TRANSACTION_VERSION, minVersionLevel: 2, maxVersionLevel: 2 },
+    { name: GROUP_VERSION, minVersionLevel: 1, maxVersionLevel: 1 },
+  ],
 };
 
 /** The error code for a client that expects another server at this address (KIP-1242). */

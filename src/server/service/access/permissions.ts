@@ -163,9 +163,11 @@ const KAFKA = {
   JoinGroup: "joinGroup",
   SyncGroup: "joinGroup",
   Heartbeat: "joinGroup",
+  ConsumerGroupHeartbeat: "joinGroup",
   FindCoordinator: "describeGroup",
   OffsetFetch: "describeGroup",
   DescribeGroups: "describeGroup",
+  ConsumerGroupDescribe: "describeGroup",
   ListGroups: "describeGroup",
   // Tools remove members and reset offsets by the requests that members use.
   LeaveGroup: "changeGroup",

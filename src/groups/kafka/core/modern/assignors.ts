@@ -1,0 +1,131 @@
+/**
+ * The assignors compute which member should have which partitions. They yield after each small piece of
+ * work. Given its own result, an assignor returns it again: this is why targets need not be stored.
+ */
+import { Deadlines } from "#base";
+import { keyOf, type PartitionKey, partitionOf } from "./partitions.ts";
+
+export interface Share {
+  readonly before: Iterable<PartitionKey>;
+  /** Empty at first. The assignor fills it. */
+  readonly after: Set<PartitionKey>;
+}
+
+export interface SubscribedTopic {
+  readonly id: number;
+  readonly partitionCount: number;
+  /** Positions in the list of shares, in ascending order; at least one. */
+  readonly subscribers: readonly number[];
+}
+
+type Steps<Result = void> = Generator<void, Result>;
+type Assignor = (shares: readonly Share[], topics: readonly SubscribedTopic[]) => Steps;
+
+export const ASSIGNORS: Readonly<Record<"uniform" | "range", Assignor>> = { uniform, range };
+
+/** Topics with the same subscribers and the same number of partitions are divided alike, as joins need it. */
+function* range(shares: readonly Share[], topics: readonly SubscribedTopic[]): Steps {
+  for (const { id, partitionCount, subscribers } of topics) {
+    let partition = 0;
+    for (const [rank, at] of subscribers.entries()) {
+      const end = partition + Math.ceil((partitionCount - partition) / (subscribers.length - rank));
+      for (; partition < end; partition++) {
+        shares[at]?.after.add(keyOf(id, partition));
+        yield;
+      }
+      yield;
+    }
+  }
+}
+
+/** Topics with the same subscribers, whose partitions are therefore interchangeable. */
+interface Pool {
+  readonly held: ReadonlyMap<Share, PartitionKey[]>;
+  readonly free: Set<PartitionKey>;
+}
+
+/** A member keeps a partition unless another subscriber of its topic has at least two partitions fewer. */
+function* uniform(shares: readonly Share[], topics: readonly SubscribedTopic[]): Steps {
+  const pools = new Map<string, Pool>();
+  const poolsByTopic = new Map<number, Pool>();
+  for (const { id, partitionCount, subscribers } of topics) {
+    const name = subscribers.join();
+    const pool: Pool = pools.get(name) ?? {
+      held: new Map(subscribers.map((at) => [shares[at] as Share, []])),
+      free: new Set(),
+    };
+    pools.set(name, pool);
+    poolsByTopic.set(id, pool);
+    // The work above grows with the subscribers, so they count as pieces too.
+    for (let at = 0; at < Math.max(partitionCount, subscribers.length); at++) {
+      if (at < partitionCount) pool.free.add(keyOf(id, at));
+      yield;
+    }
+  }
+  for (const share of shares) {
+    for (const key of share.before) {
+      const pool = poolsByTopic.get(partitionOf(key).topicId);
+      if (pool?.held.has(share) === true && pool.free.delete(key)) give(pool, share, key);
+      yield;
+    }
+  }
+  // Partitions with few subscribers go first, so that the others can even out the result.
+  const ordered = [...pools.values()].sort((a, b) => a.held.size - b.held.size);
+  for (const pool of ordered) yield* distribute(pool);
+  // Each move lowers the sum of the squared sizes of the shares, so this ends.
+  for (let moves = 1; moves > 0;) {
+    moves = 0;
+    for (const pool of ordered) moves += yield* balance(pool);
+  }
+}
+
+function give(pool: Pool, share: Share, key: PartitionKey): void {
+  pool.held.get(share)?.push(key);
+  share.after.add(key);
+}
+
+function* distribute(pool: Pool): Steps {
+  // `Deadlines` serves as a priority queue.
+  const smallest = new Deadlines<Share>();
+  for (const share of pool.held.keys()) {
+    smallest.set(share, share.after.size);
+    yield;
+  }
+  for (const key of pool.free) {
+    const share = smallest.takeDue(Infinity) as Share;
+    give(pool, share, key);
+    smallest.set(share, share.after.size);
+    yield;
+  }
+}
+
+/** A prime. Taking neighbours instead would give a new member whole topics, whose loads can differ widely. */
+const STRIDE = 7_919;
+
+/** Moves partitions from the largest share to the smallest, and returns their number. */
+function* balance(pool: Pool): Steps<number> {
+  const smallest = new Deadlines<Share>();
+  const largest = new Deadlines<Share>();
+  const enqueue = (share: Share): void => {
+    smallest.set(share, share.after.size);
+    if (pool.held.get(share)?.length !== 0) largest.set(share, -share.after.size);
+  };
+  for (const share of pool.held.keys()) {
+    enqueue(share);
+    yield;
+  }
+  for (let moves = 0; ; moves++) {
+    const from = largest.takeDue(Infinity);
+    const to = from && smallest.takeDue(from.after.size - 2);
+    if (from === undefined || to === undefined) return moves;
+    const keys = pool.held.get(from) as PartitionKey[];
+    const at = (moves * STRIDE) % keys.length;
+    const key = keys[at] as PartitionKey;
+    keys.copyWithin(at, -1).pop();
+    from.after.delete(key);
+    give(pool, to, key);
+    enqueue(from);
+    enqueue(to);
+    yield;
+  }
+}

@@ -1,0 +1,174 @@
+/** ConsumerGroupHeartbeat, by which a member joins, gets and revokes partitions, and leaves. */
+import { textFieldBytes } from "#base";
+import type { ConsumerHeartbeatReply as Reply } from "../action.ts";
+import type { GroupContext } from "../context.ts";
+import { GROUP_ERROR } from "../error-codes.ts";
+import type { ConsumerHeartbeatEvent as Heartbeat } from "../event.ts";
+import * as limits from "../limits.ts";
+import { consumerError } from "../replies.ts";
+import { CONSUMER } from "../subscription.ts";
+import { isRecent, mayBeDelayed, senderIn } from "./fencing.ts";
+import { EPOCH, isReconciled, ModernGroup, type ModernMember, newMember } from "./group.ts";
+import { encodeMember, type MemberSettings } from "./member-codec.ts";
+import { byTopic, isSubset, keysOf } from "./partitions.ts";
+import { reconcile, type Report } from "./reconcile.ts";
+import { endSession, renewSession } from "./sessions.ts";
+import { isSameSubscription, NO_SETTINGS, refusalOfFields, settingsAfter } from "./settings.ts";
+import { admitsGrowth, replyAfter, storeMember } from "./storing.ts";
+import { isAssigning, outdateTargets, updateTargets } from "./targets.ts";
+
+const FULL = consumerError(
+  GROUP_ERROR.groupFull,
+  "the group is too large, or the groups of its owner have reached their share: use fewer members or partitions, or delete unused groups",
+);
+const CLASSIC = consumerError(
+  GROUP_ERROR.groupNotFound,
+  "the group has members with the classic protocol: stop all of them first, or set group.protocol=classic",
+);
+const UNRELEASED = consumerError(
+  GROUP_ERROR.unreleasedInstance,
+  "another member has this group.instance.id: close it, or wait until its session has ended",
+);
+
+export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
+  const modern = group.modern ?? new ModernGroup();
+  const refusal = refusalOfFields(event);
+  const body = refusal ?? answer(group, modern, event);
+  // A member that has left waits for its removal.
+  const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
+  replyAfter(group, body.errorCode === GROUP_ERROR.none ? change : 0, event.request, body);
+}
+
+function answer(group: GroupContext, modern: ModernGroup, event: Heartbeat): Reply {
+  const epoch = event.memberEpoch;
+  const member = epoch === EPOCH.join ? joiner(group, modern, event) : senderIn(modern, event);
+  if (typeof member === "number") return consumerError(member);
+  if (member.kind !== "modern") return member;
+  if (epoch < EPOCH.join) return leave(group, modern, member, epoch);
+  if (mayBeDelayed(member, event.connection)) return consumerError(GROUP_ERROR.coordinatorLoading);
+  const report = { epoch, owned: event.owned === null ? undefined : keysOf(event.owned) };
+  if (isFenced(member, report)) return consumerError(GROUP_ERROR.fencedMemberEpoch);
+  const reply =
+    modern.journal.bytes > limits.groupJournalBytesMax
+      ? consumerError(GROUP_ERROR.coordinatorLoading)
+      : advance(group, modern, member, event, report);
+  if (modern.members.get(event.memberId) === member) renewSession(group, member);
+  return reply;
+}
+
+/** The member whose place the client takes, or a new one, which is not in the group yet. */
+function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): ModernMember | Reply {
+  if (group.state !== "empty") return CLASSIC;
+  const { memberId, instanceId } = event;
+  const known = modern.members.get(memberId);
+  if (known !== undefined) {
+    const isSame = known.settings.instanceId === instanceId;
+    return isSame ? known : consumerError(GROUP_ERROR.fencedInstance);
+  }
+  const former = instanceId === null ? undefined : modern.instances.get(instanceId);
+  if (former !== undefined) return former.epoch === EPOCH.away ? former : UNRELEASED;
+  const count = modern.members.size + 1;
+  if (!group.host.quota.admitsSize(group, count, limits.groupMembersMax)) return FULL;
+  return newMember(memberId, {
+    settings: NO_SETTINGS,
+    epoch: EPOCH.join,
+    previousEpoch: EPOCH.join,
+    assigned: new Map(),
+    revoking: new Map(),
+  });
+}
+
+function isFenced(member: ModernMember, { epoch, owned }: Report): boolean {
+  if (epoch === EPOCH.join || epoch === member.epoch) return false;
+  const has = (key: number): boolean => member.assigned.has(key) || member.revoking.has(key);
+  return !isRecent(member, epoch) || !isSubset(owned ?? [], { has });
+}
+
+function leave(
+  group: GroupContext,
+  modern: ModernGroup,
+  member: ModernMember,
+  epoch: number,
+): Reply {
+  if (epoch === EPOCH.leave) {
+    endSession(group, modern, member);
+  } else if (member.epoch !== EPOCH.away) {
+    member.epoch = EPOCH.away;
+    member.connections.last = 0;
+    modern.release(member.revoking);
+    storeMember(group, modern, member);
+    renewSession(group, member);
+  }
+  return { ...consumerError(GROUP_ERROR.none), memberId: member.id, memberEpoch: epoch };
+}
+
+function advance(
+  group: GroupContext,
+  modern: ModernGroup,
+  member: ModernMember,
+  event: Heartbeat,
+  report: Report,
+): Reply {
+  const formerId = member.id;
+  const isNew = !modern.members.has(formerId);
+  const settings = settingsAfter(member.settings, event);
+  const isUpdated = settings !== member.settings || event.memberId !== formerId;
+  if (isUpdated && !update(group, modern, member, event.memberId, settings)) return FULL;
+  if (modern.computation === undefined) updateTargets(group, modern);
+  const { hasChanged, isFull } = reconcile(group, modern, member, report);
+  if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
+  if (isFull || modern.isTooLarge) {
+    // Its subscription must not keep the others from their partitions.
+    if (isNew) endSession(group, modern, member);
+    return FULL;
+  }
+  const { owned } = report;
+  const { assigned } = member;
+  if (owned !== undefined) {
+    member.isAcknowledged = owned.size === assigned.size && isSubset(owned, assigned);
+  }
+  // Clients send all fields when they join, and after an error.
+  const isComplete = event.rebalanceTimeoutMs >= 0 && owned !== undefined;
+  return {
+    kind: "consumerHeartbeat",
+    errorCode: GROUP_ERROR.none,
+    errorMessage: null,
+    memberId: member.id,
+    memberEpoch: member.epoch,
+    heartbeatIntervalMs: intervalMsOf(group, modern, member),
+    assignment: member.isAcknowledged && !isComplete ? null : byTopic(assigned.keys()),
+  };
+}
+
+/** Adds or changes a member. Returns false if there is no room for that. */
+function update(
+  group: GroupContext,
+  modern: ModernGroup,
+  member: ModernMember,
+  id: string,
+  settings: MemberSettings,
+): boolean {
+  const isNew = !modern.members.has(member.id);
+  const storedBytes = encodeMember({ ...member, settings }).length;
+  const idGrowth = textFieldBytes(id) - (isNew ? 0 : textFieldBytes(member.id));
+  const rowGrowth = modern.members.size === 0 ? textFieldBytes(group.id) : 0;
+  const growth = storedBytes - member.storedBytes + idGrowth + rowGrowth;
+  if (!admitsGrowth(group, member, "members", growth)) return false;
+  group.reserve(Math.max(0, growth));
+  // The entry of this member replaces whatever the table has of a classic group.
+  Object.assign(group, { modern, isKnown: true, protocolType: CONSUMER, emptying: undefined });
+  if (isNew || !isSameSubscription(member.settings, settings)) outdateTargets(group, modern);
+  if (!isNew) modern.remove(member);
+  modern.add(Object.assign(member, { id, settings, storedBytes }));
+  return true;
+}
+
+/** A member that waits for partitions asks more often: all members together up to once in a millisecond. */
+function intervalMsOf(group: GroupContext, modern: ModernGroup, member: ModernMember): number {
+  const usualMs = Math.min(limits.groupHeartbeatMs, Math.ceil(group.host.modernSessionMs / 3));
+  const isWaiting = isReconciled(member, group.generation)
+    ? member.assigned.size === 0 && isAssigning(modern)
+    : member.revoking.size === 0;
+  const shortMs = Math.max(limits.groupHeartbeatMsMin, modern.members.size);
+  return isWaiting ? Math.min(usualMs, shortMs) : usualMs;
+}

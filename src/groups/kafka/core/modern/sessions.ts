@@ -1,0 +1,39 @@
+/** How long members of a modern group stay, and how they are removed. */
+import type { GroupContext } from "../context.ts";
+import { encodeMemberChanges } from "../entry-codec.ts";
+import { GROUP_ERROR } from "../error-codes.ts";
+import type { Sender } from "../event.ts";
+import { NO_BYTES } from "../stored.ts";
+import { senderIn } from "./fencing.ts";
+import type { ModernGroup, ModernMember } from "./group.ts";
+import { outdateTargets } from "./targets.ts";
+
+/** Heartbeats do not extend the time for a revocation. */
+export function renewSession(group: GroupContext, member: ModernMember): void {
+  const { nowMs, host, deadlines } = group;
+  member.revokeByMs =
+    member.revoking.size === 0
+      ? Infinity
+      : Math.min(member.revokeByMs, nowMs + member.settings.rebalanceTimeoutMs);
+  deadlines.set(member, Math.min(nowMs + host.modernSessionMs, member.revokeByMs));
+}
+
+export function endSession(group: GroupContext, modern: ModernGroup, member: ModernMember): void {
+  modern.remove(member);
+  modern.release(member.assigned);
+  modern.release(member.revoking);
+  modern.journal.add(encodeMemberChanges([[member.id, NO_BYTES]]));
+  group.deadlines.delete(member);
+  outdateTargets(group, modern);
+}
+
+/** Administrators remove members with LeaveGroup, static ones also by their name alone. Returns the error code. */
+export function dismiss(group: GroupContext, modern: ModernGroup, sender: Sender): number {
+  const { memberId, instanceId } = sender;
+  const named =
+    memberId === "" && instanceId !== null ? modern.instances.get(instanceId) : undefined;
+  const member = named ?? senderIn(modern, sender);
+  if (typeof member === "number") return member;
+  endSession(group, modern, member);
+  return GROUP_ERROR.none;
+}

@@ -1,0 +1,77 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_TOPIC, isInternalTopic } from "#base";
+import { compileNamePattern } from "#server/service";
+import type { CallAccess, ListedTopic, Topics } from "#server/service";
+import * as limits from "./limits.ts";
+
+/** The results for one set of topics, by subject and pattern. */
+interface Results {
+  readonly topics: readonly ListedTopic[];
+  readonly byKey: Map<string, Promise<readonly string[]>>;
+  nameCount: number;
+}
+
+/** The topics that match the patterns of members. Each heartbeat asks, so results are kept until the topics change. */
+export class PatternMatches {
+  readonly #topics: Topics;
+  #results: Results | undefined;
+  /** The last search of each subject. They run one at a time, because each can need megabytes. */
+  readonly #searches = new Map<string, Promise<unknown>>();
+
+  constructor(topics: Topics) {
+    this.#topics = topics;
+  }
+
+  /** Only topics that Metadata lists, and that the client may consume. Rejects like `compileNamePattern`. */
+  async of(pattern: string, subject: string, access: CallAccess | undefined): Promise<string[]> {
+    const matches = await this.#matches(pattern, subject);
+    const ofDefault = this.#topics.partition({ topic: DEFAULT_TOPIC, partition: 0 });
+    const names: string[] = [];
+    for (const [at, name] of matches.entries()) {
+      const isListed = name !== DEFAULT_TOPIC || (ofDefault?.highWatermark ?? 0) > 0;
+      if (isListed && access?.allows(name) !== false) names.push(name);
+      if ((at + 1) % limits.policyDecisionsPerTurn === 0) await nextTurn();
+    }
+    return names;
+  }
+
+  #matches(pattern: string, subject: string): Promise<readonly string[]> {
+    const topics = this.#topics.listed.sorted;
+    if (this.#results?.topics !== topics || isFull(this.#results)) {
+      this.#results = { topics, byKey: new Map(), nameCount: 0 };
+    }
+    const results = this.#results;
+    const key = JSON.stringify([subject, pattern]);
+    const known = results.byKey.get(key);
+    if (known !== undefined) return known;
+    const matches = Promise.resolve(this.#searches.get(subject)).then(() =>
+      search(pattern, results),
+    );
+    const ended = matches
+      .catch(() => results.byKey.delete(key))
+      .finally(() => {
+        if (this.#searches.get(subject) === ended) this.#searches.delete(subject);
+      });
+    results.byKey.set(key, matches);
+    this.#searches.set(subject, ended);
+    return matches;
+  }
+}
+
+function isFull({ byKey, nameCount }: Results): boolean {
+  return byKey.size >= limits.groupPatternsKeptMax || nameCount >= limits.groupMatchesKeptMax;
+}
+
+async function search(text: string, results: Results): Promise<readonly string[]> {
+  // Otherwise, all waiting patterns would be compiled in one turn.
+  await nextTurn();
+  const pattern = await compileNamePattern(text);
+  const matches = await pattern.filter(namesOf(results.topics), (name) => name);
+  results.nameCount += matches.length;
+  return matches;
+}
+
+function* namesOf(topics: readonly ListedTopic[]): Generator<string, void> {
+  yield DEFAULT_TOPIC;
+  for (const topic of topics) if (!isInternalTopic(topic)) yield topic.name;
+}

@@ -1,0 +1,116 @@
+/** The requests of groups with `group.protocol=consumer` (KIP-848). */
+import { randomUUID } from "node:crypto";
+import { EPOCH, GROUP_ERROR } from "#groups/kafka/core";
+import type { ModernDescription, TopicPartitions } from "#groups/kafka/core";
+import type { RequestOf, ResponseOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
+import { ownTurn } from "../long-steps.ts";
+import type { CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT } from "../messages/index.ts";
+import { groupOperations } from "./authorized-operations.ts";
+import { answerEach, checkElementCount } from "./elements.ts";
+import { errorAbout, refusalOf } from "./groups.ts";
+
+/** From this version on, clients choose their member id (KIP-1082). */
+const OWN_ID_SINCE = 1;
+/** In Kafka, such a group can also have classic members. */
+const MODERN_MEMBER = 1;
+
+export async function consumerGroupHeartbeat(
+  request: RequestOf<typeof CONSUMER_GROUP_HEARTBEAT>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof CONSUMER_GROUP_HEARTBEAT>> {
+  const { groupId, memberId, memberEpoch, topicPartitions } = request;
+  if (!call.isAllowedSomewhere) return { errorCode: GROUP_ERROR.groupDenied };
+  if (groupId === "") {
+    return { errorCode: GROUP_ERROR.invalidRequest, errorMessage: "the group id is empty" };
+  }
+  checkElementCount(call.api, topicPartitions ?? [], ({ partitions }) => partitions.length);
+  const owned = await answerEach(call, topicPartitions ?? [], ({ topicId: id, partitions }) => {
+    const topicId = call.topicNumberIn(id);
+    return topicId === undefined ? [] : { topicId, partitions };
+  });
+  const needsId = memberId === "" && memberEpoch === EPOCH.join && call.version < OWN_ID_SINCE;
+  const { assignment, ...reply } = await call.coordinator.consumerHeartbeat(
+    groupId,
+    {
+      kind: "consumerHeartbeat",
+      memberId: needsId ? randomUUID() : memberId,
+      memberEpoch,
+      instanceId: request.instanceId,
+      connection: call.connection.number,
+      rackId: request.rackId,
+      clientId: call.clientId,
+      clientHost: call.clientHost,
+      rebalanceTimeoutMs: request.rebalanceTimeoutMs,
+      assignor: request.serverAssignor,
+      names: request.subscribedTopicNames,
+      pattern: request.subscribedTopicRegex,
+      owned: topicPartitions && owned.flat(),
+    },
+    call.client,
+  );
+  return { assignment: assignment && (await assignmentOf(assignment, call)), ...reply };
+}
+
+type Described = ResponseOf<typeof CONSUMER_GROUP_DESCRIBE>["groups"][number];
+type DescribedMember = NonNullable<Described["members"]>[number];
+
+export async function consumerGroupDescribe(
+  { groupIds, includeAuthorizedOperations }: RequestOf<typeof CONSUMER_GROUP_DESCRIBE>,
+  call: KafkaCall,
+): Promise<ResponseOf<typeof CONSUMER_GROUP_DESCRIBE>> {
+  const refusal = refusalOf(call);
+  const { modern } = call.coordinator;
+  const groups = await answerEach(call, new Set(groupIds), async (groupId): Promise<Described> => {
+    if (modern.modernBytesOf(groupId) > limits.kafkaLargeGroupBytes) await ownTurn(call.subject);
+    const errorCode = refusal === GROUP_ERROR.none ? await errorAbout(groupId, call) : refusal;
+    if (errorCode !== GROUP_ERROR.none) return { errorCode, groupId };
+    const group = modern.describeModern(groupId);
+    if (group === undefined) {
+      // Clients then ask with DescribeGroups.
+      const errorMessage = "there is no such group with the consumer protocol";
+      return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId };
+    }
+    const { members, ...rest } = group;
+    return {
+      errorCode,
+      groupId,
+      assignmentEpoch: group.groupEpoch,
+      members: await answerEach(call, members, (member) => describeMember(member, call)),
+      authorizedOperations: includeAuthorizedOperations
+        ? await groupOperations(groupId, call)
+        : undefined,
+      ...rest,
+    };
+  });
+  return { groups };
+}
+
+async function describeMember(
+  member: ModernDescription["members"][number],
+  call: KafkaCall,
+): Promise<DescribedMember> {
+  return {
+    subscribedTopicNames: member.names,
+    subscribedTopicRegex: member.pattern,
+    assignment: await assignmentOf(member.assigned, call),
+    targetAssignment: await assignmentOf(member.target, call),
+    memberType: MODERN_MEMBER,
+    ...member,
+  };
+}
+
+/** Without deleted topics, whose ids a client could not resolve. */
+async function assignmentOf(
+  topics: readonly TopicPartitions[],
+  call: KafkaCall,
+): Promise<DescribedMember["assignment"]> {
+  const named = await answerEach(call, topics, ({ topicId, partitions }) => {
+    const topicName = call.topics.withId(topicId)?.name;
+    return topicName === undefined
+      ? []
+      : { topicId: call.topicIdOf(topicId), topicName, partitions };
+  });
+  return { topicPartitions: named.flat() };
+}
