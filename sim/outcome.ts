@@ -10,6 +10,7 @@ export type Subject =
   | "replica"
   | "cluster"
   | "groups"
+  | "modern-groups"
   | "consumers"
   | "batches"
   | "archive"

@@ -1,4 +1,5 @@
 import { runCore } from "./core/run.ts";
+import { runModernGroups } from "./groups/modern-run.ts";
 import { runGroups } from "./groups/run.ts";
 import type { RunOptions, RunResult, Subject } from "./outcome.ts";
 import { runReplica } from "./replica/run.ts";
@@ -10,6 +11,7 @@ export const SUBJECTS: readonly Subject[] = [
   "replica",
   "cluster",
   "groups",
+  "modern-groups",
   "consumers",
   "batches",
   "archive",
@@ -31,6 +33,8 @@ export async function run(options: RunOptions): Promise<RunResult> {
     }
     case "groups":
       return runGroups(options);
+    case "modern-groups":
+      return runModernGroups(options);
     case "batches":
     case "consumers": {
       const { runConsumers } = await import("./consumers/run.ts");

@@ -7,6 +7,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   replica: 0.2,
   cluster: 0.3,
   groups: 0.5,
+  "modern-groups": 0.5,
   consumers: 0.2,
   batches: 0.2,
   archive: 0.1,

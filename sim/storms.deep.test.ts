@@ -11,6 +11,7 @@ const SEEDS = {
   replica: 16,
   cluster: 8,
   groups: 20,
+  "modern-groups": 20,
   consumers: 10,
   batches: 6,
   archive: 6,

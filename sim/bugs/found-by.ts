@@ -191,6 +191,27 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "timers-of-a-former-leader": { by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
   "members-of-a-former-leader": { by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
   "protocols-of-former-members": { by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
+  "assigned-before-revoked": {
+    by: "sim",
+    subject: "modern-groups",
+    minutes: 1,
+    seed: 1,
+    replicas: 3,
+  },
+  "heartbeat-answered-before-log": {
+    by: "sim",
+    subject: "modern-groups",
+    minutes: 1,
+    seed: 4,
+    replicas: 5,
+  },
+  "revocation-forgotten-at-election": {
+    by: "sim",
+    subject: "modern-groups",
+    minutes: 1,
+    seed: 6,
+    replicas: 3,
+  },
   "lease-answered-before-log": {
     by: "sim",
     subject: "consumers",

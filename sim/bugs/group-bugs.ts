@@ -90,4 +90,25 @@ export const GROUP_BUGS: readonly Mistake[] = [
     replace: "  }\n\n  update(",
     why: "clients are refused because of members that have left",
   },
+  {
+    name: "assigned-before-revoked",
+    file: "src/groups/kafka/core/modern/reconcile.ts",
+    find: "    revoke(member);\n",
+    replace: "    revoke(member);\n    modern.release(member.revoking);\n",
+    why: "a member gets a partition that its former owner still processes",
+  },
+  {
+    name: "heartbeat-answered-before-log",
+    file: "src/groups/kafka/core/modern/storing.ts",
+    find: "  member.lastChange = journal.last;\n",
+    replace: "",
+    why: "the next leader does not know the epoch and the partitions of a member",
+  },
+  {
+    name: "revocation-forgotten-at-election",
+    file: "src/groups/kafka/core/modern/group.ts",
+    find: "for (const key of heldBy(member))",
+    replace: "for (const key of member.assigned.keys())",
+    why: "the next leader hands over a partition whose revocation is not confirmed",
+  },
 ];

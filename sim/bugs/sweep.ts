@@ -35,6 +35,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };
+  if (bug.file.includes("/core/modern/")) return { subject: "modern-groups", minutes: 1 };
   if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/cluster/raft") ? "core" : "replica", minutes: 1 };
 }

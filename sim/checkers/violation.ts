@@ -50,7 +50,7 @@
  * - T7: removed and erased records leave the disk, also after a repair has brought them back.
  * - T8: no reader gets the content of an erased record; all other records have theirs.
  *
- * Consumer groups: C1 to C8, see `sim/groups/checker.ts`.
+ * Consumer groups: C1 to C10, see `sim/groups/checker.ts`.
  *
  * Consumers: W1 to W9, see `sim/consumers/checker.ts`.
  *

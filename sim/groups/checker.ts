@@ -35,6 +35,8 @@ interface Holder {
  * - C6: no deadline and no member is left on a server that was deposed.
  * - C7: servers with equal logs have equal tables.
  * - C8: a client that behaves gets no error that would end it.
+ * - C9: a modern member gets no partition that another one still has, unless a timeout of one has passed.
+ * - C10: an election changes no epoch and no assignment of a stable modern group.
  */
 export class GroupChecker {
   readonly violations: Violation[] = [];

@@ -4,6 +4,7 @@ import {
   type GroupRequest,
   Groups,
   type GroupsAction,
+  type GroupsOptions,
   GroupTable,
 } from "../../src/groups/kafka/core/index.ts";
 import type { World } from "../world/index.ts";
@@ -37,7 +38,7 @@ interface Waiting {
 /** A server: its part of the replicated log, and the coordinator, which is busy on the leader. */
 export class GroupServer {
   readonly table: GroupTable = new GroupTable();
-  groups: Groups = new Groups();
+  groups: Groups;
   /** The term in which it leads, or believes to. */
   term = 0;
   /** It leads, but has not applied all entries of earlier terms. */
@@ -48,6 +49,10 @@ export class GroupServer {
   readonly proposals: Proposal[] = [];
   /** The time of the next tick that is scheduled. */
   tickAtMs = Infinity;
+
+  constructor(options: GroupsOptions) {
+    this.groups = new Groups(options);
+  }
 }
 
 export interface ServerFaults {
@@ -67,18 +72,26 @@ export class GroupServers {
   /** The leader of the highest term; undefined during an election. */
   leader: GroupServer | undefined;
   term = 0;
+  readonly #options: GroupsOptions;
   readonly #world: World;
   readonly #checker: GroupChecker;
   readonly #random: Random;
   readonly #log: Entry[] = [];
   #requests = 0;
 
-  constructor(world: World, count: number, checker: GroupChecker, faults: ServerFaults) {
+  constructor(
+    world: World,
+    count: number,
+    checker: GroupChecker,
+    faults: ServerFaults,
+    options: GroupsOptions = {},
+  ) {
+    this.#options = options;
     this.#world = world;
     this.#checker = checker;
     this.#random = world.random("servers");
     this.faults = faults;
-    this.servers = Array.from({ length: count }, () => new GroupServer());
+    this.servers = Array.from({ length: count }, () => new GroupServer(options));
   }
 
   /** Whether the leader has applied all entries of earlier terms. */
@@ -177,7 +190,7 @@ export class GroupServers {
   #crash(server: GroupServer): void {
     const waiting = [...server.waiting.values()];
     server.waiting.clear();
-    server.groups = new Groups();
+    server.groups = new Groups(this.#options);
     server.term = 0;
     server.isLoading = false;
     server.tickAtMs = Infinity;

@@ -347,6 +347,7 @@ const ROWS: Record<
       }),
       asking(kafka.SYNC_GROUP, 2, { ...member, assignments: [] }),
       asking(kafka.HEARTBEAT, 2, member),
+      asking(kafka.CONSUMER_GROUP_HEARTBEAT, 1, { ...member, memberEpoch: 1 }),
       listing("group", "read"),
     ],
   },
@@ -361,6 +362,7 @@ const ROWS: Record<
       http("GET /v1/topics/readers?topics=orders", undefined, "billing"),
       asking(kafka.LIST_GROUPS, 2, {}, "billing"),
       asking(kafka.DESCRIBE_GROUPS, 2, { groups: ["billing"] }),
+      asking(kafka.CONSUMER_GROUP_DESCRIBE, 1, { groupIds: ["billing"] }),
       asking(kafka.OFFSET_FETCH, 5, { groupId: "billing", topics: null }, "orders"),
       asking(kafka.OFFSET_FETCH, 8, { groups: [{ groupId: "billing", topics: null }] }),
       askingById(kafka.OFFSET_FETCH, 10, (topicId) => ({

@@ -72,7 +72,13 @@ export type { GroupDescription, ModernDescription } from "./description.ts";
 export { changedPartitionsIn, encodeEmptyEntry, groupIdIn } from "./entry-codec.ts";
 export { GROUP_ERROR } from "./error-codes.ts";
 export type * from "./event.ts";
-export { decodeModernGroups, Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
+export {
+  decodeModernGroups,
+  Groups,
+  type GroupsAction,
+  type GroupsOptions,
+  type ListedGroup,
+} from "./groups.ts";
 export { EPOCH, type ModernGroup, partitionsIn } from "./modern/group.ts";
 export type { TopicPartitions } from "./modern/partitions.ts";
 export { canGrowBy } from "./owner.ts";

@@ -30,6 +30,7 @@ export function protocols(...names: string[]): GroupProtocol[] {
 export class Lab {
   groups: Groups;
   readonly table = new GroupTable();
+  readonly topics = new Map<string, { id: number; partitionCount: number }>();
   nowMs = 0;
   /** The client of the next requests. */
   subject = "";
@@ -40,7 +41,7 @@ export class Lab {
   #requests = 0;
 
   constructor(initialDelayMs = 0) {
-    this.groups = new Groups({ initialDelayMs });
+    this.groups = new Groups({ initialDelayMs, topicNamed: (name) => this.topics.get(name) });
     this.groups.elected(this.table, 0);
   }
 
@@ -161,7 +162,7 @@ export class Lab {
   changeLeader(): void {
     this.act(this.groups.deposed(this.nowMs));
     this.entries.length = 0;
-    this.groups = new Groups({ initialDelayMs: 0 });
+    this.groups = new Groups({ initialDelayMs: 0, topicNamed: (name) => this.topics.get(name) });
     this.groups.elected(this.table, this.nowMs);
   }
 
