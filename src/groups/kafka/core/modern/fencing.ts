@@ -30,7 +30,10 @@ export function isRecent(member: ModernMember, epoch: number): boolean {
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
   const isDoubted = connection < connections.last && connection !== connections.doubted;
-  Object.assign(connections, isDoubted ? { doubted: connection } : { last: connection, doubted: 0 });
+  Object.assign(
+    connections,
+    isDoubted ? { doubted: connection } : { last: connection, doubted: 0 },
+  );
   return isDoubted;
 }
 

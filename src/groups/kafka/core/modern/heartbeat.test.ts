@@ -66,6 +66,17 @@ test("a partition moves after its revocation is confirmed, also across an electi
   assert.equal(lab.reply("consumerHeartbeat").heartbeatIntervalMs, limits.groupHeartbeatMs);
 });
 
+test("a heartbeat from an older connection confirms nothing, unless it is repeated", () => {
+  const lab = inHandover();
+  lab.beat("a", 1, { connection: 2 });
+  const delayed = { connection: 1, ...owning(1) };
+  assert.deepEqual(
+    [lab.beat("a", 1, delayed), lab.beat("b", 2)],
+    [ERROR.coordinatorLoading, "2: same"],
+  );
+  assert.deepEqual([lab.beat("a", 1, delayed), lab.beat("b", 2)], ["2: same", "2: 0"]);
+});
+
 test("heartbeats do not keep a member that does not revoke, and silent members expire", () => {
   const lab = inHandover();
   lab.pass(9_999);
