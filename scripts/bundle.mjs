@@ -36,6 +36,7 @@ const LIBRARIES = [
   "aws4fetch",
   "casbin",
   "commander",
+  "croner",
   "grpc-health-check",
   "pino",
   "protobufjs",

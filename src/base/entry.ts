@@ -46,6 +46,9 @@ export const PLACEMENT_LEVEL = 5;
 /** The level of a log in which groups can be paused, and can have chosen dead letters. */
 export const CONTROLS_LEVEL = 5;
 
+/** The level of a log that has had delayed records. An earlier version would never release them. */
+export const DELAYS_LEVEL = 5;
+
 /** The level of a log that has had schemas or `schema.validation`. Earlier leaders would check no records. */
 export const SCHEMAS_LEVEL = 5;
 

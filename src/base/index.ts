@@ -19,6 +19,7 @@ export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
+export * from "./consumer/delays.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
 export { renamedKeys } from "./consumer/renamed-keys.ts";

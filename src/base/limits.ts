@@ -198,6 +198,20 @@ export const laneErrorBytesMax = 1_024;
 /** The ranges in a list of dead letters: in a request, and in the state of a group. */
 export const letterRangesMax = 1_000;
 
+/** The changes in one call of `Schedule`, and those with `cron`, which cost up to milliseconds each. */
+export const scheduleChangesMax = 1_000;
+export const scheduleCronsMax = 10;
+/** An id, a `dedupeId`, a cron expression or a time zone. */
+export const scheduleTextBytesMax = 256;
+export const recordDelayMsMax: number = 366 * 24 * 60 * 60_000;
+export const dedupeMsDefault: number = 60 * 60_000;
+export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
+/** An entry has a scheduled record twice: released, and pending again with two more headers. */
+export const delayedRecordBytesMax: number = 960 * KiB;
+export const delayedHeadersMax: number = recordHeadersMax - 2;
+/** The latest time that a `Date` can have. */
+export const dateMsMax = 8.64e15;
+
 /** The handlers of a consumer that run at once, unless the program states another number. */
 export const concurrencyDefault = 10;
 /** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */

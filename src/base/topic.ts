@@ -52,6 +52,39 @@ export function allowsModernGroups(settings: TopicSettings): boolean {
   return settings[STATE_SETTING] === MODERN_GROUPS_SETTINGS[STATE_SETTING];
 }
 
+const DELAYED_PREFIX = "__proglog_delayed.";
+const DELAYED_OWNER = "proglog.derived.delayed.owner";
+
+/** The internal topic with the pending records of a topic. By the id, a later topic with its name gets none of them. */
+export function delayedTopicOf(topicId: number): string {
+  return DELAYED_PREFIX + String(topicId);
+}
+
+/** Reverses `delayedTopicOf`; undefined for other names. */
+export function sourceIdOfDelayed(name: string): number | undefined {
+  if (!name.startsWith(DELAYED_PREFIX)) return undefined;
+  const digits = name.slice(DELAYED_PREFIX.length);
+  return /^\d+$/.test(digits) ? Number(digits) : undefined;
+}
+
+/** Each scan reads the released records and their tombstones too, so these leave soon. */
+export function delayedTopicSettings(owner: string): TopicSettings {
+  return {
+    [STATE_SETTING]: "delayed",
+    ...(owner !== "" && { [DELAYED_OWNER]: owner }),
+    "cleanup.policy": "compact",
+    "segment.bytes": "16777216",
+    "segment.ms": "3600000",
+    "delete.retention.ms": "60000",
+    "compaction.enabled": "true",
+  };
+}
+
+/** The subject in whose shares the pending records and the markers count. */
+export function ownerOfDelayed(settings: TopicSettings): string {
+  return settings[DELAYED_OWNER] ?? "";
+}
+
 /** Finds the existing topics. */
 export interface TopicLookup {
   named(name: string): { readonly settings: TopicSettings } | undefined;
@@ -68,11 +101,15 @@ export function isInternalTopic({
 
 /** Users of an earlier release can have a topic of their own with such a name. */
 function isReservedLater(name: string): boolean {
-  return name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC;
+  return (
+    name === CONSUMERS_TOPIC || name === SCHEMAS_TOPIC || sourceIdOfDelayed(name) !== undefined
+  );
 }
 
 /** What an internal topic stores, and the command that changes it. For messages. */
 export function internalContentOf(name: string): { what: string; command: string } {
+  if (sourceIdOfDelayed(name) !== undefined)
+    return { what: "delayed records", command: "produce() and cancel() of their topic" };
   return name === SCHEMAS_TOPIC
     ? { what: "schemas", command: "proglog schema" }
     : { what: "consumer groups", command: "proglog group" };

@@ -223,6 +223,13 @@ const ROWS: Record<
       log("ProduceGroups", api.encodeProduceGroup({ id: 1, parts: [produceRequest("x", orders)] })),
       log("ProduceBatches", api.encodeProduceBatchRequest(batchRequest)),
       log("ProduceAll", api.encodeProduceAllRequest([batchRequest])),
+      log(
+        "Schedule",
+        api.encodeScheduleRequest({ topic: "orders" }, [
+          api.encodeChange({ id: "a", cancel: true }),
+        ]),
+      ),
+      http("POST /v1/schedule?topic=orders", { changes: [{ id: "a", cancel: true }] }),
       http("POST /v1/records?topic=orders", { value: "x" }),
       http("POST /v1/records?topic=orders&partition=all", { key: "k", value: "x" }),
       listing("topic", "write"),
@@ -248,6 +255,8 @@ const ROWS: Record<
       log("Work", api.encodeWorkRequest(WORK)),
       log("WorkStream", api.encodeWorkRequest(WORK)),
       http("POST /v1/work?topic=orders&group=workers", {}),
+      control("ListDelayed", orders),
+      http("GET /v1/topics/delayed?topic=orders"),
       http("POST /v1/search?topic=orders", {}),
       log(
         "Search",

@@ -11,6 +11,7 @@ import type { GroupWait } from "../gen/messages.ts";
 import type { HeldRange } from "../held-back.ts";
 import type { RecordInput } from "../records/append.ts";
 import type { RecordHeader } from "../records/batch.ts";
+import type { Delay } from "./delays.ts";
 
 /** Which records wait for each other: those of one key, those of one partition, or none. */
 export type ConsumerOrder = "key" | "partition" | "none";
@@ -56,6 +57,8 @@ export interface WorkOutput {
   /** Default: the partition of the key; for a record without a key, any. */
   readonly partition?: number | undefined;
   readonly record: RecordInput;
+  /** With `cancel`, the record is ignored. */
+  readonly delay?: Delay | undefined;
 }
 
 export interface WorkResult {

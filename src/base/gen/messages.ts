@@ -366,13 +366,39 @@ export interface EraseKeyRequest {
 
 /** Records that were erased before do not count. */
 export interface ErasedKey {
-  /** The erased records of the topic, with tombstones and those of open and aborted transactions. */
+  /** The erased records of the topic, with tombstones, delayed records, and those of open and aborted transactions. */
   readonly records: number;
   readonly deadLetters: number;
   /** Erased records and dead letters that were deleted or compacted away before, and still stored. */
   readonly removedRecords: number;
   /** Empty if the erasure is complete. Otherwise, the places that may still have records of the key, as sentences. Remove the cause, and repeat the call. */
   readonly incomplete: readonly string[];
+}
+
+export type ListDelayedRequest = object;
+
+export interface DelayedRecord {
+  readonly id: string;
+  /** When it is due, in milliseconds since 1970. */
+  readonly atMs: number;
+  /** The first 256 bytes of the key and of the value, read as UTF-8. */
+  readonly key: string | null;
+  readonly value: string | null;
+  readonly sizeBytes: number;
+  /** Empty unless it is a schedule. */
+  readonly cron: string;
+  readonly timeZone: string;
+  /** Why the leader could not append it, and tries again at `at_ms`. Usually empty. */
+  readonly problem: string;
+}
+
+export interface DelayedRecords {
+  /** The pending records and schedules. */
+  readonly count: number;
+  /** `count` is an estimate, because the leader does not have all of them in memory. */
+  readonly approximate: boolean;
+  /** The earliest first. */
+  readonly records: readonly DelayedRecord[];
 }
 
 export interface ListGroupsRequest {
@@ -737,6 +763,8 @@ export interface ControlMethods {
   EraseRecords: { readonly request: EraseRecordsRequest; readonly response: EraseRecordsResponse };
   /** Erases all records of a key in all partitions of a topic, with their dead letters. It reads the whole topic, so allow for a long deadline. After a failure, repeat the call. */
   EraseKey: { readonly request: EraseKeyRequest; readonly response: ErasedKey };
+  /** Returns the next 100 delayed records of a topic, and the number of all. It needs the permission `consume`. */
+  ListDelayed: { readonly request: ListDelayedRequest; readonly response: DelayedRecords };
   /** Lists the groups of consumers and of Kafka clients, by name. */
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
   /** Lists the groups that read some topics, with their lag in each. */

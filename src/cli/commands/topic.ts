@@ -10,6 +10,7 @@ import {
   isInternalName,
   retentionOf,
   SCHEMAS_TOPIC,
+  sourceIdOfDelayed,
   storedSettings,
   topicSettingNotices,
   UINT32_MAX,
@@ -87,6 +88,8 @@ export function define(command: Command, run: Run): void {
     // The deletion reports the error, if it has one too. Its permission does not include the description.
     const topic = await findTopic(client, name, signal).catch(() => undefined);
     if (isInternalName(name, { named: () => topic }) && options.force !== true) {
+      if (sourceIdOfDelayed(name) !== undefined)
+        throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
       const message =
         name === SCHEMAS_TOPIC
           ? `${name} has all schemas, without which records cannot be decoded: delete it with --force`

@@ -1,5 +1,6 @@
 /** Consumers over `POST /v1/work`. */
 import {
+  changeOfOutput,
   encodeTexts,
   keepAlive,
   type Lease,
@@ -19,7 +20,8 @@ import {
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { heldBackIn } from "./offsets.ts";
-import { asObjects, type Json, recordFromJson, recordToJson, unreadable } from "./record-json.ts";
+import { asObjects, type Json, recordFromJson, unreadable } from "./record-json.ts";
+import { changeToJson } from "./schedule.ts";
 
 /** The names of JSON fields. With them, the largest call fits into the body of a request. */
 const FRAMING_BYTES = 64;
@@ -79,12 +81,11 @@ async function work(
   return responseFromJson(await endpoint.postOnce(path, body, signal));
 }
 
-function resultToJson(result: WorkResult, { warnings }: Endpoint): Json {
+function resultToJson(result: WorkResult, endpoint: Endpoint): Json {
   const { lease, offset, outcome, delayMs, error } = result;
-  const outputs = result.outputs?.map(({ topic, partition, record }) => ({
-    topic,
-    partition,
-    record: recordToJson(record, warnings),
+  const outputs = result.outputs?.map((output) => ({
+    topic: output.topic,
+    ...changeToJson(changeOfOutput(output, output.delay ?? {}), endpoint),
   }));
   return { lease, offset, outcome, delay_ms: delayMs, error, outputs };
 }

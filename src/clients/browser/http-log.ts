@@ -21,8 +21,11 @@ import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  isScheduled,
   type OwnEnd,
   type Position,
+  type ScheduleAnswer,
+  type ScheduleOptions,
   type SignalOptions,
   streamOf,
   type StreamOptions,
@@ -57,6 +60,7 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
+import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { WholeTopic } from "./whole-topic.ts";
 
@@ -197,19 +201,39 @@ export class HttpLog extends Admin {
     return describeTopic(this.#endpoint, name, options.signal);
   }
 
+  /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
+  produce(record: HttpRecordInput, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /**
    * Appends one record; resolves when it is durable. If the call fails and `error.notAppended` is
    * false, the record may have been appended.
    */
+  produce(
+    record: HttpRecordInput,
+    options?: SignalOptions & { readonly expectedOffset?: number | undefined },
+  ): Promise<ProduceAnswer>;
   async produce(
     record: HttpRecordInput,
     options: SignalOptions & { readonly expectedOffset?: number | undefined } = {},
-  ): Promise<ProduceAnswer> {
+  ): Promise<ProduceAnswer | ScheduleAnswer> {
+    if (isScheduled(options)) {
+      const target = { ...this.#partition, create: this.#create };
+      return produceScheduled(this.#endpoint, target, record, options);
+    }
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
     const [offset] = await this.#append(body, signal);
     return { offset: offset as number };
+  }
+
+  /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
+  async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
+    await sendChange(
+      this.#endpoint,
+      { ...this.#partition, create: this.#create },
+      { id, cancel: true },
+      signal,
+    );
   }
 
   /** Appends records as one batch: all of them or none. Returns their consecutive offsets. */

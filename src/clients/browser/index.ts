@@ -73,6 +73,8 @@ export {
   type TopicTotals,
   type TopicTotalsPage,
   type TruncatedTopic,
+  type DelayedRecord,
+  type DelayedRecords,
 } from "#base";
 export type {
   ChangeGroupOptions,
@@ -84,6 +86,9 @@ export type {
   CreateTopicOptions,
   DecodingTableOptions,
   Delivery,
+  OutputOptions,
+  ScheduleAnswer,
+  ScheduleOptions,
   GroupTopicOptions,
   ListOptions as GroupsOptions,
   PageOptions,

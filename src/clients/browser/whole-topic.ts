@@ -15,7 +15,10 @@ import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  isScheduled,
   openTable,
+  type ScheduleAnswer,
+  type ScheduleOptions,
   type SignalOptions,
   streamOf,
   type StreamOptions,
@@ -40,6 +43,7 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
+import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 
 /** What a table needs of a read, beyond the options of programs. */
@@ -85,13 +89,33 @@ export class WholeTopic {
     this.#create = create;
   }
 
+  /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
+  produce(record: HttpRecordInput, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /**
    * Appends one record to the partition of its key; resolves when it is durable. If the call fails and
    * `error.notAppended` is false, the record may have been appended.
    */
-  async produce(record: HttpRecordInput, options: SignalOptions = {}): Promise<PartitionAnswer> {
+  produce(record: HttpRecordInput, options?: SignalOptions): Promise<PartitionAnswer>;
+  async produce(
+    record: HttpRecordInput,
+    options: SignalOptions = {},
+  ): Promise<PartitionAnswer | ScheduleAnswer> {
+    if (isScheduled(options)) {
+      const target = { topic: this.#name, create: this.#create };
+      return produceScheduled(this.#endpoint, target, record, options);
+    }
     const [answer] = await this.produceAll([record], options);
     return answer as PartitionAnswer;
+  }
+
+  /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
+  async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
+    await sendChange(
+      this.#endpoint,
+      { topic: this.#name, create: this.#create },
+      { id, cancel: true },
+      signal,
+    );
   }
 
   /** Appends all records or none. The answers are in the order of the records. */

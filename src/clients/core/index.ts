@@ -10,6 +10,7 @@ export { Admin, type AdminPorts } from "./admin/admin.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
 export * from "./reads.ts";
+export * from "./schedule.ts";
 export { searchPages } from "./search.ts";
 export { checkTablePartition, openTable, topicEndsOf } from "./table/table.ts";
 export type * from "./table/types.ts";

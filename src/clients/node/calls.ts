@@ -12,6 +12,7 @@ import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { ProduceGroups } from "./produce/produce-groups.ts";
+import { Schedules } from "./produce/schedules.ts";
 import { activeTraceHeaders } from "./produce/trace-headers.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
@@ -38,6 +39,7 @@ export class Calls {
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
   readonly consumers: Consumers;
+  readonly schedules: Schedules = new Schedules(this);
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
   /** Separate limits, so that unanswered appends do not delay reads. */

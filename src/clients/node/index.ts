@@ -87,6 +87,8 @@ export type {
   TopicSettings,
   TopicTotalsPage,
   TruncatedTopic,
+  DelayedRecord,
+  DelayedRecords,
 } from "#base";
 export type {
   ChangeGroupOptions,
@@ -98,6 +100,9 @@ export type {
   CreateTopicOptions,
   DecodingTableOptions,
   Delivery,
+  OutputOptions,
+  ScheduleAnswer,
+  ScheduleOptions,
   GroupTopicOptions,
   ListOptions as GroupsOptions,
   ListOptions as TopicsOptions,

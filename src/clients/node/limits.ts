@@ -146,3 +146,6 @@ export const unnamedLookupAttemptsMax = 5;
 /** The time limit of a lookup, and the time that `close` waits for one. */
 export const unnamedLookupTimeoutMs = 2_000;
 export const unnamedCloseMs = 250;
+
+/** The changes that share a call of `Schedule`, unless one is larger. */
+export const scheduleCallBytes: number = 256 * 1024;

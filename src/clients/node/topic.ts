@@ -14,6 +14,9 @@ import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  isScheduled,
+  type ScheduleAnswer,
+  type ScheduleOptions,
   streamOf,
   type Table,
   type TableOptions,
@@ -82,6 +85,8 @@ export class Topic {
     return this.#target.log || DEFAULT_TOPIC;
   }
 
+  /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
+  produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /**
    * Appends one record, and resolves when it is durable. The client retries only if it is certain
    * that nothing was appended.
@@ -90,8 +95,19 @@ export class Topic {
    * When it is false, the record may have been appended; use a `producer` if you need safe retries.
    * A server of version 0.1.0 stores a null value as an empty one.
    */
-  produce(input: ProducerRecord, options: ProduceOptions = {}): Promise<ProduceAnswer> {
+  produce(input: ProducerRecord, options?: ProduceOptions): Promise<ProduceAnswer>;
+  produce(
+    input: ProducerRecord,
+    options: ProduceOptions = {},
+  ): Promise<ProduceAnswer | ScheduleAnswer> {
     return new Promise((resolve, reject) => {
+      if (isScheduled(options)) {
+        this.#calls.unnamed.used(this.#target);
+        resolve(
+          this.#calls.schedules.produce(this.#target, this.#target.partition ?? 0, input, options),
+        );
+        return;
+      }
       warnings.ofOptions("produce()", options, PRODUCE_OPTIONS);
       const { expectedOffset, signal } = options;
       const record = withTrace(
@@ -117,6 +133,12 @@ export class Topic {
       const deadlineMs = performance.now() + this.#calls.timeoutMs;
       this.#calls.groups.begin({ request, target, isUnary, deadlineMs, signal, resolve, reject });
     });
+  }
+
+  /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
+  async cancel(id: string, options: CallOptions = {}): Promise<void> {
+    warnings.ofOptions("cancel()", options, CALL_OPTIONS);
+    await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
   }
 
   /** @private For `proglog mirror`: appends RecordBatches to a topic, from this offset on or not at all. */

@@ -47,5 +47,6 @@ export * from "./search-codec.ts";
 export * from "./status.ts";
 export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
 export * from "./topic-codec.ts";
+export * from "./schedule-codec.ts";
 export * from "./work-request-codec.ts";
 export * from "./work-response-codec.ts";

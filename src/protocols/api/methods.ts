@@ -26,6 +26,7 @@ export type LogMethodName =
   | "ListTopics"
   | "Work"
   | "WorkStream"
+  | "Schedule"
   | "Search";
 
 /**
@@ -72,6 +73,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   Work: method("Work", false, false),
   WorkStream: method("WorkStream", true, true),
   Search: method("Search", false, false),
+  Schedule: method("Schedule", false, false),
 });
 
 /** The methods of `cluster.v1.Cluster`. */

@@ -26,9 +26,6 @@ export interface MethodCodec<Name extends ControlMethodName> {
 
 type WirePosition = Decoded<typeof wire.ResetGroupRequestSchema>["to"];
 
-/** The latest time that a `Date` can have. */
-const DATE_MS_MAX = 8.64e15;
-
 /** The values of the enum `GroupPosition` from 1 on. */
 const POSITIONS: readonly unknown[] = ["start", "end", "none"];
 
@@ -184,7 +181,7 @@ function positionToWire(field: Field, to: unknown): Plain {
 
 function positionFromWire(field: Field, to: WirePosition): unknown {
   if (to.case === "offset") return to.value;
-  if (to.case === "timestampMs") return new Date(Math.min(to.value, DATE_MS_MAX));
+  if (to.case === "timestampMs") return new Date(Math.min(to.value, limits.dateMsMax));
   const position = POSITIONS[(to.value ?? 0) - 1];
   if (position === undefined) throw missing(field);
   return position;

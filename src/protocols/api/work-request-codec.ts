@@ -1,9 +1,10 @@
 /** The codec of `log.v1.WorkRequest`. The bytes of outputs are views of the message. */
-import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
+import { changeOfOutput, checkChange, DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
 import type {
   ConsumerOrder,
   ConsumerStart,
   ProglogError,
+  ScheduleChange,
   WorkOutcome,
   WorkOutput,
   WorkRequest,
@@ -23,6 +24,7 @@ import {
 } from "./protobuf.ts";
 import { asInput, emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
 import type { RecordSizes } from "./record-codec.ts";
+import { encodeChange, readChange } from "./schedule-codec.ts";
 
 /** In the order of their numbers in the proto file, which begin at 1. */
 export const WORK_OUTCOMES: readonly WorkOutcome[] = [
@@ -122,18 +124,33 @@ function readResult(reader: ProtoReader, outputsLeft: number): WorkResult {
 function readOutput(reader: ProtoReader): WorkOutput {
   const record = emptyRecord();
   let hasRecord = false;
+  let delayed: ScheduleChange | undefined;
   let topic = "";
   let partition: number | undefined;
   while (reader.next()) {
     if (reader.field === 1) {
       hasRecord = true;
       readRecord(reader.message(), record);
-    } else if (reader.field === 10) topic = reader.text();
+    } else if (reader.field === 2) delayed = readChange(reader.message());
+    else if (reader.field === 10) topic = reader.text();
     else if (reader.field === 20) partition = reader.uint32();
     else reader.skip();
   }
+  if (delayed !== undefined) {
+    if (!hasRecord && partition === undefined)
+      return delayedOutput(topic || DEFAULT_TOPIC, delayed);
+    throw invalid('a delayed output has its record and its partition in "delayed"');
+  }
   if (!hasRecord) throw invalid("an output has no record");
   return { topic: topic || DEFAULT_TOPIC, partition, record: asInput(record) };
+}
+
+/** Throws `INVALID_ARGUMENT` for a change that is no valid output. */
+export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
+  checkChange(change);
+  const { record = { value: null }, partition, cron, dedupeId } = change;
+  if ((cron ?? dedupeId) !== undefined) throw invalid("an output takes neither cron nor dedupe_id");
+  return { topic, partition, record, delay: change };
 }
 
 function readSettings(reader: ProtoReader, into: Mutable<WorkSettings>): void {
@@ -225,7 +242,8 @@ function whole<T extends number | undefined>(value: T, name: string, max: number
 
 interface MeasuredOutput {
   readonly output: WorkOutput;
-  readonly record: RecordSizes;
+  /** For a delayed output, the encoded change. */
+  readonly record: RecordSizes | Buffer;
   readonly size: number;
 }
 
@@ -250,6 +268,14 @@ function measureResult(result: WorkResult): MeasuredResult {
 }
 
 function measureOutput(output: WorkOutput): MeasuredOutput {
+  if (output.delay !== undefined) {
+    const change = encodeChange(changeOfOutput(output, output.delay));
+    return {
+      output,
+      record: change,
+      size: lengthDelimitedSize(2, change.length) + textFieldSize(10, output.topic),
+    };
+  }
   const record = measureRecord(output.record);
   const size =
     lengthDelimitedSize(1, record.size) +
@@ -267,6 +293,11 @@ function writeResult(writer: ProtoWriter, { result, outputs, size }: MeasuredRes
   writer.textField(5, result.error ?? "");
   for (const { output, record, size: outputSize } of outputs) {
     writer.open(6, outputSize);
+    if (Buffer.isBuffer(record)) {
+      writer.bytesField(2, record);
+      writer.textField(10, output.topic);
+      continue;
+    }
     writer.open(1, record.size);
     writeRecord(writer, output.record, record);
     writer.textField(10, output.topic);

@@ -251,7 +251,7 @@ export function isUnrepeatable(path: string): boolean {
 
 const UNREPEATABLE: ReadonlySet<string> = new Set([
   ...[LOG_METHODS.Produce, LOG_METHODS.ProduceStream, LOG_METHODS.ProduceGroups].map(pathOf),
-  ...[LOG_METHODS.ProduceBatches, LOG_METHODS.CreateProducer].map(pathOf),
+  ...[LOG_METHODS.ProduceBatches, LOG_METHODS.CreateProducer, LOG_METHODS.Schedule].map(pathOf),
   ...[LOG_METHODS.ProduceAll, LOG_METHODS.Work, LOG_METHODS.WorkStream].map(pathOf),
   ...Object.values(CLUSTER_METHODS).map(pathOf),
 ]);

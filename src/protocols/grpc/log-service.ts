@@ -55,7 +55,7 @@ import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
 import { spanOf } from "./watched-call.ts";
-import { answerWork, WorkStream } from "./work.ts";
+import { answerSchedule, answerWork, WorkStream } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
 type RequestStream = ProduceStream | ProduceGroups | WorkStream;
@@ -140,6 +140,7 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
+      Schedule: unary(statusOf, (request, call) => answerSchedule(this.#work, request, call)),
       Work: unaryCounted(statusOf, (request, call) => answerWork(this.#work, request, call)),
       WorkStream: (call: DuplexCall) =>
         this.#track(new WorkStream(call, { work: this.#work, statusOf, onClose })),

@@ -298,6 +298,7 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   DeleteBefore: { offset: 0 },
   EraseRecords: { from: 0, to: 1 },
   EraseKey: { key: "k" },
+  ListDelayed: {},
   ListGroups: { prefix: "", limit: 0 },
   ListReaders: { topics: ["orders"] },
   DescribeGroup: { group: "readers" },

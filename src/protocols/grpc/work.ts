@@ -1,5 +1,10 @@
-/** The calls of workers: `Work`, and `WorkStream`. */
-import { decodeWorkRequest, encodeWorkResponse } from "#protocols/api";
+/** The calls for the consumers on the leader: `Work`, `WorkStream` and `Schedule`. */
+import {
+  decodeScheduleRequest,
+  decodeWorkRequest,
+  encodeScheduleResponse,
+  encodeWorkResponse,
+} from "#protocols/api";
 import type { ProglogError } from "#base";
 import { failureOf } from "#server/service";
 import type { WorkCalls } from "#server/service";
@@ -17,6 +22,16 @@ export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): P
     room: open?.connection.answers,
     encode: (response) => counted(call, encodeWorkResponse(response)),
   });
+}
+
+export async function answerSchedule(
+  work: WorkCalls,
+  request: Buffer,
+  call: UnaryCall,
+): Promise<Buffer> {
+  const open = openCallOf(call);
+  const port = { access: open?.access, signal: lazySignalOf(call), holding: open };
+  return encodeScheduleResponse(await work.schedule(decodeScheduleRequest(request), port));
 }
 
 export interface WorkStreamOptions {

@@ -58,7 +58,7 @@ export async function call<Name extends ControlMethodName>(
   const response = await callMethod(context, name, request, exchange.access);
   const { topics } = context;
   // The next request to this server should see the changed topic. The change is committed even if this fails.
-  if (topicFieldOf(name) !== undefined && !topics.isLeading)
+  if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading)
     await topics.readBarrier(exchange.signal).catch(failureOf);
   return response;
 }
@@ -99,17 +99,21 @@ async function readRequest(
       type === "bytes" ? [json, `${json}_base64`] : json,
     );
     given = await readFields(context, exchange, known);
-  } else given = parametersOf(fields, exchange);
+  } else given = parametersOf(fields, exchange, topicField !== undefined);
   for (const field of fields) Object.assign(request, readField(field, given));
   return request;
 }
 
 /** The query as if it were a body. A list is separated by commas. */
-function parametersOf(fields: readonly Field[], { search }: Exchange): JsonObject {
-  const query = readQuery(
-    search,
-    fields.map(({ json }) => json),
-  );
+function parametersOf(
+  fields: readonly Field[],
+  { search }: Exchange,
+  hasTopic: boolean,
+): JsonObject {
+  const query = readQuery(search, [
+    ...fields.map(({ json }) => json),
+    ...(hasTopic ? ["topic"] : []),
+  ]);
   const entries = fields.map(({ json, type, isList, isRequired }): [string, unknown] => {
     const text = query.get(json);
     if (text === undefined && isRequired === true)

@@ -17,6 +17,7 @@ import {
 import type { RequestPurpose } from "./origin.ts";
 import { produceRecords } from "./produce.ts";
 import { isRegistryPath } from "./schema-registry.ts";
+import { schedule } from "./schedule.ts";
 import { search } from "./search.ts";
 import { changeTopic, createTopic, getTopic, getTopics } from "./topic-routes.ts";
 import { work } from "./work.ts";
@@ -37,6 +38,7 @@ const OWN_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/topics/describe", { GET: getTopic }],
   ["/v1/topics/change", { POST: changeTopic }],
   ["/v1/work", { POST: work }],
+  ["/v1/schedule", { POST: schedule }],
   ["/healthz", { GET: getHealth }],
   ["/readyz", { GET: getReadiness }],
   ["/metrics", { GET: getMetrics }],

@@ -1,19 +1,14 @@
 /** `POST /v1/work`: the call of a worker as JSON. */
 import {
-  asObject,
   asWholeNumber,
   CONSUMER_ORDERS,
-  describe,
-  fieldOf,
+  delayedOutput,
   parseJson,
-  readRecord,
   recordToJson,
-  refuseUnknownFields,
   tooManyInWork,
   WORK_OUTCOMES,
 } from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
-import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "#base";
+import { DEFAULT_TOPIC, invalid } from "#base";
 import type {
   ConsumerStart,
   Lease,
@@ -27,8 +22,10 @@ import type {
 import type { GatewayContext } from "./context.ts";
 import { errorBody, JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
+import { Fields } from "./fields.ts";
 import * as limits from "./limits.ts";
 import { readPosition } from "./position.ts";
+import { OF_DELAY, readChange } from "./schedule.ts";
 import { readTopic } from "./topics.ts";
 
 const OF_BODY: ReadonlySet<string> = new Set([
@@ -59,7 +56,7 @@ const OF_RESULT: ReadonlySet<string> = new Set([
   "error",
   "outputs",
 ]);
-const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", "partition", "record"]);
+const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", ...OF_DELAY]);
 
 /** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
 export async function work(context: GatewayContext, exchange: Exchange): Promise<void> {
@@ -81,50 +78,6 @@ export async function work(context: GatewayContext, exchange: Exchange): Promise
     room: exchange.open.answers,
     encode: (response) => exchange.answer(200, JSON_TYPE, responseToJson(response)),
   });
-}
-
-/** An object of the body with its known fields. `null` is the same as an absent field. */
-class Fields {
-  readonly place: string;
-  readonly #object: JsonObject;
-
-  constructor(value: unknown, known: ReadonlySet<string>, place: string) {
-    this.place = place;
-    this.#object = asObject(value, place);
-    refuseUnknownFields(this.#object, known, place);
-  }
-
-  any(name: string): unknown {
-    return fieldOf(this.#object, name) ?? undefined;
-  }
-
-  number(name: string, max: number = UINT32_MAX): number | undefined {
-    const value = this.any(name);
-    return value === undefined ? undefined : asWholeNumber(value, name, max, this.place);
-  }
-
-  text(name: string): string | undefined {
-    const value = this.any(name);
-    if (value === undefined || typeof value === "string") return value;
-    return this.refuse(name, "a string");
-  }
-
-  list(name: string): readonly unknown[] | undefined {
-    const value = this.any(name);
-    if (value === undefined || Array.isArray(value)) return value;
-    return this.refuse(name, "a list");
-  }
-
-  oneOf<T extends string>(name: string, choices: readonly T[]): T | undefined {
-    const value = this.any(name);
-    if (value === undefined) return undefined;
-    const found = choices.find((each) => each === value);
-    return found ?? this.refuse(name, `one of ${choices.join(", ")}`);
-  }
-
-  refuse(name: string, expected: string): never {
-    throw invalid(`${this.place}: "${name}" must be ${expected}, not ${describe(this.any(name))}`);
-  }
 }
 
 function readRequest(query: Query, json: unknown): WorkRequest {
@@ -202,11 +155,11 @@ function readResults(list: readonly unknown[]): WorkResult[] {
 
 function readOutput(json: unknown, place: string): WorkOutput {
   const output = new Fields(json, OF_OUTPUT, place);
-  return {
-    topic: (output.text("topic") ?? output.refuse("topic", "a string")) || DEFAULT_TOPIC,
-    partition: output.number("partition"),
-    record: readRecord(output.any("record"), `${place}.record`),
-  };
+  const topic = (output.text("topic") ?? output.refuse("topic", "a string")) || DEFAULT_TOPIC;
+  const change = readChange(output);
+  const { record, partition, id, delayMs, atMs, cancel } = change;
+  const isPlain = record !== undefined && cancel !== true && (id ?? delayMs ?? atMs) === undefined;
+  return isPlain ? { topic, partition, record } : delayedOutput(topic, change);
 }
 
 function responseToJson(response: WorkResponse): string {

@@ -33,6 +33,7 @@ export interface Method<Name extends ControlMethodName> {
   readonly permission:
     | "connect"
     | "list"
+    | "consume"
     | "monitor"
     | "describeGroup"
     | "changeGroup"
@@ -107,6 +108,13 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "POST /v1/topics/erase",
     echo: "topic",
     errors: [404, 429],
+  },
+  ListDelayed: {
+    scope: "records",
+    permission: "consume",
+    changes: false,
+    http: "GET /v1/topics/delayed",
+    errors: [404],
   },
 
   ListGroups: { ...READS_GROUPS, http: "GET /v1/groups" },

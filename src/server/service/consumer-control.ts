@@ -7,6 +7,8 @@ import type {
   GroupRange,
   GroupTopic,
   ProglogError,
+  ScheduleRequest,
+  ScheduleResult,
   TopicPartition,
   WorkRequest,
   WorkResponse,
@@ -26,6 +28,8 @@ export interface WorkCaller {
 export interface WorkControl {
   /** A call that failed can be repeated with the same `requestId`, whatever its outcome was. */
   work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse>;
+  /** After a failure without `notAppended`, the changes may be applied. The request has passed `checkSchedule`. */
+  schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]>;
 }
 
 /** A group of consumers is a name and a topic. One name can have several topics. */

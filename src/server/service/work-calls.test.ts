@@ -33,6 +33,8 @@ function callOf(signal: AbortSignal = new AbortController().signal): WorkCall<Wo
   return { access: undefined, signal: () => signal, holding: undefined, room: undefined, encode };
 }
 
+const schedule = (): never => assert.fail();
+
 test("leases for a client that has left are released, unless it may have repeated the call", async () => {
   for (const requestId of ["", "r1"]) {
     const client = new AbortController();
@@ -42,7 +44,7 @@ test("leases for a client that has left are released, unless it may have repeate
       client.abort(new ProglogError("CANCELLED", "left"));
       return Promise.resolve(leased(1));
     };
-    const calls = new WorkCalls({ work: { work } });
+    const calls = new WorkCalls({ work: { work, schedule } });
     await calls.answer({ ...POLL, requestId }, callOf(client.signal)).catch(() => undefined);
     const released = requestId === "" ? [{ lease: "token", offset: 7, outcome: "release" }] : [];
     assert.deepEqual(
@@ -56,6 +58,7 @@ test("a stop ends waiting polls with its error, and lets calls with results fini
   let finish = (): void => undefined;
   const calls = new WorkCalls({
     work: {
+      schedule,
       work: ({ results }, { signal }) =>
         new Promise((resolve) => {
           const answer = (): void => resolve({ leases: [], refused: [], lagRecords: 0 });
@@ -82,7 +85,12 @@ test("polls that are all answered at once stay within the memory, and no connect
   const reports = new Set<string>();
   const log: Observer["log"] = (_level, event, { limit } = {}) => reports.add(`${event} ${limit}`);
   const observer = { ...silentObserver, log };
-  const calls = new WorkCalls({ work, meter, observer, clock: { monotonic: () => nowMs } });
+  const calls = new WorkCalls({
+    work: { ...work, schedule },
+    meter,
+    observer,
+    clock: { monotonic: () => nowMs },
+  });
   const poll = (): Promise<string> => {
     const account = meter.open(() => assert.fail("a connection was closed"));
     const holding = new Holding(account, 100);

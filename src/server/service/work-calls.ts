@@ -1,7 +1,24 @@
 /** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { limitError, onAbort, ProglogError, reported, silentObserver, systemClock } from "#base";
-import type { Clock, Observer, WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
+import {
+  checkSchedule,
+  limitError,
+  onAbort,
+  ProglogError,
+  reported,
+  silentObserver,
+  systemClock,
+} from "#base";
+import type {
+  Clock,
+  Observer,
+  ScheduleRequest,
+  ScheduleResult,
+  WorkRefusal,
+  WorkRequest,
+  WorkResponse,
+  WorkResult,
+} from "#base";
 import type { CallAccess } from "./access/call-access.ts";
 import type { Gate } from "./access/gate.ts";
 import { OPERATIONS } from "./access/permissions.ts";
@@ -80,14 +97,7 @@ export class WorkCalls {
 
   async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
     const { access, holding } = call;
-    if (this.#gate !== undefined && access === undefined) {
-      throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
-    }
-    access?.check(request.topic);
-    const control = this.#control;
-    if (control === undefined) {
-      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
-    }
+    const control = this.#controlFor(request.topic, access);
     holding?.hold(objectBytesOf(request));
     const hasOutputs = request.results.some(({ outputs }) => outputs !== undefined);
     const { allowed, denied } =
@@ -105,6 +115,31 @@ export class WorkCalls {
       release(control, request, response, subject);
       throw error;
     }
+  }
+
+  async schedule(
+    request: ScheduleRequest,
+    { access, signal, holding }: Pick<WorkCall<unknown>, "access" | "signal" | "holding">,
+  ): Promise<ScheduleResult[]> {
+    const control = this.#controlFor(request.topic, access);
+    checkSchedule(request);
+    if (this.#stopped !== undefined) throw this.#stopped;
+    let objects = 0;
+    for (const { record } of request.changes) objects += 2 + (record?.headers?.length ?? 0);
+    holding?.hold(objects * OBJECT_BYTES);
+    return control.schedule(request, { subject: access?.caller.subject ?? "", signal: signal() });
+  }
+
+  #controlFor(topic: string, access: CallAccess | undefined): WorkControl {
+    if (this.#gate !== undefined && access === undefined) {
+      throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
+    }
+    access?.check(topic);
+    const control = this.#control;
+    if (control === undefined) {
+      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+    }
+    return control;
   }
 
   async #poll(

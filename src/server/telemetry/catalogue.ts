@@ -155,6 +155,12 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("consumer_records_total", "On the leader: records of consumers, by outcome.", [
     "outcome",
   ]),
+  gauge("delayed_records", "On the leader: about the number of pending delayed records."),
+  gauge(
+    "delay_overdue_seconds",
+    "On the leader: how long the earliest pending record has been due.",
+  ),
+  counter("delay_failures_total", "On the leader: failures to read or release delayed records."),
 
   // Compaction.
   gauge("compaction_dirty_bytes", "Records of compacted topics that wait for a round."),

@@ -2,6 +2,7 @@ import {
   type ChangeGroupResponse,
   type ClientPermissions,
   DEFAULT_TOPIC,
+  type DelayedRecords,
   type ErasedKey,
   type GroupDetails,
   type GroupPage,
@@ -9,8 +10,8 @@ import {
   type GroupSummary,
   invalid,
   isListSearch,
-  type ListQuery,
   limits,
+  type ListQuery,
   type OpenTransactions,
   ProglogError,
   type RedriveGroupResponse,
@@ -138,6 +139,13 @@ export class Admin {
     checkOptions("eraseKey()", options, OF_CALL);
     checkName(topic);
     return this.#ports.call("EraseKey", { log: topic, key }, options.signal);
+  }
+
+  /** The next 100 delayed records of a topic, and the number of all. It needs the permission to consume. */
+  async delayed(topic: string, options: SignalOptions = {}): Promise<DelayedRecords> {
+    checkOptions("delayed()", options, OF_CALL);
+    checkName(topic);
+    return this.#ports.call("ListDelayed", { log: topic }, options.signal);
   }
 
   /** All topics that this client may use, except `default`, in the order of their names. */

@@ -79,6 +79,19 @@ export interface ConsumerCloseOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+export interface DelayOptions {
+  /** The record is appended after this time, at most 366 days. */
+  readonly delayMs?: number | undefined;
+  /** The record is appended at this time, by the leader's clock. A number is in milliseconds since 1970. */
+  readonly at?: Date | number | undefined;
+  /** Replaces the topic's pending record with this id, and names the new one for `cancel`. Default: a new id. */
+  readonly id?: string | undefined;
+}
+
+export interface OutputOptions extends DelayOptions {
+  readonly partition?: number | undefined;
+}
+
 /** A record for a handler. `postpone`, `reject` and `produce` take effect when the handler returns. */
 export interface Delivery extends LeasedRecord, ValueReader {
   /** The consumer's topic, or that of its dead letters after a redrive. */
@@ -96,11 +109,9 @@ export interface Delivery extends LeasedRecord, ValueReader {
    * Appends a record in the commit that finishes this one, and therefore exactly once. Nothing is
    * appended if the handler throws, postpones or rejects. The key chooses the partition by default.
    */
-  produce(
-    topic: string,
-    record: ProducerRecord,
-    options?: { readonly partition?: number | undefined },
-  ): void;
+  produce(topic: string, record: ProducerRecord, options?: OutputOptions): void;
+  /** Removes a topic's pending record with this id, in the same commit. */
+  cancel(topic: string, id: string): void;
 }
 
 /**

@@ -1,5 +1,7 @@
 import {
   batchLimitOf,
+  changeOfOutput,
+  checkChange,
   checkNotInternal,
   checkRecord,
   checkTopicName,
@@ -14,14 +16,18 @@ import {
   type RecordInput,
   recordSize,
   rejected,
+  utf8Length,
   type WorkOutput,
 } from "#base";
-import type { Delivery } from "./consumer-types.ts";
+import { delayOf, isScheduled } from "../schedule.ts";
+import type { Delivery, OutputOptions } from "./consumer-types.ts";
 import { checkNames, checkWhole, mustBe } from "./options.ts";
 import type { HandlerSpan, WorkerPorts } from "./ports.ts";
 import { describeRecord } from "./problems.ts";
 
-const PRODUCE_OPTIONS = { partition: true } as const;
+const PRODUCE_OPTIONS = { partition: true, id: true, delayMs: true, at: true } as const;
+/** What the server stores for a delayed output, beside its record and its id. */
+const DELAY_BYTES = 200;
 
 /** What a handler has asked for in place of `done`. */
 export type Verdict =
@@ -64,16 +70,18 @@ export class Handling {
     return this.#controller?.signal.aborted === true;
   }
 
-  sizeOf({ topic, record }: WorkOutput): number {
+  sizeOf({ topic, record, delay }: WorkOutput): number {
     const framing = (this.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
-    return recordSize(record) + topic.length + framing;
+    const delayBytes = delay === undefined ? 0 : DELAY_BYTES + utf8Length(JSON.stringify(delay));
+    return recordSize(record) + topic.length + framing + delayBytes;
   }
 
   /** Lets the outputs continue the trace, unless they would then not fit into a call. */
   traceOutputs(): void {
     const { span, outputs } = this;
     if (span === undefined || outputs === undefined) return;
-    const traced = outputs.map(({ topic, partition, record }) => ({
+    const traced = outputs.map(({ topic, partition, record, delay }) => ({
+      delay,
       topic,
       partition,
       record: span.carriedBy(record),
@@ -137,25 +145,37 @@ class DeliveredRecord implements Delivery {
     this.#running("reject").verdict = { outcome: "reject", reason };
   }
 
-  produce(
-    topic: string,
-    input: ProducerRecord,
-    options?: { partition?: number | undefined },
-  ): void {
+  produce(topic: string, input: ProducerRecord, options?: OutputOptions): void {
     const handling = this.#running("produce");
     checkOutputTopic(topic);
     if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
     const record = unshared(handling.ports.inBytes(input), input);
+    checkRecord(record, handling.ports.recordBytesMax);
+    const isDelayed = options !== undefined && (isScheduled(options) || options.id !== undefined);
+    this.#add(
+      isDelayed
+        ? { topic, partition, record, delay: delayOf(options) }
+        : { topic, partition, record },
+    );
+  }
+
+  cancel(topic: string, id: string): void {
+    this.#running("cancel");
+    checkOutputTopic(topic, "cancel");
+    this.#add({ topic, record: { value: null }, delay: { id, cancel: true } });
+  }
+
+  #add(output: WorkOutput): void {
+    if (output.delay !== undefined) checkChange(changeOfOutput(output, output.delay));
+    const handling = this.#handling;
     const { recordBytesMax = limits.recordBytesMax } = handling.ports;
-    checkRecord(record, recordBytesMax);
     const bytesMax =
       recordBytesMax > limits.recordBytesMax
         ? batchLimitOf(recordBytesMax)
         : limits.workOutputsBytesMax;
     const outputs = (handling.outputs ??= []);
-    const output = { topic, partition, record };
     const bytes = handling.outputsBytes + handling.sizeOf(output);
     if (outputs.length >= limits.workOutputsMax || bytes > bytesMax) {
       throw new ProglogError(
@@ -178,8 +198,9 @@ class DeliveredRecord implements Delivery {
 
 readable(DeliveredRecord.prototype);
 
-function checkOutputTopic(topic: string): void {
-  if (typeof topic !== "string") throw mustBe("the first argument of produce()", "a topic", topic);
+function checkOutputTopic(topic: string, method = "produce"): void {
+  if (typeof topic !== "string")
+    throw mustBe(`the first argument of ${method}()`, "a topic", topic);
   checkTopicName(topic);
   checkNotInternal(topic);
   if (topic === DEFAULT_TOPIC) {

@@ -19,6 +19,7 @@ export function routeOf(path: string): Route {
   if (service !== LOG_SERVICE) return "any";
   if (method.startsWith("Produce") || method === "CreateProducer" || method.startsWith("Work"))
     return "leader";
+  if (method === "Schedule") return "leader";
   const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
   return reads ? "follower" : "any";
 }

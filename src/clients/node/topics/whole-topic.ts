@@ -12,6 +12,9 @@ import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  isScheduled,
+  type ScheduleAnswer,
+  type ScheduleOptions,
   type Table,
   type TableOptions,
   unshared,
@@ -61,8 +64,16 @@ export class WholeTopic {
     return this.#target.log;
   }
 
+  /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
+  produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like `Topic.produce`. Records without a key go to the partitions in turn. */
-  async produce(input: ProducerRecord, options: CallOptions = {}): Promise<TopicProduceAnswer> {
+  produce(input: ProducerRecord, options?: CallOptions): Promise<TopicProduceAnswer>;
+  async produce(
+    input: ProducerRecord,
+    options: CallOptions = {},
+  ): Promise<TopicProduceAnswer | ScheduleAnswer> {
+    if (isScheduled(options))
+      return this.#calls.schedules.produce(this.#target, undefined, input, options);
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
@@ -77,6 +88,12 @@ export class WholeTopic {
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });
+  }
+
+  /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
+  async cancel(id: string, options: CallOptions = {}): Promise<void> {
+    warnings.ofOptions("cancel()", options, CALL_OPTIONS);
+    await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
   }
 
   /**

@@ -119,6 +119,10 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     this.#record.postpone(delayMs);
   }
 
+  cancel(topic: string, id: string): void {
+    this.#record.cancel(topic, id);
+  }
+
   reject(reason: string | Error): void {
     this.#record.reject(reason);
   }

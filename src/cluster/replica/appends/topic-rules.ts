@@ -6,6 +6,7 @@ import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
+  DELAYS_LEVEL,
   GROUPS_TOPIC,
   MODERN_GROUPS_LEVEL,
   isInternalName,
@@ -15,6 +16,7 @@ import {
   SCHEMAS_TOPIC,
   SCHEMAS_TOPIC_SETTINGS,
   settingsOfClient,
+  sourceIdOfDelayed,
   TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
   unknownPartition,
@@ -147,7 +149,7 @@ export class TopicRules {
     } catch (caught) {
       const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
       if (kind !== "create" || !isFull || !this.#mayUseReserve(name, creator)) throw caught;
-      return { kind, name, partitions: 1, settings };
+      return { kind, name, partitions: request.partitions ?? 1, settings };
     }
   }
 
@@ -238,6 +240,7 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   if (isOfState && allowsControls(change.settings)) return CONTROLS_LEVEL;
   const isOfGroups = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
   if (isOfGroups && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
+  if (change.kind === "create" && sourceIdOfDelayed(change.name) !== undefined) return DELAYS_LEVEL;
   const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }
@@ -267,7 +270,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
-  [CONTROLS_LEVEL]: "schemas, pause, retry and chosen dead letters",
+  [CONTROLS_LEVEL]: "delays, schemas, pause, retry and chosen dead letters",
 };
 
 function featureOf(level: number): string {

@@ -40,6 +40,8 @@ export const PEER_METHODS = {
   findRemoved: 20,
   /** The caller is about to close its connections. The reply follows the last call to it. */
   stopping: 21,
+  /** A call with delays, forwarded by a follower. */
+  schedule: 22,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

@@ -61,3 +61,6 @@ export const restoredLanesPerTurn = 2_000;
 /** The bytes that a record needs in an answer besides its content, and that each header needs. */
 export const leasedRecordOverheadBytes = 48;
 export const leasedHeaderOverheadBytes = 16;
+
+/** The hashes from which the number of a topic's pending records is estimated, with an error of about 4%. */
+export const delaySampleMax = 1_024;

@@ -14,7 +14,14 @@ import {
   unknownPartition,
   unknownTopic,
 } from "#base";
-import type { AppendTarget, RecordInput, TargetedBatch, TopicPartition, WorkOutput } from "#base";
+import type {
+  AppendTarget,
+  Delay,
+  RecordInput,
+  TargetedBatch,
+  TopicPartition,
+  WorkOutput,
+} from "#base";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
@@ -22,6 +29,14 @@ import { checkRange, exceedsCall } from "./request.ts";
 
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
+  readonly index?: AttachmentIndex;
+}
+
+/** Follows a partition that only rounds write to. */
+export interface AttachmentIndex {
+  add(record: RecordInput): void;
+  /** Ends the records of an entry. */
+  lastRecord(): RecordInput;
 }
 
 export class Attachments {
@@ -29,11 +44,18 @@ export class Attachments {
   awaitsChange = false;
   readonly #changes: Changes;
   readonly #topics: Topics;
-  readonly #batches = new Map<string, { to: AppendTarget; records: RecordInput[] }>();
+  readonly #batches = new Map<
+    string,
+    { to: AppendTarget; records: RecordInput[]; index: AttachmentIndex | undefined }
+  >();
 
   constructor(changes: Changes, topics: Topics) {
     this.#topics = topics;
     this.#changes = changes;
+  }
+
+  get bytes(): number {
+    return this.#changes.attachedBytes;
   }
 
   /**
@@ -54,7 +76,8 @@ export class Attachments {
 
   add(attachments: readonly Attachment[]): void {
     for (const attachment of attachments) {
-      const { topic, partition, partitionCount, record } = attachment;
+      const { topic, partition, partitionCount, record, index } = attachment;
+      index?.add(record);
       const known = this.#batches.get(keyOf(attachment));
       this.#changes.attachedBytes += recordSize(record);
       if (known !== undefined) {
@@ -65,16 +88,20 @@ export class Attachments {
       this.#batches.set(keyOf(attachment), {
         to: { topic, partition, partitionCount },
         records: [record],
+        index,
       });
-      this.#changes.attachedBytes += limits.attachedBatchBytes;
+      this.#changes.attachedBytes +=
+        limits.attachedBatchBytes + (index ? limits.lastRecordBytes : 0);
     }
   }
 
+  /** Call it once. */
   batches(nowMs: number): TargetedBatch[] {
     const batches: TargetedBatch[] = [];
     if (this.#batches.size === 0) return batches;
     const builder = new BatchBuilder();
-    for (const { to, records } of this.#batches.values()) {
+    for (const { to, records, index } of this.#batches.values()) {
+      if (index !== undefined) records.push(index.lastRecord());
       // Unchecked, because with its origin a dead letter can exceed the limits of a record.
       for (const record of records) {
         while (!builder.addChecked(record, nowMs)) batches.push({ to, batch: builder.finish() });
@@ -94,12 +121,17 @@ export function placeOutputs(
   topics: Topics,
   outputs: readonly WorkOutput[],
   turn: number,
+  planDelayed: (output: WorkOutput, delay: Delay) => readonly Attachment[],
 ): Attachment[] | ProglogError {
   try {
     const limit = outputs.reduce((most, { topic }) => Math.max(most, limitOf(topics, topic)), 0);
     const isRaised = limit > limits.recordBytesMax;
     if (!isRaised && exceedsCall(outputs)) throw tooLarge(outputs.length, limit);
-    const placed = outputs.map((output) => placeOutput(topics, output, turn));
+    const placed: Attachment[] = [];
+    for (const output of outputs) {
+      if (output.delay === undefined) placed.push(placeOutput(topics, output, turn));
+      else placed.push(...planDelayed(output, output.delay));
+    }
     const bytesMax = isRaised ? batchLimitOf(limit) : limits.resultOutputsBytesMax;
     if (entryBytesOf(placed) > bytesMax) throw tooLarge(outputs.length, limit);
     return placed;
@@ -110,7 +142,7 @@ export function placeOutputs(
   }
 }
 
-function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachment {
+export function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachment {
   const { topic, record } = output;
   if (topic === DEFAULT_TOPIC || topic === "") {
     throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
@@ -118,6 +150,12 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
   if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
   checkRecord(record, limitOf(topics, topic));
+  return placeRecord(topics, output, turn);
+}
+
+/** Chooses the partition, without checks of the record. */
+export function placeRecord(topics: Topics, output: WorkOutput, turn: number): Attachment {
+  const { topic, record } = output;
   const count = topics.named(topic)?.partitionCount;
   if (count === undefined) throw unknownTopic(topic);
   const key = record.key ?? undefined;
@@ -139,9 +177,10 @@ function limitOf(topics: Topics, topic: string): number {
     : limits.recordBytesMax;
 }
 
-function entryBytesOf(attachments: readonly Attachment[]): number {
+export function entryBytesOf(attachments: readonly Attachment[]): number {
   let bytes = new Set(attachments.map(keyOf)).size * limits.attachedBatchBytes;
-  for (const { record } of attachments) bytes += recordSize(record);
+  for (const { record, index } of attachments)
+    bytes += recordSize(record) + (index ? limits.lastRecordBytes : 0);
   return bytes;
 }
 

@@ -2,6 +2,7 @@ import { ProglogError } from "#base";
 import type { WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "#base";
 import type { Group, Leased, Offered, Poll, Verdict } from "#groups/consumers/core";
 import type { WorkCaller } from "#server/service";
+import type { OutputTopics } from "./delays/delays.ts";
 import type { InvalidOutputs } from "./output-validation.ts";
 
 /** The call of a worker, from its arrival to its answer. */
@@ -13,6 +14,8 @@ export interface Call {
   /** Where the group begins, if this call may create it. */
   readonly cursors: readonly number[] | undefined;
   readonly invalidOutputs?: InvalidOutputs | undefined;
+  /** Absent without delayed outputs. */
+  readonly outputTopics?: OutputTopics | undefined;
   readonly arrivedAtMs: number;
   /** The results that were applied. Those of a large call can be in several entries. */
   applied: number;

@@ -1,13 +1,22 @@
 import {
   backoffMs,
   CONSUMERS_TOPIC,
+  delayedTopicOf,
   leasesWithControls,
   ProglogError,
   systemRandom,
   topicEpochOf,
   unknownTopic,
 } from "#base";
-import type { TopicState, WorkRequest, WorkResponse } from "#base";
+import type {
+  DelayedRecords,
+  ScheduleRequest,
+  ScheduleResult,
+  TopicState,
+  WorkRequest,
+  WorkResponse,
+  WorkResult,
+} from "#base";
 import { inflateBatch } from "#storage/compression";
 import { LANE_LIMITS } from "#groups/consumers/core";
 import { failureOf, LeaderState, processMeter, topicDeleted } from "#server/service";
@@ -19,6 +28,7 @@ import type {
   WorkCaller,
   WorkControl,
 } from "#server/service";
+import { notApplied } from "./delays/delays.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
@@ -53,9 +63,12 @@ export class Consumers implements ConsumerControl, WorkControl {
       inflate: options.inflate ?? inflateBatch,
       meter: options.meter ?? processMeter(),
       laneLimits: options.laneLimits ?? LANE_LIMITS,
+      delayLimits: options.delayLimits ?? limits.delays,
     };
     // An alert needs a value to compare.
     options.observer.gauge("consumer_state_damaged", 0);
+    options.observer.gauge("delayed_records", 0);
+    options.observer.gauge("delay_overdue_seconds", 0);
     this.#state = new LeaderState({
       ...options,
       notLeader,
@@ -90,6 +103,9 @@ export class Consumers implements ConsumerControl, WorkControl {
     const invalidOutputs = checking && (await checking);
     const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
     const topic = this.#topicOf(request);
+    const outputTopics = request.results.some(hasDelayedOutputs)
+      ? await leadership.delays.openOutputs(request, caller)
+      : undefined;
     const submit = (cursors: readonly number[] | undefined): Promise<WorkResponse> =>
       new Promise((resolve, reject) => {
         leadership.submit({
@@ -99,6 +115,7 @@ export class Consumers implements ConsumerControl, WorkControl {
           topicId: topic.id,
           cursors,
           invalidOutputs,
+          outputTopics,
           arrivedAtMs: this.#deps.clock.monotonic(),
           applied: 0,
           refused: [],
@@ -133,6 +150,24 @@ export class Consumers implements ConsumerControl, WorkControl {
     } finally {
       release();
     }
+  }
+
+  async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
+    const { leadership } = await this.#state.loaded(caller.signal).catch((caught: unknown) => {
+      throw notApplied(failureOf(caught));
+    });
+    return leadership.delays.schedule(request, caller);
+  }
+
+  /** The next pending records of a topic. After an election, it waits for a scan. */
+  async delayed(name: string, signal?: AbortSignal): Promise<DelayedRecords> {
+    const { topics } = this.#deps;
+    const topic = topics.named(name);
+    if (topic === undefined) throw unknownTopic(name, topics.listed.names);
+    const none = { count: 0, approximate: false, records: [] };
+    if (topics.named(delayedTopicOf(topic.id)) === undefined) return none;
+    const { leadership } = await this.#state.loaded(signal);
+    return leadership.delays.topics.find(name)?.list(signal) ?? none;
   }
 
   /**
@@ -235,6 +270,10 @@ function forWorkers(error: ProglogError): ProglogError {
   // The workers of all groups get it, so it must not name the topic of one of them.
   const text = "the server reads the state of consumers again: repeat the call";
   return new ProglogError("UNAVAILABLE", text, { cause: error });
+}
+
+function hasDelayedOutputs({ outputs }: WorkResult): boolean {
+  return outputs?.some(({ delay }) => delay !== undefined) === true;
 }
 
 function takenByKafka(group: string): ProglogError {

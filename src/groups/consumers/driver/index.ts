@@ -3,7 +3,7 @@
  *
  * `../core` decides which worker gets which record. This folder drives it: it reads the records, adds
  * the clock, and stores the state in the internal topic `__proglog_consumers`. It also answers the
- * commands of operators.
+ * commands of operators, and releases delayed records (`delays/`).
  *
  * Invariants:
  *
@@ -19,6 +19,7 @@
  */
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
+export { keyOfPending } from "./delays/stored.ts";
 export { placeOfError, type RecordPlace } from "./error-records.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";

@@ -5,6 +5,7 @@ import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
 import type { Answer, Call } from "./call.ts";
+import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
@@ -39,6 +40,7 @@ interface Command {
  */
 export class Leadership {
   readonly groups: ActiveGroups;
+  readonly delays: Delays;
   readonly #options: LeadershipOptions;
   readonly #rewriter: Rewriter;
   readonly #reporter: Reporter;
@@ -62,7 +64,8 @@ export class Leadership {
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new Rewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
-    if (log.exists) this.#requestRound();
+    this.delays = new Delays(deps, () => this.#requestRound());
+    if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 
   submit(call: Call): void {
@@ -102,6 +105,7 @@ export class Leadership {
     }
     this.groups.polls.close(error);
     this.groups.close();
+    this.delays.close(error);
     this.#rewriter.close();
     if (this.#options.log.exists) this.#reporter.close();
   }
@@ -123,9 +127,9 @@ export class Leadership {
     if (this.#ended !== undefined) return;
     const { core, deps, notBeforeMs } = this.#options;
     const { polls, deadTopics } = this.groups;
-    const isEmpty = this.groups.isEmpty && deadTopics.isEmpty;
+    const isEmpty = this.groups.isEmpty && deadTopics.isEmpty && this.delays.topics.isEmpty;
     const waiting = this.#backlog.calls.length + this.#commands.length + core.context.awake.size;
-    const hasWork = waiting > 0 || this.#rewriter.isRunning;
+    const hasWork = waiting > 0 || this.#rewriter.isRunning || this.delays.hasWork;
     const dueAtMs = Math.min(core.nextAtMs, polls.nextAtMs, isEmpty ? Infinity : this.#sweepAtMs);
     const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
     const waitMs = atMs - deps.clock.monotonic();
@@ -149,7 +153,7 @@ export class Leadership {
     const { changes, wallMs } = core.context;
     this.#rewriter.step();
     if (nowMs >= this.#sweepAtMs) this.#sweep(nowMs);
-    const round = new Round(this.groups);
+    const round = new Round(this.groups, this.delays);
     const settles: (() => void)[] = [];
     const waiting: Pick<Call, "reject">[] = [];
     this.#unconfirmed.add(waiting);
@@ -172,7 +176,12 @@ export class Leadership {
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
     // The entry is committed after the change of the topic, so the next round sees that.
     const { awaitsChange } = round.attachments;
-    if (changes.bytes > 0 || mustFence || awaitsChange || this.#rewriter.isRunning) {
+    // Without the fence, a late entry could add a pending record that this leader never releases.
+    const hasDelays =
+      changes.attachedBytes > 0 ||
+      this.delays.hasAnswers ||
+      (!this.#isFenced && !this.delays.topics.isEmpty);
+    if (changes.bytes > 0 || hasDelays || mustFence || awaitsChange || this.#rewriter.isRunning) {
       const { errors, reports, ...record } = core.takeEntry();
       // A handler can fail after the erasure of its record.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
@@ -181,6 +190,7 @@ export class Leadership {
       if (this.#hasEnded()) return;
       this.#isFenced = true;
       this.#options.onCommit();
+      this.delays.committed();
       this.#rewriter.afterCommit();
       settle();
     } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
@@ -195,6 +205,7 @@ export class Leadership {
   #sweep(nowMs: number): void {
     this.#sweepAtMs = nowMs + limits.consumerSweepMs;
     this.groups.sweep(nowMs);
+    if (!this.delays.topics.isEmpty) this.delays.topics.sweep();
     if (this.#options.log.exists) this.#reporter.usage();
   }
 

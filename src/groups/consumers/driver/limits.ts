@@ -75,3 +75,34 @@ export const roundParseBytes: number = 512 * KiB;
 export const fetchAttemptsMax = 100;
 /** The key that is kept of a record that is too large. */
 export const unfitKeyBytesMax: number = 64 * KiB;
+
+/** Topics that have had delays or `dedupeId`. */
+export const delayedTopicsMax = 4_096;
+/**
+ * The positions of pending records in memory for all topics, and in addition for each; and the markers of
+ * `dedupeId`. Each takes 48 bytes. Tables double their size, so the large numbers are just below powers of two.
+ */
+export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersMax", number>> = {
+  positionsMax: 500_000,
+  positionsMin: 200,
+  markersMax: 1_000_000,
+};
+/** The topics that have due records in memory, the size of those of one topic, and the objects of one record. */
+export const fetchingTopicsMax = 4;
+export const fetchedBytesMax: number = 16 * MiB;
+export const fetchedRecordBytes = 800;
+/** One read of pending records. Those that are closer than the second size share it. */
+export const delayReadBytes: number = 512 * KiB;
+export const delayReadGapBytes: number = 64 * KiB;
+/** The work and the bytes for delays in one round. A record is one step. */
+export const delayRoundSteps = 2_000;
+export const stepsPerCron = 100;
+export const delayEntryBytes: number = 256 * KiB;
+/** More than the record that ends a batch of pending records. */
+export const lastRecordBytes = 80;
+/** The pause after pending records could not be read, and after a schedule could not be evaluated. */
+export const delayRetryMs = 1_000;
+export const cronRetryMs: number = 10 * 60_000;
+/** The pending records in a list, and what it shows of a key or a value. */
+export const delayedListedMax = 100;
+export const delayedShownBytes = 256;

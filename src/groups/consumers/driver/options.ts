@@ -1,6 +1,7 @@
 import type { Clock, Observer, Random, TopicSettings } from "#base";
 import type { LaneLimits } from "#groups/consumers/core";
 import type { Meter, Topics } from "#server/service";
+import type { delays } from "./limits.ts";
 
 /** Like `inflateBatch` of `compression`. */
 export type InflateBatch = (
@@ -18,8 +19,12 @@ export type OwnTopicChange =
       readonly topicId?: number;
       /** The subject in whose share a new topic is. */
       readonly creator?: string;
+      readonly partitions?: number;
+      /** False for the topic that a client asks for. */
+      readonly isOfServer?: boolean;
     }
-  | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number };
+  | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number }
+  | { readonly kind: "delete"; readonly name: string; readonly topicId: number };
 
 export interface ConsumersOptions {
   /** The term is that of `topics.servers()`. */
@@ -46,6 +51,8 @@ export interface ConsumersOptions {
   readonly meter?: Meter | undefined;
   /** Default: `LANE_LIMITS`. */
   readonly laneLimits?: LaneLimits | undefined;
+  /** Default: `delays` of `limits.ts`. */
+  readonly delayLimits?: typeof delays | undefined;
 }
 
 /** The options with their defaults. */

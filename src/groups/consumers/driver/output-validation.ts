@@ -1,6 +1,12 @@
 /** Outputs are checked against schemas before their round, because the log would refuse the entry of all groups. */
 import { rejected, validatedParts } from "#base";
-import type { ProglogError, RecordInput, WorkResult } from "#base";
+import type {
+  ProglogError,
+  RecordInput,
+  RecordValidator,
+  ScheduleRequest,
+  WorkResult,
+} from "#base";
 import type { Topics } from "#server/service";
 
 export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
@@ -28,12 +34,30 @@ export function checkOutputs(
   return byTopic && invalidAmong(topics, byTopic, subject);
 }
 
+/** Rejects with the error of the first invalid record. */
+export async function checkScheduled(
+  topics: Topics,
+  { topic, changes }: ScheduleRequest,
+  subject: string,
+): Promise<void> {
+  if (validatedParts(topics.named(topic)?.settings) === undefined) return;
+  const records = changes.flatMap(({ record }) => record ?? []);
+  if (records.length === 0) return;
+  const [error] = (await validatorOf(topics).checkRecords(topic, records, subject)).values();
+  if (error !== undefined) throw error;
+}
+
+function validatorOf({ validator }: Topics): RecordValidator {
+  if (validator !== undefined) return validator;
+  throw rejected("this server cannot check records against schemas");
+}
+
 async function invalidAmong(
-  { validator }: Topics,
+  topics: Topics,
   byTopic: OutputsByTopic,
   subject: string,
 ): Promise<InvalidOutputs> {
-  if (validator === undefined) throw rejected("this server cannot check records against schemas");
+  const validator = validatorOf(topics);
   const invalid = new Map<WorkResult, ProglogError>();
   for (const [topic, { results, records }] of byTopic) {
     for (const [position, { message }] of await validator.checkRecords(topic, records, subject)) {

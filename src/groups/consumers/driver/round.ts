@@ -16,6 +16,7 @@ import { Attachments, placeOutputs } from "./attachments.ts";
 import { leaseLost } from "./call.ts";
 import type { Answer, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
+import type { Delays } from "./delays/delays.ts";
 import * as limits from "./limits.ts";
 
 /**
@@ -31,6 +32,8 @@ export class Backlog {
   readonly queued: Set<Group> = new Set();
   /** Calls have filled the last entry, so that no group had a turn. */
   areGroupsFirst = false;
+  /** Delays and consumers come first in turn, so that large records of one cannot keep the other out. */
+  areDelaysFirst = false;
 
   push(call: Call): void {
     this.calls.push(call.caller.subject, call);
@@ -60,6 +63,7 @@ export class Round {
   readonly answers: Answer[] = [];
   hasCalls = false;
   readonly #groups: ActiveGroups;
+  readonly #delays: Delays;
   readonly #changes: Changes;
   readonly #nowMs: number;
   /** The polls that have arrived for this round. */
@@ -68,9 +72,10 @@ export class Round {
   readonly #idle = new Set<Group>();
   #steps = limits.roundStepsMax;
 
-  constructor(groups: ActiveGroups) {
+  constructor(groups: ActiveGroups, delays: Delays) {
     const { changes, nowMs } = groups.core.context;
     this.#groups = groups;
+    this.#delays = delays;
     this.#changes = changes;
     this.#nowMs = nowMs;
     this.attachments = new Attachments(changes, groups.deps.topics);
@@ -78,6 +83,8 @@ export class Round {
 
   run(backlog: Backlog): void {
     this.#groups.cache.beginRound();
+    backlog.areDelaysFirst = !backlog.areDelaysFirst;
+    if (backlog.areDelaysFirst) this.#delays.run(this.attachments);
     if (backlog.areGroupsFirst) {
       this.#serveGroups(backlog);
       this.#admitCalls(backlog);
@@ -87,6 +94,7 @@ export class Round {
       backlog.areGroupsFirst = !this.#changes.hasRoom;
       this.#serveGroups(backlog);
     }
+    if (!backlog.areDelaysFirst) this.#delays.run(this.attachments);
     this.#endWaits();
   }
 
@@ -208,7 +216,9 @@ export class Round {
       outputs === undefined || outputs.length === 0
         ? undefined
         : (call.invalidOutputs?.get(result) ??
-          placeOutputs(this.#groups.deps.topics, outputs, group.context.serial));
+          placeOutputs(this.#groups.deps.topics, outputs, group.context.serial, (output, delay) =>
+            this.#delays.planOutput(output, delay, call.outputTopics),
+          ));
     const error = placed instanceof ProglogError ? placed : undefined;
     const attachments = placed instanceof ProglogError ? undefined : placed;
     if (attachments !== undefined && !this.attachments.fit(attachments)) return false;

@@ -6,6 +6,7 @@ import * as limits from "../limits.ts";
 import { withMethods } from "./methods.ts";
 import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
+import { SCHEDULE_PATHS, SCHEDULE_SCHEMAS } from "./schedule.ts";
 import { SEARCH_SCHEMAS, searchOperation } from "./search.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./topics.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./work.ts";
@@ -329,6 +330,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   ...SEARCH_SCHEMAS,
   ...TOPIC_SCHEMAS,
   ...WORK_SCHEMAS,
+  ...SCHEDULE_SCHEMAS,
 };
 
 const READ_ERRORS = { 404: "There is no record at this offset, or no such topic." };
@@ -539,6 +541,7 @@ const { paths, schemas } = withMethods({
   "/v1/offsets": { get: getOffsets },
   ...TOPIC_PATHS,
   ...WORK_PATHS,
+  ...SCHEDULE_PATHS,
   "/healthz": { get: getHealth },
   "/readyz": { get: getReadiness },
   "/metrics": { get: getMetrics },

@@ -3,6 +3,7 @@ import { CONSUMER_ORDERS, WORK_OUTCOMES } from "#protocols/api";
 import * as limits from "../limits.ts";
 import { complete, inQuery, json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
+import { DELAY_PROPERTIES } from "./schedule.ts";
 
 function upTo(maximum: number, description: string, minimum = 0): Json {
   return { type: "integer", minimum, maximum, description };
@@ -68,10 +69,14 @@ const output = {
   required: ["topic", "record"],
   properties: {
     topic: { type: "string", description: "It cannot be `default`." },
-    partition: { description: "Default: that of the key; without a key, any.", ...WHOLE },
-    record: ref("NewRecord"),
+    ...DELAY_PROPERTIES,
   },
   additionalProperties: false,
+};
+
+const cancellation = {
+  description: "Removes a pending record together with the result.",
+  ...complete({ topic: { type: "string" }, id: { type: "string" }, cancel: { const: true } }),
 };
 
 const result = {
@@ -95,7 +100,7 @@ const result = {
     outputs: {
       type: "array",
       description: `Only with \`done\`. At most ${limits.workOutputsMax}, and ${limits.workOutputsBytesMax} bytes, in one call.`,
-      items: output,
+      items: { oneOf: [output, cancellation] },
     },
   },
   additionalProperties: false,

@@ -20,6 +20,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   DeleteBefore: {"request":"DeleteBeforeRequest","response":"DeleteBeforeResponse"},
   EraseRecords: {"request":"EraseRecordsRequest","response":"EraseRecordsResponse"},
   EraseKey: {"request":"EraseKeyRequest","response":"EraseKeyResponse"},
+  ListDelayed: {"request":"ListDelayedRequest","response":"DelayedRecords"},
   ListGroups: {"request":"ListGroupsRequest","response":"ListGroupsResponse"},
   ListReaders: {"request":"ListReadersRequest","response":"ListReadersResponse"},
   DescribeGroup: {"request":"DescribeGroupRequest","response":"DescribeGroupResponse"},
@@ -268,6 +269,24 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"deadLetters","wire":"deadLetters","json":"dead_letters","type":"uint64"},
     {"name":"removedRecords","wire":"removedRecords","json":"removed_records","type":"uint64"},
     {"name":"incomplete","wire":"incomplete","json":"incomplete","isList":true,"type":"string"},
+  ],
+  ListDelayedRequest: [
+    {"name":"log","wire":"log","json":"log","type":"string"},
+  ],
+  DelayedRecord: [
+    {"name":"id","wire":"id","json":"id","type":"string"},
+    {"name":"atMs","wire":"atMs","json":"at_ms","type":"uint64","isMeasured":true},
+    {"name":"key","wire":"key","json":"key","isOptional":true,"absent":"null","type":"string"},
+    {"name":"value","wire":"value","json":"value","isOptional":true,"absent":"null","type":"string"},
+    {"name":"sizeBytes","wire":"sizeBytes","json":"size_bytes","type":"uint64"},
+    {"name":"cron","wire":"cron","json":"cron","type":"string"},
+    {"name":"timeZone","wire":"timeZone","json":"time_zone","type":"string"},
+    {"name":"problem","wire":"problem","json":"problem","type":"string"},
+  ],
+  DelayedRecords: [
+    {"name":"count","wire":"count","json":"count","type":"uint64"},
+    {"name":"approximate","wire":"approximate","json":"approximate","type":"bool"},
+    {"name":"records","wire":"records","json":"records","isList":true,"type":"message","message":"DelayedRecord"},
   ],
   ListGroupsRequest: [
     {"name":"prefix","wire":"prefix","json":"prefix","type":"string"},

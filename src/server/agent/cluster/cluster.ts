@@ -8,6 +8,7 @@ import type {
   StatusWarning,
 } from "#base";
 import type { GroupAdmin } from "#groups/admin";
+import type { Consumers } from "#groups/consumers/driver";
 import type { DataDirectory, EntrySource } from "#storage/log";
 import { initialConfiguration } from "#cluster/replica";
 import type {
@@ -77,7 +78,7 @@ export interface ClusterOptions {
 /** What the cluster needs of both kinds of groups. They start after it, because they read its log. */
 interface ManagedGroups {
   readonly admin: GroupAdmin;
-  readonly consumers: ErasedConsumers;
+  readonly consumers: ErasedConsumers & Pick<Consumers, "delayed">;
   readonly rewrite: TotalRetentionOptions["rewriteGroups"];
 }
 
@@ -159,6 +160,7 @@ export class Cluster {
       membership: () => this.#membership,
       learn: (member) => made.links.links.learn(member),
       groups: () => this.#groups?.admin,
+      consumers: () => this.#groups?.consumers,
       archiveStatus,
       warnings: (own) => this.#warningSource?.warnings(own) ?? Promise.resolve([]),
       gate,

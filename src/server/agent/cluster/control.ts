@@ -12,6 +12,7 @@ import type {
   TopicPartition,
 } from "#base";
 import type { GroupAdmin } from "#groups/admin";
+import type { Consumers } from "#groups/consumers/driver";
 import { partitionNamed } from "#storage/log";
 import type { LeaderMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
 import { isLeaderMethod, METHODS } from "#protocols/methods";
@@ -46,6 +47,7 @@ export interface AgentControlDeps {
   readonly learn: (member: ConfigurationMember) => void;
   /** Undefined until the ports are created. */
   readonly groups: () => GroupAdmin | undefined;
+  readonly consumers?: (() => Pick<Consumers, "delayed"> | undefined) | undefined;
   /** Absent, or returns undefined, without the setting `archive`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   /** What needs attention on this server. Also for `GetStatus`. */
@@ -127,6 +129,8 @@ export class AgentControl implements ClusterControl {
       const erasure = this.#deps.eraser.eraseKey(topic, key, (each) => allows(access, each));
       return this.#reporting(erasure, access);
     },
+    ListDelayed: (request, _access, signal) =>
+      (this.#deps.consumers?.() ?? starting()).delayed(partitionOf(request).topic, signal),
     ListGroups: (request, access) => this.#groups.list(request, access),
     ListReaders: (request, access) => this.#groups.readers(request, access),
     DescribeGroup: (request, access) => this.#groups.ask("describe", request, access),
@@ -281,9 +285,7 @@ export class AgentControl implements ClusterControl {
   }
 
   get #groups(): GroupAdmin {
-    const groups = this.#deps.groups();
-    if (groups !== undefined) return groups;
-    throw new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
+    return this.#deps.groups() ?? starting();
   }
 
   /** The answer to `GetStatus` as this server knows it. */
@@ -522,6 +524,10 @@ function partitionOf({ log = "", topic, partition = 0 }: CommonFields): TopicPar
 /** Without an access list, and from a follower of 0.3.0, a command has no client. */
 function allows(access: CallAccess | undefined, topic: string): boolean {
   return access?.allows(topic) ?? true;
+}
+
+function starting(): never {
+  throw new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
 }
 
 function unknownMember(name: string): ProglogError {

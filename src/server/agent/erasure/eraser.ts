@@ -10,8 +10,10 @@
 import {
   CONSUMERS_TOPIC,
   DEFAULT_TOPIC_ID,
+  delayedTopicOf,
   hasCompactPolicy,
   isInternalName,
+  isInternalTopic,
   limitError,
   ProglogError,
   Semaphore,
@@ -24,6 +26,7 @@ import type { Consumers } from "#groups/consumers/driver";
 import { findPartition, isErasable } from "#storage/log";
 import type { Erasure, OffsetRange, Partition } from "#storage/log";
 import type { ControlResponse } from "#protocols/methods";
+import { failureOf } from "#server/service";
 import { Batches } from "./batches.ts";
 import * as limits from "./limits.ts";
 import { RangeShares } from "./range-shares.ts";
@@ -159,19 +162,21 @@ export class Eraser {
       await replica.readBarrier(this.#closing.signal);
       const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
       const search = new Search(this.#deps, this.#soughtFor(topic, topicId, key));
+      const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
       replica.checkRoomForErasures(search.found.count);
       this.#checkShare(topicId, search.found.count, administers);
       const tombstones = await this.#announce(topicId, key, search.readable.all);
       await search.searchReadable();
-      const counts = { records: -tombstones, deadLetters: 0, removedRecords: 0 };
+      const counts = { records: delayed - tombstones, deadLetters: 0, removedRecords: 0 };
       const { problems } = search;
       const erase = async ({ found, readable }: Search): Promise<void> => {
         await replica.eraseAll(found.all);
         for (const { from, to } of found.all) counts.removedRecords += to - from;
         for (const { topicId: id, from, to } of readable.all) {
-          counts[id === topicId ? "records" : "deadLetters"] += to - from;
+          counts[id === topicId || id === this.#delayedIdOf(topicId) ? "records" : "deadLetters"] +=
+            to - from;
           counts.removedRecords -= to - from;
         }
       };
@@ -182,7 +187,9 @@ export class Eraser {
           for (const problem of await this.#settleConsumers()) problems.add(problem);
           const sought = this.#soughtFor(topic, topicId, key);
           const letters = new Search(this.#deps, sought);
-          await letters.searchReadable(sought.topicIds.slice(1));
+          await letters.searchReadable(
+            sought.topicIds.slice(1).filter((id) => id !== this.#delayedIdOf(topicId)),
+          );
           await erase(letters);
           if (letters.found.count === 0) break;
           if (searches < limits.letterSearchesMax) continue;
@@ -196,6 +203,41 @@ export class Eraser {
       for (const problem of await this.#eraseErrors(topic, topicId)) problems.add(problem);
       return { ...counts, records: Math.max(0, counts.records), incomplete: [...problems] };
     });
+  }
+
+  /**
+   * Erases the stored copies of delayed records, and resolves with their number. This comes first, so that the
+   * search of the topic finds those that were released meanwhile. A schedule then has a new copy too.
+   */
+  async #eraseDelayed(
+    topic: string,
+    topicId: number,
+    key: Uint8Array,
+    administers: Administers | undefined,
+  ): Promise<number> {
+    const { replica, consumers } = this.#deps;
+    const delayedId = this.#delayedIdOf(topicId);
+    if (delayedId === undefined) return 0;
+    const search = new Search(this.#deps, this.#soughtFor(topic, topicId, key));
+    for (let searches = 0, count = 0; searches <= limits.letterSearchesMax; searches++) {
+      await search.searchReadable([delayedId]);
+      const { all } = search.found;
+      const total = all.reduce((sum, { from, to }) => sum + to - from, 0);
+      if (total === count) return count;
+      replica.checkRoomForErasures(all.length);
+      this.#checkShare(topicId, all.length, administers);
+      await replica.eraseAll(all);
+      // After a failure, the leader has dropped what it had decided.
+      await consumers()?.settle().catch(failureOf);
+      count = total;
+    }
+    const message = `clients keep delaying records with this key in "${topic}": stop them, and repeat the erasure`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  #delayedIdOf(topicId: number): number | undefined {
+    const stored = this.#deps.replica.topicTable.named(delayedTopicOf(topicId));
+    return stored !== undefined && isInternalTopic(stored) ? stored.id : undefined;
   }
 
   /** Ends the searches. Resolves when none of them reads the log any more. */
@@ -215,9 +257,11 @@ export class Eraser {
     const derived = [...topicTable.all].filter(({ name }) =>
       sourcesOf(name, topics).includes(topic),
     );
+    const delayedId = this.#delayedIdOf(topicId);
     return {
       kind: "key",
-      topicIds: [topicId, ...derived.map(({ id }) => id)],
+      delayedId,
+      topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
       // With topics that were between them, and are deleted.
       names: [
         topic,

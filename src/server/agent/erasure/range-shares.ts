@@ -1,5 +1,5 @@
 /** Shares the ranges of erased records that the log can remember between the administrators of topics. */
-import { DEFAULT_TOPIC, limitError, Quota, sourcesOf } from "#base";
+import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
 import * as limits from "./limits.ts";
 
 /** Whether the client that asks for an erasure may administer a topic. */
@@ -20,7 +20,10 @@ export class RangeShares {
   /** Throws `RESOURCE_EXHAUSTED` unless the share has room for `more` ranges in a topic. */
   check(table: Table, topicId: number, more: number, administers?: Administers): void {
     const counts = new Map([[topicId, 0]]);
-    for (const { topicId: id } of table.erasures.all) counts.set(id, (counts.get(id) ?? 0) + 1);
+    for (const range of table.erasures.all) {
+      const id = sourceIdOfDelayed(table.withId(range.topicId)?.name ?? "") ?? range.topicId;
+      counts.set(id, (counts.get(id) ?? 0) + 1);
+    }
     for (const id of this.#names.keys()) {
       if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
     }

@@ -1,7 +1,7 @@
 /** Which records an erasure looks for. Servers send each other a `Sought` as JSON. */
 import { sourcesOf } from "#base";
 import type { RecordCursor } from "#base";
-import { originOfLetter, placeOfError } from "#groups/consumers/driver";
+import { keyOfPending, originOfLetter, placeOfError } from "#groups/consumers/driver";
 import type { RecordPlace } from "#groups/consumers/driver";
 import { topicWithId } from "#storage/log";
 import type { TopicTable } from "#storage/log";
@@ -13,6 +13,8 @@ export type Sought =
       readonly topicIds: readonly number[];
       /** The names that letters can have as their origin; that of the first topic is first. */
       readonly names: readonly string[];
+      /** Among `topicIds`, that of the delayed records. */
+      readonly delayedId?: number | undefined;
       /** In base64. */
       readonly key: string;
     }
@@ -59,8 +61,13 @@ export function testsOf(
     if (!isOrigin(origin.topic)) return false;
     return !isKeyless || (origin.isOmitted && isErased(origin));
   };
+  const isDelayed: RecordTest = (record) => {
+    const later = keyOfPending(record);
+    return later !== null && key.equals(later);
+  };
   return (topicId) => {
     if (topicId === topicIds[0]) return hasKey;
+    if (topicId === sought.delayedId) return isDelayed;
     return isDeleted(topicId) || topicIds.includes(topicId) ? isLetter : undefined;
   };
 }

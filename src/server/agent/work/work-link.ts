@@ -4,15 +4,29 @@
  *
  * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
  * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
+ * `schedule`: the subject, then a ScheduleRequest. The reply: a ScheduleResponse.
  */
 import {
+  decodeScheduleRequest,
+  decodeScheduleResponse,
   decodeWorkRequest,
   decodeWorkResponse,
+  encodeChange,
+  encodeScheduleRequest,
+  encodeScheduleResponse,
   encodeWorkRequest,
   encodeWorkResponse,
 } from "#protocols/api";
 import { limitError, ProglogError, reported, Semaphore } from "#base";
-import type { Clock, ConfigurationMember, Observer, WorkRequest, WorkResponse } from "#base";
+import type {
+  Clock,
+  ConfigurationMember,
+  Observer,
+  ScheduleRequest,
+  ScheduleResult,
+  WorkRequest,
+  WorkResponse,
+} from "#base";
 import { isPoll } from "#server/service";
 import type { WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
@@ -53,21 +67,43 @@ export class WorkSender {
     subject: string,
     leaderNow: () => WorkLeader,
   ): Promise<WorkResponse> {
+    return this.#inTurn(encodeWorkRequest(request), subject, async (payload) => {
+      const leader = leaderNow();
+      const reply = await this.#call(leader, "work", payload);
+      if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
+      return decodeWorkResponse(await this.#fetch(leader, reply, subject));
+    });
+  }
+
+  async schedule(
+    request: ScheduleRequest,
+    subject: string,
+    leaderNow: () => WorkLeader,
+  ): Promise<ScheduleResult[]> {
+    const message = encodeScheduleRequest(request, request.changes.map(encodeChange));
+    return this.#inTurn(message, subject, async (payload) =>
+      decodeScheduleResponse(await this.#call(leaderNow(), "schedule", payload)),
+    );
+  }
+
+  #inTurn<T>(
+    message: Buffer,
+    subject: string,
+    exchange: (payload: Buffer) => Promise<T>,
+  ): Promise<T> {
     if (!this.#requests.mayWait(subject, limits.forwardedWorkWaitingMax)) {
       throw reported(this.#observer, busy(), subject);
     }
     const name = Buffer.from(subject);
     const head = Buffer.alloc(2);
     head.writeUInt16LE(name.length);
-    const payload = Buffer.concat([head, name, encodeWorkRequest(request)]);
+    const payload = Buffer.concat([head, name, message]);
     const units = Math.ceil(payload.length / limits.forwardedWorkCallBytes);
-    const exchange = async (): Promise<WorkResponse> => {
-      const leader = leaderNow();
-      const reply = await this.#call(leader, "work", payload);
-      if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
-      return decodeWorkResponse(await this.#fetch(leader, reply, subject));
-    };
-    return this.#requests.run(exchange, subject, Math.min(units, limits.forwardedWorkCallsMax));
+    return this.#requests.run(
+      () => exchange(payload),
+      subject,
+      Math.min(units, limits.forwardedWorkCallsMax),
+    );
   }
 
   #fetch(leader: WorkLeader, reply: Buffer, subject: string): Promise<Buffer> {
@@ -89,7 +125,11 @@ export class WorkSender {
     }, subject);
   }
 
-  async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
+  async #call(
+    leader: WorkLeader,
+    method: "work" | "workPiece" | "schedule",
+    payload: Buffer,
+  ): Promise<Buffer> {
     const { member, replaced: signal } = leader;
     const options = { timeoutMs: limits.forwardTimeoutMs, signal };
     try {
@@ -121,6 +161,12 @@ export class WorkReceiver {
     this.#local = local;
     this.#clock = clock;
     calls.handle("work", (payload, { replicaId }) => this.#answer(asBuffer(payload), replicaId));
+    calls.handle("schedule", async (payload) => {
+      const { subject, message } = partsOf(asBuffer(payload));
+      return encodeScheduleResponse(
+        await local.schedule(decodeScheduleRequest(message), { subject }),
+      );
+    });
     calls.handle("workPiece", (payload, { replicaId }) =>
       this.#piece(asBuffer(payload), replicaId),
     );
@@ -133,9 +179,8 @@ export class WorkReceiver {
   }
 
   async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
-    const end = 2 + payload.readUInt16LE(0);
-    const subject = payload.toString("utf8", 2, end);
-    const request = decodeWorkRequest(payload.subarray(end));
+    const { subject, message } = partsOf(payload);
+    const request = decodeWorkRequest(message);
     const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
     const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
     const bytes = encodeWorkResponse(response);
@@ -185,6 +230,11 @@ export class WorkReceiver {
     answers?.delete(ticket);
     if (answers?.size === 0) this.#kept.delete(from);
   }
+}
+
+function partsOf(payload: Buffer): { subject: string; message: Buffer } {
+  const end = 2 + payload.readUInt16LE(0);
+  return { subject: payload.toString("utf8", 2, end), message: payload.subarray(end) };
 }
 
 function asBuffer(bytes: Uint8Array): Buffer {

@@ -36,6 +36,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
     held: Promise.resolve(),
   };
   const consumers: WorkRouterDeps["consumers"] = {
+    schedule: () => assert.fail(),
     work: async ({ waitMs, maxLeases }, { subject, heldMs }): Promise<WorkResponse> => {
       leader.heldMs = heldMs;
       leader.asked.push([subject, waitMs]);

@@ -2,11 +2,19 @@ import { setMaxListeners } from "node:events";
 import {
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
+  DELAYS_LEVEL,
   isInternalName,
   ProglogError,
   silentObserver,
 } from "#base";
-import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
+import type {
+  Clock,
+  Observer,
+  ScheduleRequest,
+  ScheduleResult,
+  WorkRequest,
+  WorkResponse,
+} from "#base";
 import { checkWorkRequest } from "#groups/consumers/driver";
 import { LeaderWait, needsUpgrade } from "#cluster/replica";
 import type { AppendGate, OlderServers, Replica } from "#cluster/replica";
@@ -47,7 +55,10 @@ export class WorkRouter implements WorkControl {
     this.#deps = deps;
     const { calls, topics, clock, replica, observer = silentObserver } = deps;
     this.#sender = new WorkSender(calls, observer);
-    const local: WorkControl = { work: (request, caller) => this.#decide(request, caller) };
+    const local: WorkControl = {
+      work: (request, caller) => this.#local().work(request, caller),
+      schedule: (request, caller) => this.#local(DELAYS_LEVEL).schedule(request, caller),
+    };
     this.#receiver = new WorkReceiver(calls, local, clock);
     this.#polls = new HeldPolls(topics, clock, observer);
     this.#wait = new LeaderWait(replica, clock);
@@ -75,8 +86,12 @@ export class WorkRouter implements WorkControl {
         const refusal = decides ? undefined : appendDrain.enter();
         if (refusal !== undefined) throw refusal;
         try {
-          if (decides) return await this.#decide(asked, caller);
-          const response = await this.#forward(asked, caller).finally(() => appendDrain.leave());
+          if (decides) return await this.#local().work(asked, caller);
+          const response = await this.#forward(
+            CONSUMERS_LEVEL,
+            signal,
+            this.#sender.send.bind(this.#sender, asked, subject),
+          ).finally(() => appendDrain.leave());
           if (poll === undefined || response.leases.length > 0) return response;
           failsAtMs = undefined;
           if (!(await poll.turn(response, endMs - clock.monotonic(), signal))) {
@@ -101,26 +116,53 @@ export class WorkRouter implements WorkControl {
     }
   }
 
+  async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
+    const { replica, appendDrain, clock } = this.#deps;
+    const { subject, signal } = caller;
+    const failsAtMs = clock.monotonic() + limits.workLeaderWaitMs;
+    for (;;) {
+      const refusal = appendDrain.enter();
+      if (refusal !== undefined) throw refusal;
+      try {
+        if (replica.decides) return await this.#local(DELAYS_LEVEL).schedule(request, caller);
+        return await this.#forward(DELAYS_LEVEL, signal, (leaderNow) =>
+          this.#sender.schedule(request, subject, leaderNow),
+        );
+      } catch (caught) {
+        const { code, notAppended } = ProglogError.from(caught);
+        if (code !== "NOT_LEADER" || !notAppended || clock.monotonic() >= failsAtMs) throw caught;
+      } finally {
+        appendDrain.leave();
+      }
+      await this.#wait.moved(this.#wait.changes, limits.pollRepeatMs, signal);
+      signal?.throwIfAborted();
+    }
+  }
+
   close(): void {
     this.#unsubscribe();
     this.#polls.close();
     this.#receiver.close();
   }
 
-  #decide(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
+  #local(level: number = CONSUMERS_LEVEL): WorkControl {
     const { replica, topics, consumers } = this.#deps;
     if (!replica.decides) throw replica.notLeader();
-    const refusal = replica.levelRefusal(CONSUMERS_LEVEL);
+    const refusal = replica.levelRefusal(level);
     if (refusal !== undefined) throw refusal;
     if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
-    return consumers.work(request, caller);
+    return consumers;
   }
 
-  async #forward(request: WorkRequest, { subject, signal }: WorkCaller): Promise<WorkResponse> {
+  async #forward<T>(
+    level: number,
+    signal: AbortSignal | undefined,
+    send: (leaderNow: () => WorkLeader) => Promise<T>,
+  ): Promise<T> {
     const { replica, olderServers } = this.#deps;
     let leaderName = "";
     try {
-      return await this.#sender.send(request, subject, () => {
+      return await send(() => {
         signal?.throwIfAborted();
         this.#followLeader();
         if (this.#leader === undefined || replica.leader === undefined) throw replica.notLeader();
@@ -129,8 +171,8 @@ export class WorkRouter implements WorkControl {
       });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
-      const others = olderServers(CONSUMERS_LEVEL).map(({ name }) => name);
-      throw needsUpgrade(CONSUMERS_LEVEL, [...new Set([leaderName, ...others])]);
+      const others = olderServers(level).map(({ name }) => name);
+      throw needsUpgrade(level, [...new Set([leaderName, ...others])]);
     }
   }
 

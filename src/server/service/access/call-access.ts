@@ -6,6 +6,7 @@ import {
   isDerivedName,
   isInternalName,
   ProglogError,
+  sourceIdOfDelayed,
   withFields,
   withoutHint,
 } from "#base";
@@ -253,6 +254,11 @@ export class CallAccess {
     // Deleting such a topic deletes all groups.
     if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.refusal(actions, DEFAULT_TOPIC);
+    }
+    // The name does not show which lines cover the pending records, so only `ListDelayed` returns them.
+    if (isInternal && sourceIdOfDelayed(topic) !== undefined) {
+      if (scope !== "group" && this.#has(operators)) return undefined;
+      return denied(`${caller.subject} not permitted to use ${topic}, which has delayed records`);
     }
     if (error === undefined) {
       if (permission !== OPERATIONS.consume) return undefined;

@@ -1,0 +1,117 @@
+/**
+ * The call `Schedule`, for delayed records, schedules and deduplication. A delayed record is *pending*
+ * until the leader *releases* it into its topic.
+ */
+import { ProglogError, rejected } from "../errors.ts";
+import * as limits from "../limits.ts";
+import type { RecordInput } from "../records/append.ts";
+import { checkRecord, recordBytes } from "../records/batch-write.ts";
+import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
+import { utf8Length } from "../utf8.ts";
+
+/** What the output of a handler can have too. */
+export interface Delay {
+  /** Replaces the pending record with this id in the topic. Default: a new id. */
+  readonly id?: string | undefined;
+  readonly delayMs?: number | undefined;
+  /** Milliseconds since 1970. */
+  readonly atMs?: number | undefined;
+  /** Only removes the pending record with the id. */
+  readonly cancel?: boolean | undefined;
+}
+
+export interface ScheduleChange extends Delay {
+  /** Absent with `cancel`. */
+  readonly record?: RecordInput | undefined;
+  /** Default: the partition of the key at the release; for a record without a key, any. */
+  readonly partition?: number | undefined;
+  readonly cron?: string | undefined;
+  readonly timeZone?: string | undefined;
+  readonly dedupeId?: string | undefined;
+  readonly dedupeMs?: number | undefined;
+}
+
+export interface ScheduleRequest {
+  readonly topic: string;
+  /** Create the topic, with one partition, if it does not exist. */
+  readonly create?: boolean | undefined;
+  /** Applied in this order, all or none. */
+  readonly changes: readonly ScheduleChange[];
+}
+
+/** For a duplicate, a generated `id` and `atMs` are those of the first change. */
+export interface ScheduleResult {
+  /** Empty if the record was appended at once. */
+  readonly id: string;
+  readonly atMs: number;
+  readonly duplicate: boolean;
+}
+
+/** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
+export function checkSchedule({ topic, changes }: ScheduleRequest): void {
+  if (topic === DEFAULT_TOPIC) {
+    throw rejected(`the topic "${DEFAULT_TOPIC}" has no delays and no dedupeId: use another topic`);
+  }
+  checkTopicName(topic);
+  checkNotInternal(topic);
+  checkWhole("the number of changes", changes.length, 1, limits.scheduleChangesMax);
+  const crons = changes.filter(({ cron }) => cron !== undefined).length;
+  checkWhole("the number of changes with cron", crons, 0, limits.scheduleCronsMax);
+  for (const change of changes) checkChange(change);
+}
+
+/** The change that the output of a handler asks for. */
+export function changeOfOutput(
+  { record, partition }: Pick<ScheduleChange, "record" | "partition">,
+  { id, delayMs, atMs, cancel }: Delay,
+): ScheduleChange {
+  return { record: cancel === true ? undefined : record, partition, id, delayMs, atMs, cancel };
+}
+
+export function checkChange(change: ScheduleChange): void {
+  const { record, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs } = change;
+  checkText("id", id);
+  checkText("cron", cron);
+  checkText("timeZone", timeZone);
+  checkText("dedupeId", dedupeId);
+  checkWhole("partition", change.partition, 0, limits.topicPartitionsMax - 1);
+  checkWhole("delayMs", delayMs, 0, limits.recordDelayMsMax);
+  checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
+  checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
+  if (timeZone !== undefined && cron === undefined) throw rejected("timeZone needs cron");
+  if (dedupeMs !== undefined && dedupeId === undefined) throw rejected("dedupeMs needs dedupeId");
+  const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
+  if (change.cancel === true) {
+    if (id !== undefined && times === 0 && (record ?? dedupeId) === undefined) return;
+    throw rejected("cancel needs an id, and takes no record, time or dedupeId");
+  }
+  if (record === undefined) throw rejected("a change needs a record, or cancel");
+  if (times > 1) throw rejected("delayMs, at and cron exclude each other: set one of them");
+  if (times === 0 && id !== undefined) {
+    throw rejected("id needs delayMs, at or cron: to drop repetitions, use dedupeId");
+  }
+  if (times === 0 && dedupeId === undefined) throw rejected("set delayMs, at, cron or dedupeId");
+  if (cron !== undefined && id === undefined) {
+    throw rejected("cron needs an id, by which the schedule is replaced and cancelled");
+  }
+  const [bytes, headers] = [recordBytes(record), record.headers?.length ?? 0];
+  if (bytes > limits.delayedRecordBytesMax || headers > limits.delayedHeadersMax) {
+    const message = `a record with a delay or a dedupeId can have ${limits.delayedRecordBytesMax} bytes and ${limits.delayedHeadersMax} headers, not ${bytes} and ${headers}`;
+    throw new ProglogError("RECORD_TOO_LARGE", message, { notAppended: true });
+  }
+  checkRecord(record);
+}
+
+/** In UTF-8, all lone surrogates become the same character, so different ids would be equal. */
+function checkText(name: string, text: unknown): void {
+  if (text === undefined) return;
+  const isText = typeof text === "string" && text !== "" && !/\p{Surrogate}/u.test(text);
+  if (isText && utf8Length(text) <= limits.scheduleTextBytesMax) return;
+  throw rejected(`${name} must be a string of 1 to ${limits.scheduleTextBytesMax} bytes in UTF-8`);
+}
+
+function checkWhole(name: string, value: number | undefined, min: number, max: number): void {
+  if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return;
+  const given = typeof value === "number" ? value : `a value of the type ${typeof value}`;
+  throw rejected(`${name} must be a whole number from ${min} to ${max}, not ${given}`);
+}

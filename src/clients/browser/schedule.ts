@@ -1,0 +1,69 @@
+/** Delays, schedules and deduplication over `POST /v1/schedule`. */
+import { checkSchedule, encodeTexts, ProglogError } from "#base";
+import type { ScheduleChange, ScheduleRequest } from "#base";
+import { changeOf, scheduleAnswerOf } from "#clients/core";
+import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
+import type { Endpoint } from "./endpoint.ts";
+import {
+  asObject,
+  asObjects,
+  type HttpRecordInput,
+  type Json,
+  recordToJson,
+} from "./record-json.ts";
+
+interface Target extends Omit<ScheduleRequest, "changes"> {
+  readonly partition?: number;
+}
+
+export function produceScheduled(
+  endpoint: Endpoint,
+  target: Target,
+  input: HttpRecordInput,
+  options: ScheduleOptions,
+): Promise<ScheduleAnswer> {
+  endpoint.warnings.ofFields(input, "log.topic");
+  const record = encodeTexts(input, (text) => new TextEncoder().encode(text));
+  return sendChange(endpoint, target, changeOf(record, target.partition, options), options.signal);
+}
+
+export async function sendChange(
+  endpoint: Endpoint,
+  { topic, create }: Target,
+  change: ScheduleChange,
+  signal: AbortSignal | undefined,
+): Promise<ScheduleAnswer> {
+  checkSchedule({ topic, changes: [change] });
+  const path = `/v1/schedule?topic=${topic}${create === true ? "&create=true" : ""}`;
+  const body = JSON.stringify({ changes: [changeToJson(change, endpoint)] });
+  let notAppended = true;
+  const attempt = (): Promise<Json> =>
+    endpoint.postOnce(path, body, signal).catch((cause: unknown) => {
+      const error = endpoint.errorOf(cause, signal);
+      // An earlier attempt may have been applied.
+      notAppended &&= error.notAppended;
+      const { code, message, details } = error;
+      throw new ProglogError(code, message, { cause, details, notAppended });
+    });
+  const { results } = await endpoint.retrying(attempt, {
+    signal,
+    changes: change.dedupeId === undefined,
+  });
+  const { id, at_ms: atMs, duplicate } = asObject(asObjects(results)[0]);
+  return scheduleAnswerOf({ id: String(id), atMs: Number(atMs), duplicate: duplicate === true });
+}
+
+export function changeToJson(change: ScheduleChange, { warnings }: Endpoint): Json {
+  return {
+    record: change.record && recordToJson(change.record, warnings),
+    cancel: change.cancel,
+    partition: change.partition,
+    id: change.id,
+    delay_ms: change.delayMs,
+    at_ms: change.atMs,
+    cron: change.cron,
+    time_zone: change.timeZone,
+    dedupe_id: change.dedupeId,
+    dedupe_ms: change.dedupeMs,
+  };
+}

@@ -1,0 +1,78 @@
+/** The options of `produce` for delays, schedules and deduplication. */
+import { rejected } from "#base";
+import type { Delay, RecordInput, ScheduleChange, ScheduleResult } from "#base";
+import type { DelayOptions } from "./worker/consumer-types.ts";
+import { checkNames } from "./worker/options.ts";
+
+interface AnyScheduleOptions extends DelayOptions {
+  /** Five fields, such as `0 9 * * MON`: the record is appended at each of these times. It needs an `id`. */
+  readonly cron?: string | undefined;
+  /** For `cron`, such as `Europe/Berlin`. Default: `UTC`. */
+  readonly timeZone?: string | undefined;
+  /** Further records with this value are dropped for `dedupeMs`, so the client can repeat the call. */
+  readonly dedupeId?: string | undefined;
+  /** At most 7 days. Default: an hour. */
+  readonly dedupeMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export type ScheduleOptions = AnyScheduleOptions &
+  (
+    | { readonly delayMs: number }
+    | { readonly at: Date | number }
+    | { readonly cron: string }
+    | { readonly dedupeId: string }
+  );
+
+export interface ScheduleAnswer {
+  /** For `cancel`. Empty if the record has no delay. */
+  readonly id: string;
+  /** When the record is due; for a duplicate, when the first one is or was. */
+  readonly at: Date;
+  /** The `dedupeId` was used within its window, so the record is dropped. */
+  readonly duplicate: boolean;
+}
+
+const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
+  delayMs: true,
+  at: true,
+  id: true,
+  cron: true,
+  timeZone: true,
+  dedupeId: true,
+  dedupeMs: true,
+  signal: true,
+};
+
+export function isScheduled(options: object): options is ScheduleOptions {
+  const { delayMs, at, cron, dedupeId }: AnyScheduleOptions = options;
+  return delayMs !== undefined || at !== undefined || cron !== undefined || dedupeId !== undefined;
+}
+
+/** Fractions of a millisecond are rounded up. `checkChange` checks the result. */
+export function delayOf({ id, delayMs, at }: DelayOptions): Delay {
+  const isDate = typeof (at as Partial<Date> | null | undefined)?.getTime === "function";
+  if (at !== undefined && ((!isDate && typeof at !== "number") || Number.isNaN(Number(at)))) {
+    throw rejected("at must be a valid Date, or milliseconds since 1970");
+  }
+  return {
+    id,
+    delayMs: typeof delayMs === "number" ? Math.ceil(delayMs) : delayMs,
+    atMs: at === undefined ? undefined : Math.ceil(Number(at)),
+  };
+}
+
+export function changeOf(
+  record: RecordInput,
+  partition: number | undefined,
+  options: ScheduleOptions,
+): ScheduleChange {
+  checkNames("produce() with a delay or a dedupeId", options, OPTIONS);
+  const { id, delayMs, atMs } = delayOf(options);
+  const { cron, timeZone, dedupeId, dedupeMs } = options;
+  return { record, partition, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs };
+}
+
+export function scheduleAnswerOf({ id, atMs, duplicate }: ScheduleResult): ScheduleAnswer {
+  return { id, at: new Date(atMs), duplicate };
+}

@@ -1,0 +1,180 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { decodeScheduleResponse, encodeChange, encodeScheduleRequest } from "#protocols/api";
+import type { RequestedTarget } from "#protocols/api";
+import {
+  checkSchedule,
+  checkSignal,
+  DEFAULT_TOPIC,
+  Deque,
+  ProglogError,
+  unlessAborted,
+} from "#base";
+import type {
+  ProducerRecord,
+  RecordHeader,
+  ScheduleChange,
+  ScheduleRequest,
+  ScheduleResult,
+  Semaphore,
+} from "#base";
+import { changeOf, scheduleAnswerOf } from "#clients/core";
+import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
+import { inBytes } from "../arguments.ts";
+import { timedOutInQueue } from "../call-limit.ts";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { withTrace } from "./trace-headers.ts";
+
+type Target = Omit<ScheduleRequest, "changes">;
+
+/** What is needed of the client's `Calls`. */
+interface Calls {
+  readonly connection: Connection;
+  readonly timeoutMs: number;
+  readonly appends: Semaphore;
+  traceHeaders(): readonly RecordHeader[] | undefined;
+  attempts<T>(
+    options: {
+      isRepeatable: (error: ProglogError) => boolean;
+      turns: Semaphore;
+      timeoutMs: number;
+    },
+    call: (timeoutMs: number) => Promise<T>,
+  ): Promise<T>;
+}
+
+interface Waiting {
+  readonly bytes: Buffer;
+  readonly isRepeatable: boolean;
+  readonly hasCron: boolean;
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+  /** An attempt has had an unknown outcome. */
+  mayBeApplied: boolean;
+  readonly resolve: (result: ScheduleResult) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/** Each topic has one call of `Schedule` at a time, so changes keep their order. Those that wait share the next one. */
+export class Schedules {
+  readonly #calls: Calls;
+  readonly #queues = new Map<string, Deque<Waiting>>();
+
+  constructor(calls: Calls) {
+    this.#calls = calls;
+  }
+
+  async produce(
+    target: RequestedTarget,
+    partition: number | undefined,
+    input: ProducerRecord,
+    options: ScheduleOptions,
+  ): Promise<ScheduleAnswer> {
+    const record = withTrace(inBytes(input), this.#calls.traceHeaders());
+    const change = changeOf(record, partition, options);
+    return scheduleAnswerOf(await this.change(target, change, options.signal));
+  }
+
+  change(
+    { log, create = false }: RequestedTarget,
+    change: ScheduleChange,
+    signal: AbortSignal | undefined,
+  ): Promise<ScheduleResult> {
+    const topic = log || DEFAULT_TOPIC;
+    checkSchedule({ topic, changes: [change] });
+    checkSignal(signal);
+    const key = `${topic} ${create}`;
+    const queue = this.#queues.get(key) ?? new Deque<Waiting>();
+    if (!this.#queues.has(key)) void this.#drain(key, { topic, create }, queue);
+    const result = new Promise<ScheduleResult>((resolve, reject) => {
+      queue.push({
+        bytes: encodeChange(change),
+        isRepeatable: change.dedupeId !== undefined,
+        hasCron: change.cron !== undefined,
+        deadlineMs: performance.now() + this.#calls.timeoutMs,
+        signal,
+        mayBeApplied: false,
+        resolve,
+        reject,
+      });
+    });
+    return unlessAborted(result, signal);
+  }
+
+  async #drain(key: string, target: Target, queue: Deque<Waiting>): Promise<void> {
+    this.#queues.set(key, queue);
+    for (await nextTurn(); queue.length > 0; await nextTurn())
+      await this.#send(target, takeGroup(queue));
+    this.#queues.delete(key);
+  }
+
+  async #send(target: Target, group: readonly Waiting[]): Promise<void> {
+    const calls = this.#calls;
+    let open = group;
+    const keep = (stays: (each: Waiting) => boolean, errorOf: () => ProglogError): void => {
+      for (const each of open) if (!stays(each)) fail(each, errorOf());
+      open = open.filter(stays);
+    };
+    const isRepeatable = (error: ProglogError): boolean => {
+      if (!error.notAppended) {
+        for (const each of open) each.mayBeApplied = true;
+        keep(
+          (each) => each.isRepeatable,
+          () => error,
+        );
+      }
+      return error.retryable && open.length > 0 && !mayBeOfOne(error);
+    };
+    const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
+      open = open.filter(({ signal }) => signal?.aborted !== true);
+      if (open.length === 0) return [];
+      const request = encodeScheduleRequest(
+        target,
+        open.map(({ bytes }) => bytes),
+      );
+      return calls.connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
+    };
+    const nowMs = performance.now();
+    keep(({ deadlineMs }) => deadlineMs > nowMs, timedOutInQueue);
+    if (open[0] === undefined) return;
+    try {
+      const timeoutMs = open[0].deadlineMs - nowMs;
+      const results = await calls.attempts(
+        { isRepeatable, turns: calls.appends, timeoutMs },
+        attempt,
+      );
+      open.forEach(({ resolve }, at) => resolve(results[at] as ScheduleResult));
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      if (open.length > 1 && mayBeOfOne(error)) {
+        await this.#send(target, open.slice(0, open.length >> 1));
+        await this.#send(target, open.slice(open.length >> 1));
+      } else for (const each of open) fail(each, error);
+    }
+  }
+}
+
+function takeGroup(queue: Deque<Waiting>): Waiting[] {
+  const group: Waiting[] = [];
+  let [bytes, crons] = [0, 0];
+  for (let next = queue.peek(); next !== undefined; next = queue.peek()) {
+    bytes += next.bytes.length;
+    crons += Number(next.hasCron);
+    const isFull = bytes > limits.scheduleCallBytes || crons > limits.scheduleCronsMax;
+    if ((isFull && group.length > 0) || group.length === limits.scheduleChangesMax) break;
+    group.push(next);
+    queue.shift();
+  }
+  return group;
+}
+
+/** The server refuses a whole call for one change, and the others must not fail with it. */
+function mayBeOfOne({ code, details, notAppended }: ProglogError): boolean {
+  const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
+  return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");
+}
+
+function fail({ reject, mayBeApplied }: Waiting, error: ProglogError): void {
+  const { code, message, details, notAppended } = error;
+  reject(mayBeApplied && notAppended ? new ProglogError(code, message, { details }) : error);
+}

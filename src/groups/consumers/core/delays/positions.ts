@@ -1,0 +1,187 @@
+import { getU32, putU32 } from "#base";
+
+/** Pending records are released in the order of their times, and then of their offsets. */
+export interface Due {
+  readonly atMs: number;
+  readonly offset: number;
+}
+
+/** A stored record without its content. */
+export interface Position extends Due {
+  /** `KEY_BYTES` of a hash. */
+  readonly key: Uint8Array;
+  /** 0 for a tombstone. */
+  readonly sizeBytes: number;
+}
+
+export const KEY_BYTES = 16;
+
+export function isBefore(a: Due, b: Due): boolean {
+  return a.atMs < b.atMs || (a.atMs === b.atMs && a.offset < b.offset);
+}
+
+/** A row has two doubles, the time and the offset, and then these words of 32 bits. */
+const KEY = 4;
+const SIZE = 8;
+const BUCKET = 9;
+const WORDS = 10;
+const DOUBLES = WORDS / 2;
+const ROWS_MIN = 8;
+
+/**
+ * Positions in a binary heap, with a hash table by key (linear probing). Typed arrays hold one in 48 bytes,
+ * and give the garbage collector no work. Row 0 is the earliest; any change renumbers the rows.
+ */
+export class Positions {
+  size = 0;
+  #words = new Uint32Array(ROWS_MIN * WORDS);
+  #doubles = new Float64Array(this.#words.buffer);
+  /** A row plus one, or 0. */
+  #buckets = new Uint32Array(2 * ROWS_MIN);
+  /** Clients choose the ids, and must not be able to choose the buckets. */
+  readonly #multiplier: number;
+
+  constructor(seed: number) {
+    this.#multiplier = Math.imul(seed | 1, 0x9e3779b1);
+  }
+
+  dueAt(row: number): Due {
+    const at = row * DOUBLES;
+    return { atMs: this.#doubles[at] as number, offset: this.#doubles[at + 1] as number };
+  }
+
+  at(row: number): Position {
+    const key = new Uint8Array(KEY_BYTES);
+    for (let word = 0; word < 4; word++) putU32(key, 4 * word, this.#word(row, KEY + word));
+    const { atMs, offset } = this.dueAt(row);
+    return { atMs, offset, key, sizeBytes: this.#word(row, SIZE) };
+  }
+
+  /** The row with the key, or -1. */
+  find(key: Uint8Array): number {
+    for (let bucket = this.#home(getU32(key, 0)); ; bucket = this.#after(bucket)) {
+      const row = (this.#buckets[bucket] as number) - 1;
+      if (row < 0) return row;
+      let word = 0;
+      while (word < 4 && this.#word(row, KEY + word) === getU32(key, 4 * word)) word++;
+      if (word === 4) return row;
+    }
+  }
+
+  /** No row may have its key. */
+  add({ atMs, offset, key, sizeBytes }: Position): void {
+    if (2 * this.size === this.#buckets.length) this.#resize(2 * this.size);
+    const row = this.size++;
+    this.#doubles[row * DOUBLES] = atMs;
+    this.#doubles[row * DOUBLES + 1] = offset;
+    for (let word = 0; word < 4; word++)
+      this.#words[row * WORDS + KEY + word] = getU32(key, 4 * word);
+    this.#words[row * WORDS + SIZE] = sizeBytes;
+    this.#enter(row);
+    this.#raise(row);
+  }
+
+  remove(row: number): void {
+    this.#moveBehind(row);
+    // Later rows of the run fill the hole, if their search passes it (Knuth, algorithm 6.4 R).
+    const mask = this.#buckets.length - 1;
+    let hole = this.#word(this.size, BUCKET);
+    for (let at = this.#after(hole); this.#buckets[at] !== 0; at = this.#after(at)) {
+      const other = (this.#buckets[at] as number) - 1;
+      if (((at - this.#home(this.#word(other, KEY))) & mask) < ((at - hole) & mask)) continue;
+      this.#link(other, hole);
+      hole = at;
+    }
+    this.#buckets[hole] = 0;
+    const rows = this.#buckets.length / 2;
+    if (rows > ROWS_MIN && this.size < rows / 3) this.#resize(rows / 2);
+  }
+
+  /** The earliest positions in their order, up to the first one that is not wanted. */
+  earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
+    const found: Position[] = [];
+    const { size } = this;
+    while (this.size > 0) {
+      const first = this.at(0);
+      if (!isWanted(first, found.length)) break;
+      found.push(first);
+      this.#moveBehind(0);
+    }
+    while (this.size < size) this.#raise(this.size++);
+    return found;
+  }
+
+  /** Removes the rows that fail the test, which may call `at` and `dueAt` for its row. */
+  retain(stays: (row: number) => boolean): void {
+    // The parent of a removed row can move into its place, and is then tested there.
+    for (let row = this.size - 1; row >= 0; row--) {
+      while (row < this.size && !stays(row)) this.remove(row);
+    }
+  }
+
+  /** Takes a row out of the heap. It stays in the arrays, directly behind the last one. */
+  #moveBehind(row: number): void {
+    this.#swap(row, --this.size);
+    if (row === this.size) return;
+    this.#raise(row);
+    for (let at = row, child = 2 * at + 1; child < this.size; at = child, child = 2 * at + 1) {
+      if (child + 1 < this.size && this.#precedes(child + 1, child)) child++;
+      if (!this.#precedes(child, at)) return;
+      this.#swap(child, at);
+    }
+  }
+
+  #raise(row: number): void {
+    for (let at = row; at > 0 && this.#precedes(at, (at - 1) >> 1); at = (at - 1) >> 1) {
+      this.#swap(at, (at - 1) >> 1);
+    }
+  }
+
+  #precedes(a: number, b: number): boolean {
+    const all = this.#doubles;
+    const laterMs = (all[a * DOUBLES] as number) - (all[b * DOUBLES] as number);
+    return (laterMs || (all[a * DOUBLES + 1] as number) - (all[b * DOUBLES + 1] as number)) < 0;
+  }
+
+  #swap(a: number, b: number): void {
+    for (let word = 0; word < WORDS; word++) {
+      const ofA = this.#word(a, word);
+      this.#words[a * WORDS + word] = this.#word(b, word);
+      this.#words[b * WORDS + word] = ofA;
+    }
+    this.#buckets[this.#word(a, BUCKET)] = a + 1;
+    this.#buckets[this.#word(b, BUCKET)] = b + 1;
+  }
+
+  #resize(rows: number): void {
+    const used = this.#words.subarray(0, this.size * WORDS);
+    this.#words = new Uint32Array(rows * WORDS);
+    this.#words.set(used);
+    this.#doubles = new Float64Array(this.#words.buffer);
+    this.#buckets = new Uint32Array(2 * rows);
+    for (let row = 0; row < this.size; row++) this.#enter(row);
+  }
+
+  #enter(row: number): void {
+    let bucket = this.#home(this.#word(row, KEY));
+    while (this.#buckets[bucket] !== 0) bucket = this.#after(bucket);
+    this.#link(row, bucket);
+  }
+
+  #link(row: number, bucket: number): void {
+    this.#buckets[bucket] = row + 1;
+    this.#words[row * WORDS + BUCKET] = bucket;
+  }
+
+  #home(firstWord: number): number {
+    return Math.imul(firstWord, this.#multiplier) >>> Math.clz32(this.#buckets.length - 1);
+  }
+
+  #after(bucket: number): number {
+    return (bucket + 1) & (this.#buckets.length - 1);
+  }
+
+  #word(row: number, word: number): number {
+    return this.#words[row * WORDS + word] as number;
+  }
+}

@@ -1,0 +1,165 @@
+import { getU32 } from "#base";
+import * as limits from "../limits.ts";
+import { isBefore, Positions } from "./positions.ts";
+import type { Due, Position } from "./positions.ts";
+
+export const NEVER: Due = { atMs: Infinity, offset: 0 };
+
+/** `shrink` keeps this part of the positions, as estimated from so many of them. */
+const KEPT_SHARE = 7 / 8;
+const PIVOT_SAMPLES = 64;
+
+/**
+ * The earliest pending records of a partition in which the last record of each key counts.
+ *
+ * Before the *horizon*, it has exactly the pending records. A *scan* of the whole partition moves the horizon:
+ * it collects the positions from there up to the *limit*, which falls when memory is short. Those are not
+ * trusted before the scan ends, because a later record may replace them.
+ */
+export class Timetable {
+  readonly #positions: Positions;
+  #horizon: Due;
+  #limit: Due;
+  /** The size after the horizon has last moved. */
+  #fullSize = 0;
+  /** Of the pending records beyond the limit, the hashes that are below `#sampledShare` of their range. */
+  readonly #sample = new Set<number>();
+  #sampledShare = 1;
+  #countBeforeScan: number | undefined;
+
+  /** No record before `floor` is pending. */
+  constructor(floor: Due, seed: number) {
+    this.#positions = new Positions(seed);
+    this.#horizon = this.#limit = floor;
+  }
+
+  get size(): number {
+    return this.#positions.size;
+  }
+
+  get horizonMs(): number {
+    return this.#horizon.atMs;
+  }
+
+  /** Whether it has all pending records. */
+  get isComplete(): boolean {
+    return this.horizonMs === Infinity;
+  }
+
+  /** The number of all pending records; an estimate unless it is complete. */
+  get count(): number {
+    return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledShare;
+  }
+
+  /** The next record to release, if that is known. */
+  get first(): Due | undefined {
+    const first = this.size > 0 ? this.#positions.dueAt(0) : NEVER;
+    return this.#isTrusted(first) ? first : undefined;
+  }
+
+  get floor(): Due {
+    return this.first ?? this.#horizon;
+  }
+
+  /** A scan begins while half of the positions are left, or `sizeMin`, so that releases need not wait for it. */
+  needsScan(sizeMin: number): boolean {
+    const isUnfinished = this.#countBeforeScan !== undefined;
+    return isUnfinished || (!this.isComplete && this.size < Math.max(sizeMin, this.#fullSize / 2));
+  }
+
+  /** The pending record with the key, if it is before the horizon. */
+  get(key: Uint8Array): Due | undefined {
+    const row = this.#positions.find(key);
+    const due = row < 0 ? NEVER : this.#positions.dueAt(row);
+    return this.#isTrusted(due) ? due : undefined;
+  }
+
+  /** Like that of `Positions`. */
+  earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
+    return this.#positions.earliest(
+      (each, count) => this.#isTrusted(each) && isWanted(each, count),
+    );
+  }
+
+  /** For each new record, when the leader decides it. */
+  write(position: Position): void {
+    if (this.#supersedes(position)) this.#add(position);
+  }
+
+  /** Also begins an unfinished scan again. */
+  beginScan(): void {
+    if (this.#limit !== this.#horizon) this.#cut(this.#horizon);
+    this.#countBeforeScan = this.count;
+    this.#limit = NEVER;
+    this.#sample.clear();
+    this.#sampledShare = 1;
+  }
+
+  /** For all records in their order, up to the last one that `write` has had. */
+  scan(position: Position): void {
+    if (this.#supersedes(position) && !isBefore(position, this.#horizon)) this.#add(position);
+  }
+
+  endScan(): void {
+    this.#horizon = this.#limit;
+    this.#fullSize = this.size;
+    this.#countBeforeScan = undefined;
+  }
+
+  /** Drops the latest positions, at least one. A later scan finds them again. */
+  shrink(): void {
+    const length = Math.min(this.size, PIVOT_SAMPLES);
+    const samples = Array.from({ length }, (_, at) =>
+      this.#positions.dueAt(Math.floor((at * this.size) / length)),
+    );
+    samples.sort((a, b) => (isBefore(a, b) ? -1 : 1));
+    this.#cut(samples[Math.floor(length * KEPT_SHARE)] as Due);
+    this.#fullSize = this.size;
+  }
+
+  dropErased(isErased: (offset: number) => boolean): void {
+    this.#positions.retain((row) => !isErased(this.#positions.dueAt(row).offset));
+  }
+
+  #isTrusted(due: Due): boolean {
+    return isBefore(due, this.#horizon);
+  }
+
+  /** Removes the former record of the key. Returns false if the known one is not older. */
+  #supersedes({ key, offset }: Position): boolean {
+    const row = this.#positions.find(key);
+    if (row >= 0 && this.#positions.dueAt(row).offset >= offset) return false;
+    if (row >= 0) this.#positions.remove(row);
+    const hash = fractionOf(key);
+    if (hash < this.#sampledShare) this.#sample.delete(hash);
+    return true;
+  }
+
+  #add(position: Position): void {
+    if (position.sizeBytes === 0) return;
+    if (isBefore(position, this.#limit)) this.#positions.add(position);
+    else this.#count(position);
+  }
+
+  #cut(limit: Due): void {
+    this.#limit = limit;
+    if (isBefore(limit, this.#horizon)) this.#horizon = limit;
+    this.#positions.retain((row) => {
+      if (isBefore(this.#positions.dueAt(row), limit)) return true;
+      this.#count(this.#positions.at(row));
+      return false;
+    });
+  }
+
+  /** Adaptive sampling: unlike a counter, it is right also if a cancelled id was not pending. */
+  #count({ key }: Position): void {
+    const hash = fractionOf(key);
+    if (hash >= this.#sampledShare || this.#sample.add(hash).size <= limits.delaySampleMax) return;
+    this.#sampledShare /= 2;
+    for (const each of this.#sample) if (each >= this.#sampledShare) this.#sample.delete(each);
+  }
+}
+
+function fractionOf(key: Uint8Array): number {
+  return getU32(key, 4) / 2 ** 32;
+}

@@ -1,0 +1,170 @@
+import {
+  delayedTopicOf,
+  delayedTopicSettings,
+  isInternalTopic,
+  limitError,
+  ProglogError,
+  Quota,
+  Semaphore,
+  sourceIdOfDelayed,
+  unknownTopic,
+} from "#base";
+import type { TopicState } from "#base";
+import { failureOf, topicDeleted } from "#server/service";
+import * as limits from "../limits.ts";
+import type { Dependencies, OwnTopicChange } from "../options.ts";
+import { DelayedTopic } from "./delayed-topic.ts";
+import type { DelayHost } from "./delayed-topic.ts";
+
+/** Creates, finds and deletes the internal topics with pending records, and divides the memory among them. */
+export class DelayedTopics implements DelayHost {
+  readonly deps: Dependencies;
+  readonly reads: Semaphore = new Semaphore(limits.consumerReadsMax);
+  readonly fetches: Semaphore = new Semaphore(limits.fetchingTopicsMax);
+  readonly markerQuota: Quota;
+  readonly wake: DelayHost["wake"];
+  readonly #quota = new Quota(limits.delayedTopicsMax);
+  readonly #bySourceId = new Map<number, DelayedTopic>();
+  /** The ids of the sources that may have such a topic. They can be deleted. */
+  readonly #sourceIds = new Set<number>();
+  #positions = 0;
+  #closed: ProglogError | undefined;
+
+  constructor(deps: Dependencies, wake: DelayHost["wake"]) {
+    this.deps = deps;
+    this.wake = wake;
+    this.markerQuota = new Quota(deps.delayLimits.markersMax);
+    for (const { name } of deps.topics.listed.all) {
+      const id = sourceIdOfDelayed(name);
+      if (id !== undefined) this.#sourceIds.add(id);
+    }
+  }
+
+  get isEmpty(): boolean {
+    return this.#sourceIds.size === 0;
+  }
+
+  /** Undefined if the topic is missing, or has never had a delay. */
+  find(name: string): DelayedTopic | undefined {
+    const source = this.deps.topics.named(name);
+    return source && this.#follow(source.id);
+  }
+
+  /** Resolves when changes can be written. The first use raises the log to `DELAYS_LEVEL`. */
+  async open(
+    name: string,
+    create: boolean,
+    creator: string,
+    signal: AbortSignal | undefined,
+  ): Promise<DelayedTopic> {
+    const { topics } = this.deps;
+    if (create && topics.named(name) === undefined) {
+      await this.#create({ kind: "create", name, settings: {}, creator, isOfServer: false });
+    }
+    const source = topics.named(name);
+    if (source === undefined) throw unknownTopic(name, topics.listed.names);
+    const topic = this.#follow(source.id) ?? (await this.#createFor(source, creator));
+    if (!topic.records.isOpen) await topic.records.until(() => true, signal);
+    return topic;
+  }
+
+  /** The largest table gives way, so a topic with few records keeps all of them in memory. */
+  countPositions(change: number): void {
+    const { positionsMax, positionsMin } = this.deps.delayLimits;
+    this.#positions += change;
+    while (change > 0 && this.#positions > positionsMax + positionsMin * this.#bySourceId.size) {
+      const logs = Array.from(this.#bySourceId.values(), ({ records }) => records);
+      const largest = logs.reduce((a, b) => (b.table.size > a.table.size ? b : a));
+      if (largest.table.size <= positionsMin) return;
+      largest.table.shrink();
+      largest.account();
+    }
+  }
+
+  /** Follows deletions, repeats what has failed, and lets markers expire. */
+  sweep(): void {
+    const { clock, observer } = this.deps;
+    const nowMs = clock.now();
+    let [count, overdueMs] = [0, 0];
+    for (const id of this.#sourceIds) {
+      const topic = this.#follow(id);
+      if (topic === undefined) {
+        this.#deleteFor(id);
+        continue;
+      }
+      topic.advance();
+      if ((topic.markers.table.first?.atMs ?? Infinity) < nowMs) this.wake(topic);
+      count += topic.records.table.count;
+      overdueMs = Math.max(overdueMs, nowMs - topic.records.table.floor.atMs);
+    }
+    // An alert needs the counter before its first increase.
+    observer.count("delay_failures_total", 0);
+    observer.gauge("delayed_records", count);
+    observer.gauge("delay_overdue_seconds", overdueMs / 1000);
+  }
+
+  close(error: ProglogError): void {
+    this.#closed = error;
+    if (this.isEmpty) return;
+    for (const topic of this.#bySourceId.values()) topic.close(error);
+    this.#sourceIds.clear();
+    // Resets the gauges.
+    this.sweep();
+  }
+
+  #follow(sourceId: number): DelayedTopic | undefined {
+    if (this.#closed !== undefined) throw this.#closed;
+    const known = this.#bySourceId.get(sourceId);
+    if (known?.exists === true) return known;
+    if (known !== undefined) {
+      this.#bySourceId.delete(sourceId);
+      this.#quota.add(known.owner, -1);
+      known.close(topicDeleted(known.source.name));
+    }
+    const [source, stored] = [this.deps.topics.withId(sourceId), this.#storedFor(sourceId)];
+    if (stored !== undefined) this.#sourceIds.add(sourceId);
+    if (source === undefined || stored === undefined) return undefined;
+    const topic = new DelayedTopic(this, source, stored);
+    this.#bySourceId.set(sourceId, topic);
+    this.#quota.add(topic.owner, 1);
+    topic.advance();
+    return topic;
+  }
+
+  #storedFor(sourceId: number): TopicState | undefined {
+    const stored = this.deps.topics.named(delayedTopicOf(sourceId));
+    return stored && isInternalTopic(stored) ? stored : undefined;
+  }
+
+  async #createFor(source: TopicState, creator: string): Promise<DelayedTopic> {
+    if (!this.#quota.admits(creator, 1)) {
+      const message = `at most ${limits.delayedTopicsMax} topics can have delays or dedupeIds, and this client's share is used up: delete topics that are not used`;
+      throw limitError("delayed_topics", message, { details: { retryable: "false" } });
+    }
+    const name = delayedTopicOf(source.id);
+    const settings = delayedTopicSettings(creator);
+    await this.#create({ kind: "create", name, partitions: 2, settings, creator });
+    const topic = this.#follow(source.id);
+    if (topic !== undefined) return topic;
+    if (this.deps.topics.withId(source.id) === undefined) throw topicDeleted(source.name);
+    const message = `delays of "${source.name}" are stored in "${name}", but a user's topic has that name: delete it`;
+    throw new ProglogError("TOPIC_EXISTS", message);
+  }
+
+  async #create(change: OwnTopicChange): Promise<void> {
+    await this.deps.changeTopic(change).catch((caught: unknown) => {
+      if (failureOf(caught).code !== "TOPIC_EXISTS") throw caught;
+    });
+    await this.deps.topics.readBarrier();
+  }
+
+  /** After a failure, the next sweep tries again. */
+  #deleteFor(sourceId: number): void {
+    const stored = this.#storedFor(sourceId);
+    if (stored === undefined) this.#sourceIds.delete(sourceId);
+    else
+      this.deps
+        .changeTopic({ kind: "delete", name: stored.name, topicId: stored.id })
+        .catch(failureOf);
+  }
+}

@@ -1,0 +1,225 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  delayedTopicOf,
+  DELAYS_LEVEL,
+  encodeBatch,
+  limits,
+  partitionOfKey,
+  ProglogError,
+  rejected,
+} from "#base";
+import type { ScheduleChange, ScheduleResult } from "#base";
+import { findPartition } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
+import { bytes, resultOf, type Rig, textOf, withRig } from "../testing/rig.ts";
+import { encodeFloor, encodePending, keyOf } from "./stored.ts";
+
+const HOUR_MS = 3_600_000;
+const SMALL = { delayLimits: { positionsMax: 0, positionsMin: 4, markersMax: 8 } };
+
+function later(value: string, fields: ScheduleChange): ScheduleChange {
+  return { record: { value: bytes(value) }, ...fields };
+}
+
+function send(
+  rig: Rig,
+  changes: ScheduleChange[],
+  topic = "orders",
+  subject = "",
+): Promise<ScheduleResult[]> {
+  return rig.consumers.schedule({ topic, changes, create: true }, { subject });
+}
+
+async function released(rig: Rig, count: number, topic = "orders", partition = 0): Promise<string> {
+  await rig.until(() => findPartition(rig.topics, { topic, partition }).highWatermark >= count);
+  return (await rig.read(topic, partition)).map(({ value }) => textOf(value)).join(" ");
+}
+
+function storeOf({ topics }: Rig): PartitionReader {
+  return findPartition(topics, {
+    topic: delayedTopicOf(topics.named("orders")?.id ?? 0),
+    partition: 0,
+  });
+}
+
+test("more records than fit into memory keep their order through compaction and an election", () =>
+  withRig(async (rig) => {
+    await rig.failOver(SMALL);
+    const ids = Array.from({ length: 30 }, (_, at) => (at * 7) % 30);
+    await send(
+      rig,
+      ids.map((id) => later(`${id}`, { id: `${id}`, delayMs: 1 + id })),
+    );
+    await send(rig, [
+      { id: "20", cancel: true },
+      later("last", { id: "0", delayMs: limits.recordDelayMsMax }),
+    ]);
+    assert.equal(rig.replica.featureLevel, DELAYS_LEVEL);
+    rig.clock.advance(4);
+    assert.equal(await released(rig, 3), "1 2 3");
+    const name = storeOf(rig).topic;
+    await rig.replica.changeTopic({ kind: "set", name, settings: COMPACT_AT_ONCE });
+    await compactWhole(rig.replica, name);
+    await rig.failOver(SMALL);
+    const { count, approximate, records } = await rig.consumers.delayed("orders");
+    assert.deepEqual([count, approximate, records[0]?.id], [26, true, "4"]);
+    rig.clock.advance(limits.recordDelayMsMax);
+    const wanted = ids.filter((id) => id % 20 > 0).sort((a, b) => a - b);
+    assert.equal(await released(rig, 29), `${wanted.join(" ")} last`);
+  }));
+
+test("the key chooses the partition at the release, and the record is unchanged", () =>
+  withRig(async (rig) => {
+    const record = {
+      key: bytes("k"),
+      value: null,
+      headers: [{ key: "key", value: null }],
+      timestampMs: 7,
+    };
+    await send(rig, [{ record, delayMs: 5 }]);
+    await rig.replica.changeTopic({ kind: "set", name: "orders", partitions: 7 });
+    rig.clock.advance(5);
+    const partition = partitionOfKey(record.key, 7);
+    assert.notEqual(partition, 0);
+    await released(rig, 1, "orders", partition);
+    assert.deepEqual(await rig.read("orders", partition), [{ offset: 0, ...record }]);
+  }));
+
+test("missed occurrences become one, also if the schedule is sent again first", () =>
+  withRig(async (rig) => {
+    const hourly = { id: "report", cron: "0 * * * *" };
+    assert.equal((await send(rig, [later("old", hourly)]))[0]?.atMs, HOUR_MS);
+    // No timer runs, as in an outage.
+    rig.clock.ms += 5 * HOUR_MS;
+    await send(rig, [later("new", hourly)]);
+    await released(rig, 1);
+    await rig.failOver();
+    assert.equal((await rig.consumers.delayed("orders")).records[0]?.atMs, 6 * HOUR_MS);
+    rig.clock.advance(HOUR_MS);
+    assert.equal(await released(rig, 2), "new new");
+  }));
+
+test("the largest schedule fits into an entry with its release", () =>
+  withRig(async (rig) => {
+    const headers = Array.from({ length: limits.delayedHeadersMax }, () => ({
+      key: "",
+      value: null,
+    }));
+    const record = { value: new Uint8Array(limits.delayedRecordBytesMax), headers };
+    await send(rig, [{ record, id: "\0".repeat(256), cron: "@hourly" }]);
+    rig.clock.advance(HOUR_MS);
+    assert.equal((await released(rig, 1)).length, limits.delayedRecordBytesMax);
+  }));
+
+test("a schedule whose zone this leader does not know stays, and holds up no other record", () =>
+  withRig(async (rig) => {
+    await send(rig, [later("other", { delayMs: 5 })]);
+    const terms = { id: "a", cron: "@daily", timeZone: "Europe/New" };
+    const stored = [
+      encodePending(keyOf("a"), 1, { terms, record: { value: null } }),
+      encodeFloor({ atMs: 1, offset: 0 }),
+    ];
+    await rig.topics.appendBatch(encodeBatch(stored, { nowMs: 1 }), { to: storeOf(rig) });
+    await rig.failOver();
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1), "other");
+    assert.match((await rig.consumers.delayed("orders")).records[0]?.problem ?? "", /Europe\/New/);
+    assert.deepEqual(rig.events, ["delay.failed"]);
+  }));
+
+test("unreadable records are reported, wait for their repair, and hold up no other topic", (t) =>
+  withRig(async (rig) => {
+    for (const topic of ["orders", "news"]) await send(rig, [later(topic, { delayMs: 5 })], topic);
+    const read = t.mock.method(storeOf(rig), "read", () =>
+      Promise.reject(new ProglogError("DATA_LOSS", "damaged")),
+    );
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1, "news"), "news");
+    assert.deepEqual(rig.events, ["delay.failed"]);
+    read.mock.restore();
+    rig.clock.advance(2_000);
+    assert.equal(await released(rig, 1), "orders");
+  }));
+
+test("a topic's schema applies when a record is accepted, and not at its release", () =>
+  withRig(async (rig) => {
+    await send(rig, [later("before", { delayMs: 5 })]);
+    await rig.replica.changeTopic({
+      kind: "set",
+      name: "orders",
+      settings: { "schema.validation": "value" },
+    });
+    const checkRecords = (): unknown => Promise.resolve(new Map([[0, rejected("no order")]]));
+    Object.defineProperty(rig.topics, "validator", { value: { checkRecords } });
+    for (const fields of [{ delayMs: 1 }, { dedupeId: "a" }]) {
+      await assert.rejects(send(rig, [later("after", fields)]), /no order/);
+    }
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1), "before");
+  }));
+
+test("a duplicate gets the first answer after an election, until its window ends", () =>
+  withRig(async (rig) => {
+    const change = later("a", { dedupeId: "a", delayMs: 10 });
+    const [first, second] = await send(rig, [change, change]);
+    assert.deepEqual(second, { ...first, duplicate: true });
+    await rig.failOver();
+    rig.clock.advance(HOUR_MS);
+    assert.deepEqual(await send(rig, [change]), [second]);
+    assert.equal(await released(rig, 1), "a");
+    rig.clock.advance(1);
+    assert.equal((await send(rig, [change]))[0]?.duplicate, false);
+  }));
+
+test("a subject that has used its share of markers leaves room for another, and gets it back", () =>
+  withRig(async (rig) => {
+    await rig.failOver(SMALL);
+    const once = (dedupeId: string): ScheduleChange => later("x", { dedupeId });
+    await send(rig, "abcdef".split("").map(once), "orders", "shop");
+    await assert.rejects(send(rig, [once("g")], "orders", "shop"), {
+      code: "RESOURCE_EXHAUSTED",
+      notAppended: true,
+    });
+    assert.equal((await send(rig, [once("a")], "orders", "shop"))[0]?.duplicate, true);
+    assert.equal((await send(rig, [once("a")], "news", "press"))[0]?.duplicate, false);
+    await rig.pass(2 * HOUR_MS);
+    await send(rig, [once("g")], "orders", "shop");
+  }));
+
+test("a call with a bad change applies none", () =>
+  withRig(async (rig) => {
+    for (const bad of [{ atMs: 1e14 }, { delayMs: 1, partition: 1 }, { id: "a", cron: "x" }]) {
+      await assert.rejects(send(rig, [later("good", { delayMs: 1 }), later("bad", bad)]), {
+        notAppended: true,
+      });
+    }
+    assert.equal(storeOf(rig).highWatermark, 0);
+  }));
+
+test("delayed outputs take effect once, and a missing topic fails only their record", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    const results = (await rig.lease()).map((lease, at) => {
+      const topic = at === 0 ? "orders" : "absent";
+      return resultOf(lease, "done", {
+        outputs: [{ topic, record: { value: bytes("c") }, delay: { delayMs: 5 } }],
+      });
+    });
+    assert.deepEqual(await rig.report(...results), ["UNKNOWN_LOG"]);
+    await rig.report(...results);
+    assert.equal((await rig.consumers.delayed("orders")).count, 1);
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 3), "a b c");
+  }));
+
+test("a topic that is created again has no pending records and no markers", () =>
+  withRig(async (rig) => {
+    await send(rig, [later("old", { delayMs: 5, dedupeId: "a" })]);
+    const { topic } = storeOf(rig);
+    await rig.deleteTopic("orders");
+    await send(rig, [later("new", { delayMs: 5, dedupeId: "a" })]);
+    await rig.until(() => rig.topics.named(topic) === undefined, 100);
+    assert.equal(await released(rig, 1), "new");
+  }));

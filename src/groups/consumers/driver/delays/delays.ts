@@ -1,0 +1,262 @@
+/**
+ * Delayed records, schedules and deduplication on the leader. They are written in the rounds of consumers, so a
+ * handler's delayed outputs share the entry of its result, and the state's offset excludes former leaders.
+ *
+ *     plans.ts            what a change or a release writes
+ *     delayed-topic.ts    when to scan and to read
+ *     pending-log.ts      how to scan and to read
+ */
+import { changeOfOutput, limitError, ProglogError, Quota, randomId, reported, Turns } from "#base";
+import type {
+  Delay,
+  ScheduleChange,
+  ScheduleRequest,
+  ScheduleResult,
+  WorkOutput,
+  WorkRequest,
+} from "#base";
+import { failureOf, topicDeleted } from "#server/service";
+import type { WorkCaller } from "#server/service";
+import { placeOutput } from "../attachments.ts";
+import type { Attachment, Attachments } from "../attachments.ts";
+import * as limits from "../limits.ts";
+import type { Dependencies } from "../options.ts";
+import { checkScheduled } from "../output-validation.ts";
+import { loadCron } from "./cron.ts";
+import type { DelayedTopic } from "./delayed-topic.ts";
+import { DelayedTopics } from "./delayed-topics.ts";
+import { planChanges, planRelease } from "./plans.ts";
+import type { Plan, PlanContext, PlannedResult } from "./plans.ts";
+import { decodeMarker } from "./stored.ts";
+
+interface ScheduleCall {
+  readonly topic: DelayedTopic;
+  readonly changes: readonly ScheduleChange[];
+  readonly subject: string;
+  readonly resolve: (results: readonly PlannedResult[]) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/** The topics of a worker's delayed outputs, or why they cannot have any. */
+export type OutputTopics = ReadonlyMap<string, DelayedTopic | ProglogError>;
+
+export class Delays implements PlanContext {
+  readonly deps: Dependencies;
+  readonly topics: DelayedTopics;
+  readonly markerQuota: Quota;
+  turn = 0;
+  readonly #requestRound: () => void;
+  /** Calls, and topics with due records or markers. Subjects take turns. */
+  readonly #queue = new Turns<ScheduleCall | DelayedTopic>();
+  readonly #awake = new Set<DelayedTopic>();
+  readonly #callQuota = new Quota(limits.queuedCallsMax);
+  /** The calls of the entry in flight. */
+  #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
+  #idPrefix: string | undefined;
+  #ids = 0;
+  #closed: ProglogError | undefined;
+
+  constructor(deps: Dependencies, requestRound: () => void) {
+    this.deps = deps;
+    this.#requestRound = requestRound;
+    this.topics = new DelayedTopics(deps, (topic) => this.#wake(topic));
+    this.markerQuota = this.topics.markerQuota;
+  }
+
+  get hasWork(): boolean {
+    return this.#queue.length > 0;
+  }
+
+  /** Also a call with only duplicates needs an entry, which shows that this server still leads. */
+  get hasAnswers(): boolean {
+    return this.#decided.length > 0;
+  }
+
+  newId(): string {
+    this.#idPrefix ??= randomId(this.deps.random).toString(36);
+    return `${this.#idPrefix}-${(this.#ids++).toString(36)}`;
+  }
+
+  async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
+    const { subject } = caller;
+    this.#callQuota.add(subject, 1);
+    try {
+      const topic = await this.#prepare(request, caller).catch((caught: unknown) => {
+        throw this.#refusal(caught, subject);
+      });
+      const results = await new Promise<readonly PlannedResult[]>((resolve, reject) => {
+        if (this.#closed !== undefined) throw notApplied(this.#closed);
+        this.#queue.push(subject, { topic, changes: request.changes, subject, resolve, reject });
+        this.#requestRound();
+      });
+      return await withFirstAnswers(topic, results);
+    } finally {
+      this.#callQuota.add(subject, -1);
+    }
+  }
+
+  /** Rejects if the worker should repeat its call. Other problems fail only the records with such outputs. */
+  async openOutputs(
+    { results }: WorkRequest,
+    { subject, signal }: WorkCaller,
+  ): Promise<OutputTopics> {
+    const opened = new Map<string, DelayedTopic | ProglogError>();
+    for (const { topic, delay } of results.flatMap(({ outputs = [] }) => outputs)) {
+      if (delay === undefined || opened.has(topic)) continue;
+      try {
+        placeOutput(this.deps.topics, { topic, record: { value: null } }, 0);
+        opened.set(topic, await this.topics.open(topic, false, subject, signal));
+      } catch (caught) {
+        const error = this.#refusal(caught, subject);
+        if (error.retryable) throw error;
+        opened.set(topic, error);
+      }
+    }
+    return opened;
+  }
+
+  /** Throws the reason to refuse the output. */
+  planOutput(
+    output: WorkOutput,
+    delay: Delay,
+    opened: OutputTopics | undefined,
+  ): readonly Attachment[] {
+    const change = changeOfOutput(output, delay);
+    const topic = opened?.get(output.topic);
+    if (topic instanceof ProglogError) throw topic;
+    if (topic?.exists !== true) throw topicDeleted(output.topic);
+    return planChanges(this, topic, [change]).attachments;
+  }
+
+  /** Adds calls and releases to the entry of a round, and leaves most of it to the consumers. */
+  run(entry: Attachments): void {
+    const endBytes = entry.bytes + limits.delayEntryBytes;
+    this.turn += 1;
+    for (let steps = 0; steps < limits.delayRoundSteps && entry.bytes < endBytes;) {
+      const next = this.#queue.peek();
+      if (next === undefined) return;
+      const isCall = "changes" in next;
+      const used = isCall ? this.#decide(next, entry) : this.#release(next, entry, endBytes);
+      if (used === undefined) return;
+      steps += used;
+      this.#queue.shift(used / limits.turnSteps);
+      if (isCall) continue;
+      this.#awake.delete(next);
+      if (next.exists && (next.fetched.length > 0 || used >= limits.turnSteps)) this.#wake(next);
+      next.advance();
+    }
+  }
+
+  committed(): void {
+    if (this.hasAnswers)
+      for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
+  }
+
+  close(error: ProglogError): void {
+    this.#closed = error;
+    for (const each of this.#queue) if ("changes" in each) each.reject(notApplied(error));
+    // Their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
+    const { message, details } = error;
+    const code = error.code === "NOT_LEADER" ? "UNAVAILABLE" : error.code;
+    for (const [call] of this.#decided) call.reject(new ProglogError(code, message, { details }));
+    this.topics.close(error);
+  }
+
+  async #prepare(
+    { topic: name, create = false, changes }: ScheduleRequest,
+    { subject, signal }: WorkCaller,
+  ): Promise<DelayedTopic> {
+    const { clock } = this.deps;
+    if (!this.#callQuota.admits(subject, 0)) {
+      throw limitError("consumer_calls", "too many calls with delays wait: try again");
+    }
+    await checkScheduled(this.deps.topics, { topic: name, changes }, subject);
+    const topic = await this.topics.open(name, create, subject, signal);
+    const { records, markers } = topic;
+    if (changes.some(({ dedupeId }) => dedupeId !== undefined)) {
+      await markers.until(() => markers.table.isComplete, signal);
+    }
+    if (changes.some(({ cron }) => cron !== undefined)) {
+      await loadCron();
+      await records.until(() => records.table.horizonMs > clock.now(), signal);
+    }
+    return topic;
+  }
+
+  #wake(topic: DelayedTopic): void {
+    if (!this.#awake.has(topic)) this.#queue.push(topic.owner, topic);
+    this.#awake.add(topic);
+    this.#requestRound();
+  }
+
+  /** Returns its steps; undefined if the call needs the next entry. */
+  #decide(call: ScheduleCall, entry: Attachments): number | undefined {
+    const { topic, changes } = call;
+    const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
+    let plan: Plan;
+    try {
+      if (!topic.exists) throw topicDeleted(topic.source.name);
+      plan = planChanges(this, topic, changes);
+    } catch (caught) {
+      call.reject(this.#refusal(caught, call.subject));
+      return steps;
+    }
+    if (!entry.fit(plan.attachments)) return undefined;
+    entry.add(plan.attachments);
+    this.#decided.push([call, plan.results]);
+    return steps;
+  }
+
+  /** One turn of a topic. Returns like `#decide`. */
+  #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
+    if (!topic.exists) return 1;
+    const { fetched, markers } = topic;
+    const nowMs = this.deps.clock.now();
+    const expired = markers.table
+      .earliest(({ atMs }, count) => atMs < nowMs && count < limits.turnSteps)
+      .map(({ key }) => markers.tombstone(key));
+    if (!entry.fit(expired)) return undefined;
+    entry.add(expired);
+    let steps = 1;
+    for (let next = fetched.peek(); next !== undefined; next = fetched.peek()) {
+      const attachments = planRelease(this, topic, next);
+      if (!entry.fit(attachments)) return undefined;
+      entry.add(attachments);
+      fetched.shift();
+      steps += stepsOf(next.pending?.terms.cron);
+      if (steps >= limits.turnSteps || entry.bytes >= endBytes) break;
+    }
+    return steps + expired.length;
+  }
+
+  #refusal(caught: unknown, subject: string): ProglogError {
+    return reported(this.deps.observer, notApplied(failureOf(caught)), subject);
+  }
+}
+
+function stepsOf(cron: string | undefined): number {
+  return cron === undefined ? 1 : limits.stepsPerCron;
+}
+
+/** The same error for a call that has changed nothing. */
+export function notApplied({ code, message, details }: ProglogError): ProglogError {
+  return new ProglogError(code, message, { details, notAppended: true });
+}
+
+/** Duplicates are rare, so the answers to the first changes are not kept in memory. */
+async function withFirstAnswers(
+  { markers }: DelayedTopic,
+  results: readonly PlannedResult[],
+): Promise<ScheduleResult[]> {
+  const places = results.flatMap(({ markerOffset: offset }) =>
+    offset === undefined ? [] : { offset, sizeBytes: limits.storedValueBytes },
+  );
+  const found = await markers.read(places, decodeMarker).catch((caught: unknown) => {
+    // The call was applied, so the error must not have `notAppended`.
+    throw new ProglogError("UNAVAILABLE", failureOf(caught).message);
+  });
+  return results.map(({ id, atMs, duplicate, markerOffset = -1 }) => {
+    const [firstAtMs = atMs, firstId = ""] = found.get(markerOffset) ?? [];
+    return { id: id || firstId, atMs: firstAtMs, duplicate };
+  });
+}

@@ -1,0 +1,206 @@
+import {
+  batchEndOffset,
+  isEmptiedBatch,
+  onAbort,
+  ProglogError,
+  RecordCursor,
+  recordSize,
+} from "#base";
+import type { RecordInput, Semaphore } from "#base";
+import { KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
+import type { Position } from "#groups/consumers/core";
+import { isOutdated } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { Attachment, AttachmentIndex } from "../attachments.ts";
+import * as limits from "../limits.ts";
+import { nextTurn } from "../options.ts";
+import type { Dependencies } from "../options.ts";
+import { decodeFloor, encodeFloor } from "./stored.ts";
+
+export interface PendingLogOptions {
+  readonly deps: Dependencies;
+  readonly reader: PartitionReader;
+  /** Shared by all topics, whose owners take turns. */
+  readonly reads: Semaphore;
+  readonly owner: string;
+  readonly signal: AbortSignal;
+  /** Gets each change of the number of positions in memory. */
+  readonly onResize: (change: number) => void;
+}
+
+type Place = Pick<Position, "offset" | "sizeBytes">;
+
+/** A partition of pending records or of markers, and the leader's timetable of it. */
+export class PendingLog implements AttachmentIndex {
+  readonly reader: PartitionReader;
+  table: Timetable = new Timetable(NEVER, 0);
+  /** Whether the table knows the floor, so that records can be written. */
+  isOpen = false;
+  hasScanned = false;
+  readonly #options: PendingLogOptions;
+  #next = 0;
+  /** Written records that a scan may not be able to read yet. */
+  #uncommitted: Position[] = [];
+  #countedSize = 0;
+  readonly #waiters = new Set<(error?: ProglogError) => void>();
+
+  constructor(options: PendingLogOptions) {
+    this.#options = options;
+    this.reader = options.reader;
+  }
+
+  attachment(record: RecordInput): Attachment {
+    return { topic: this.reader.topic, partition: this.reader.partition, record, index: this };
+  }
+
+  tombstone(key: Uint8Array): Attachment {
+    return this.attachment({ key, value: null });
+  }
+
+  add(record: RecordInput): void {
+    const { key, value, timestampMs: atMs = 0 } = record;
+    const sizeBytes = value === null ? 0 : recordSize(record);
+    const position = { atMs, offset: this.#next++, key: key as Uint8Array, sizeBytes };
+    this.#uncommitted.push(position);
+    this.table.write(position);
+    this.account();
+  }
+
+  lastRecord(): RecordInput {
+    this.#next += 1;
+    return encodeFloor(this.table.floor);
+  }
+
+  account(size: number = this.table.size): void {
+    const change = size - this.#countedSize;
+    this.#countedSize = size;
+    if (change !== 0) this.#options.onResize(change);
+  }
+
+  dropCommitted(): void {
+    const { highWatermark } = this.reader;
+    this.#uncommitted = this.#uncommitted.filter(({ offset }) => offset >= highWatermark);
+  }
+
+  get needsLoad(): boolean {
+    return !this.isOpen || this.table.needsScan(this.#options.deps.delayLimits.positionsMin / 2);
+  }
+
+  /** Reads the floor, or scans once. */
+  async load(): Promise<void> {
+    await (this.isOpen ? this.#scan() : this.#open());
+    this.notify();
+  }
+
+  /** Waits for a condition that `load` brings about. */
+  until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#options.signal.throwIfAborted();
+      let release: (() => void) | undefined;
+      const check = (error?: ProglogError): void => {
+        if (error === undefined && !(this.isOpen && isMet())) return;
+        this.#waiters.delete(check);
+        release?.();
+        if (error === undefined) resolve();
+        else reject(error);
+      };
+      this.#waiters.add(check);
+      check();
+      if (this.#waiters.has(check)) release = onAbort(signal, check);
+    });
+  }
+
+  notify(error?: ProglogError): void {
+    for (const check of this.#waiters) check(error);
+  }
+
+  /**
+   * Committed records by their offsets, without those that are erased or compacted away. They are read in the
+   * order of the log, so the more are due at once, the more of them share a read.
+   */
+  async read<T>(
+    places: readonly Place[],
+    decode: (cursor: RecordCursor) => T,
+  ): Promise<Map<number, T>> {
+    const found = new Map<number, T>();
+    const sorted = places.toSorted((a, b) => a.offset - b.offset);
+    const offsetAt = (at: number): number => sorted[at]?.offset ?? Infinity;
+    const cursor = new RecordCursor();
+    for (let at = 0; at < sorted.length;) {
+      if (at > 0) await nextTurn(this.#options.deps);
+      for (const batch of await this.#batches(offsetAt(at), spanBytes(sorted, at))) {
+        const end = batchEndOffset(batch);
+        const hasRecords = !isEmptiedBatch(batch);
+        if (hasRecords) cursor.open(batch);
+        for (; offsetAt(at) < end; at++) {
+          const offset = offsetAt(at);
+          if (hasRecords && cursor.offset < offset) {
+            cursor.skipTo(offset);
+            cursor.next();
+          }
+          if (cursor.offset === offset && cursor.keyStart >= 0) found.set(offset, decode(cursor));
+        }
+      }
+    }
+    return found;
+  }
+
+  async #open(): Promise<void> {
+    this.#next = this.reader.highWatermark;
+    const offset = this.#next - 1;
+    const last = await this.read(offset < 0 ? [] : [{ offset, sizeBytes: 1 }], decodeFloor);
+    const floor = offset < 0 ? NEVER : (last.get(offset) ?? { atMs: 0, offset: 0 });
+    this.table = new Timetable(floor, this.#options.deps.random.u32());
+    this.hasScanned = this.table.isComplete;
+    this.isOpen = true;
+  }
+
+  /** Leaves the scan unfinished if compaction may have removed the tombstone of a record that it has seen. */
+  async #scan(): Promise<void> {
+    const { reader, table } = this;
+    const cursor = new RecordCursor();
+    table.beginScan();
+    for (let next = reader.lowestOffset; next < reader.highWatermark;) {
+      const { erasures } = reader;
+      await nextTurn(this.#options.deps);
+      const batches = await this.#batches(next, limits.delayReadBytes);
+      if (isOutdated(reader, erasures, [])) return;
+      for (const batch of batches) {
+        next = batchEndOffset(batch);
+        if (isEmptiedBatch(batch)) continue;
+        for (cursor.open(batch); cursor.next();) {
+          const key = cursor.key();
+          if (key?.length !== KEY_BYTES) continue;
+          const sizeBytes = cursor.valueStart < 0 ? 0 : cursor.contentBytes;
+          table.scan({ atMs: cursor.timestampMs, offset: cursor.offset, key, sizeBytes });
+        }
+        this.account();
+      }
+    }
+    this.dropCommitted();
+    for (const position of this.#uncommitted) table.scan(position);
+    table.endScan();
+    this.hasScanned = true;
+    this.account();
+  }
+
+  async #batches(offset: number, bytes: number): Promise<readonly Uint8Array[]> {
+    const { reads, owner, signal } = this.#options;
+    const batches = await reads.run(() => this.reader.read(offset, bytes, signal), owner);
+    signal.throwIfAborted();
+    if (batches.length > 0) return batches;
+    throw new ProglogError("UNAVAILABLE", `this server does not have the offset ${offset} yet`);
+  }
+}
+
+/** About the size from one place to the last that follows it closely. */
+function spanBytes(sorted: readonly Place[], from: number): number {
+  let bytes = 1;
+  for (let at = from + 1; at < sorted.length && bytes < limits.delayReadBytes; at++) {
+    const { offset, sizeBytes } = sorted[at] as Place;
+    const gapBytes = (offset - (sorted[at - 1] as Place).offset) * sizeBytes;
+    if (gapBytes > limits.delayReadGapBytes) break;
+    bytes += gapBytes;
+  }
+  return bytes;
+}

@@ -1,0 +1,143 @@
+/** The records that a change or a release needs. Nothing takes effect before they are added to an entry. */
+import { limitError, ProglogError, rejected } from "#base";
+import type { Quota, ScheduleChange, ScheduleResult } from "#base";
+import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
+import type { Attachment } from "../attachments.ts";
+import * as limits from "../limits.ts";
+import type { Dependencies } from "../options.ts";
+import { occurrenceAfter } from "./cron.ts";
+import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
+import { encodeMarker, encodePending, keyOf } from "./stored.ts";
+import type { Pending } from "./stored.ts";
+
+export interface PlanContext {
+  readonly deps: Dependencies;
+  readonly markerQuota: Quota;
+  /** Chooses the partition for records without a key. */
+  readonly turn: number;
+  newId(): string;
+}
+
+export interface PlannedResult extends ScheduleResult {
+  /** For a duplicate: the offset of the marker with the first answer. */
+  readonly markerOffset?: number | undefined;
+}
+
+export interface Plan {
+  readonly attachments: readonly Attachment[];
+  readonly results: readonly PlannedResult[];
+}
+
+/** Throws the reason to refuse all of them. The markers must be loaded if one has a `dedupeId`. */
+export function planChanges(
+  context: PlanContext,
+  topic: DelayedTopic,
+  changes: readonly ScheduleChange[],
+): Plan {
+  const { markers } = topic;
+  const nowMs = Math.ceil(context.deps.clock.now());
+  const attachments: Attachment[] = [];
+  const firsts = new Map<string, ScheduleResult>();
+  const results = changes.map((change): PlannedResult => {
+    const { id, dedupeId, dedupeMs = limits.dedupeMsDefault } = change;
+    if (dedupeId === undefined) return planChange(context, topic, change, nowMs, attachments);
+    const first = firsts.get(dedupeId);
+    if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
+    const key = keyOf(dedupeId);
+    const marker = markers.table.get(key);
+    if (marker !== undefined && marker.atMs >= nowMs) {
+      return { id: id ?? "", atMs: nowMs, duplicate: true, markerOffset: marker.offset };
+    }
+    const result = planChange(context, topic, change, nowMs, attachments);
+    firsts.set(dedupeId, result);
+    // Erasures do not cover markers, so they have no text of the client.
+    const answer = [result.atMs, id === undefined ? result.id : ""] as const;
+    attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, answer)));
+    return result;
+  });
+  if (firsts.size > 0 && !context.markerQuota.admits(topic.owner, firsts.size)) {
+    const message = `the server remembers at most ${context.markerQuota.max} dedupeIds, and the share of "${topic.source.name}" is used up: try again later, and choose a shorter dedupeMs`;
+    throw limitError("dedupe_ids", message);
+  }
+  const bytes = entryBytesOf(attachments);
+  if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
+  const message = `the changes need ${bytes} bytes, and an entry has ${limits.resultOutputsBytesMax}: use several calls`;
+  throw new ProglogError("BATCH_TOO_LARGE", message);
+}
+
+function planChange(
+  context: PlanContext,
+  topic: DelayedTopic,
+  change: ScheduleChange,
+  nowMs: number,
+  into: Attachment[],
+): ScheduleResult {
+  const { records, source } = topic;
+  const { record, partition, delayMs, cron, timeZone } = change;
+  const placed =
+    record &&
+    placeOutput(context.deps.topics, { topic: source.name, partition, record }, context.turn);
+  if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {
+    into.push(placed);
+    return { id: "", atMs: nowMs, duplicate: false };
+  }
+  const id = change.id ?? context.newId();
+  const key = keyOf(id);
+  let atMs = change.atMs ?? nowMs + (delayMs ?? 0);
+  if (atMs > nowMs + limits.recordDelayMsMax) {
+    throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
+  }
+  if (cron !== undefined) {
+    atMs = occurrenceAfter(nowMs, cron, timeZone);
+    // Programs send their schedules at each start, which must not skip what an outage has left overdue.
+    const formerMs = records.table.get(key)?.atMs ?? Infinity;
+    if (formerMs <= nowMs) atMs = formerMs;
+  }
+  // Also before a replacement, so that its erasure cannot revive the former record.
+  if (change.id !== undefined) into.push(records.tombstone(key));
+  if (record !== undefined) {
+    const terms = { id, partition, cron, timeZone };
+    into.push(records.attachment(encodePending(key, atMs, { terms, record })));
+  }
+  return { id, atMs, duplicate: false };
+}
+
+/**
+ * Empty if the record was replaced or cancelled during its read. The topic's rules are not applied again:
+ * like a record in the topic, an acknowledged one stays valid when they change.
+ */
+export function planRelease(
+  { deps, turn }: PlanContext,
+  { records, source }: DelayedTopic,
+  { position, pending }: Fetched,
+): Attachment[] {
+  const { key, offset } = position;
+  if (records.table.get(key)?.offset !== offset) return [];
+  const nowMs = Math.floor(deps.clock.now());
+  // The clock was set back.
+  if (position.atMs > nowMs) return [];
+  const tombstone = records.tombstone(key);
+  if (pending === undefined || records.reader.isErased(offset)) return [tombstone];
+  const { record, terms } = pending;
+  const { id, partition, cron, timeZone } = terms;
+  const topic = source.name;
+  const released = placeRecord(deps.topics, { topic, partition, record }, turn);
+  if (cron === undefined) return [released, tombstone];
+  const again = (atMs: number, problem?: string): Attachment => {
+    const next: Pending = { terms: { id, partition, cron, timeZone, problem }, record };
+    return records.attachment(encodePending(key, atMs, next));
+  };
+  try {
+    return [released, tombstone, again(occurrenceAfter(nowMs, cron, timeZone))];
+  } catch (caught) {
+    // The version of Node on this leader may not know the time zone.
+    if (!(caught instanceof ProglogError)) throw caught;
+    deps.observer.count("delay_failures_total", 1);
+    deps.observer.log("error", "delay.failed", {
+      topic,
+      code: caught.code,
+      reason: caught.message,
+    });
+    return [tombstone, again(nowMs + limits.cronRetryMs, caught.message)];
+  }
+}

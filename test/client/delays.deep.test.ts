@@ -1,0 +1,180 @@
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { ProglogError } from "../../src/base/index.ts";
+import * as browser from "../../src/clients/browser/index.ts";
+import { Connection } from "../../src/clients/node/connection/connection.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { startCluster, until } from "../support/cluster.ts";
+import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
+
+const DAY_MS = 86_400_000;
+
+const cluster = await startCluster({ after: (hook) => after(hook as () => unknown) }, 2, {
+  settings: { fsync: "relaxed" },
+});
+const leader = await cluster.untilLed();
+const { rpcAddress } = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
+const node = connect(rpcAddress);
+after(() => node.close());
+
+async function valuesOf(topic: string): Promise<string[]> {
+  const values: string[] = [];
+  for await (const record of node
+    .topic(topic, { partition: "all" })
+    .records({ consistency: "linearizable" })) {
+    values.push(record.value === null ? "" : record.text());
+  }
+  return values;
+}
+
+for (const [kind, client] of [
+  ["node", node],
+  ["browser", browser.connect(`http://${rpcAddress}`)],
+] as const) {
+  test(`${kind}: a follower passes on delays, replacements, schedules and dedupeId`, async () => {
+    const topic = client.topic(kind, { create: true });
+    const { id } = await topic.produce({ value: "cancelled" }, { delayMs: DAY_MS });
+    await topic.cancel(id);
+    await topic.produce({ value: "replaced" }, { id: "a", at: new Date(Date.now() + DAY_MS) });
+    const cron = { id: "leap", cron: "0 0 29 2 *", timeZone: "Asia/Tokyo" };
+    const { at } = await topic.produce({ key: "k", value: "€".repeat(100) }, cron);
+    assert.match(at.toJSON(), /02-28T15:00/);
+    const first = await topic.produce({ value: "once" }, { dedupeId: "d" });
+    assert.deepEqual(await topic.produce({ value: "twice" }, { dedupeId: "d" }), {
+      ...first,
+      duplicate: true,
+    });
+    const soon = await topic.produce({ value: "soon" }, { id: "a", delayMs: 30 });
+    await until(async () => (await valuesOf(kind)).join() === "once,soon");
+    assert.ok((await topic.read(1)).timestampMs >= soon.at.getTime());
+    const shown = {
+      ...cron,
+      atMs: at.getTime(),
+      key: "k",
+      value: "€".repeat(85),
+      sizeBytes: 301,
+      problem: "",
+    };
+    assert.deepEqual(await client.delayed(kind), {
+      count: 1,
+      approximate: false,
+      records: [shown],
+    });
+  });
+
+  test(`${kind}: a handler delays and cancels`, async () => {
+    const name = `${kind}-outputs`;
+    const topic = client.topic(name, { create: true, partition: "all" });
+    await topic.produce({ value: "cancelled" }, { id: "a", delayMs: DAY_MS });
+    await topic.produce({ value: "start" });
+    await topic.consumer("g", { follow: false }).run((record) => {
+      record.cancel(name, "a");
+      record.produce(name, { value: "reminder" }, { id: "b", delayMs: DAY_MS });
+    });
+    const { records } = await client.delayed(name);
+    assert.deepEqual(
+      records.map(({ id, key, value }) => [id, key, value]),
+      [["b", null, "reminder"]],
+    );
+  });
+
+  test(`${kind}: bad options are refused by name, and other calls of the same turn succeed`, async () => {
+    const topic = client.topic(`${kind}-bad`, { create: true });
+    const cases = [
+      [{ delayMs: -1 }, /delayMs must/],
+      [{ delayMs: "5" }, /delayMs must/],
+      [{ at: new Date(NaN) }, /at must/],
+      [{ at: Date.now() + 400 * DAY_MS }, /at is .* 366 days/],
+      [{ at: 1, delayMs: 1 }, /exclude each other/],
+      [{ cron: "* * * * *" }, /cron needs an id/],
+      [{ id: "a", cron: "61 * * * *" }, /cron "61/],
+      [{ id: "a", cron: "* * * * *", timeZone: "Mars" }, /timeZone "Mars"/],
+      [{ id: "a", cron: "* * * * *", timezone: "UTC" }, /timeZone/],
+      [{ dedupeId: "" }, /dedupeId must/],
+      [{ dedupeId: "a", expectedOffset: 0 }, /expectedOffset/],
+    ] as const;
+    const refusals = cases.map(([options, message]) =>
+      assert.rejects(topic.produce({ value: "x" }, options as never), {
+        code: "INVALID_ARGUMENT",
+        notAppended: true,
+        message,
+      }),
+    );
+    await Promise.all([...refusals, topic.produce({ value: "x" }, { delayMs: DAY_MS })]);
+    await assert.rejects(client.produce({ value: "x" }, { delayMs: 1 }), /"default" has no delays/);
+    await assert.rejects(topic.produce({ value: "x".repeat(1e6) }, { delayMs: 1 }), {
+      code: "RECORD_TOO_LARGE",
+    });
+  });
+}
+
+test("after a lost answer, only changes with a dedupeId are sent again", async (t) => {
+  const topic = node.topic("lost", { create: true, partition: 0 });
+  const { mock } = t.mock.method(
+    Connection.prototype,
+    "unary",
+    async function (this: Connection, ...call: Parameters<Connection["unary"]>) {
+      mock.restore();
+      await this.unary(...call);
+      throw new ProglogError("UNAVAILABLE", "the answer is lost");
+    },
+  );
+  const [{ duplicate }] = await Promise.all([
+    topic.produce({ value: "a" }, { delayMs: DAY_MS, dedupeId: "a" }),
+    assert.rejects(topic.produce({ value: "b" }, { delayMs: DAY_MS }), { notAppended: false }),
+  ]);
+  assert.deepEqual([duplicate, (await node.delayed("lost")).count], [true, 2]);
+});
+
+test("an erasure by key covers pending records, and the copies of released ones", async () => {
+  const topic = node.topic("people", { create: true });
+  await topic.produce({ key: "gone", value: "secret 1" }, { delayMs: 0 });
+  await topic.produce({ key: "gone", value: "secret 2" }, { id: "a", cron: "0 0 29 2 *" });
+  await topic.produce({ key: "kept", value: "public" }, { id: "b", delayMs: DAY_MS });
+  await until(async () => (await valuesOf("people")).length === 1);
+  assert.deepEqual(await node.eraseKey("people", "gone"), {
+    records: 3,
+    deadLetters: 0,
+    removedRecords: 0,
+    incomplete: [],
+  });
+  const { count, records } = await node.delayed("people");
+  assert.deepEqual([count, records.map(({ id }) => id)], [1, ["b"]]);
+  let stored = "";
+  for await (const { name } of node.topics({ prefix: "__proglog_delayed." })) {
+    stored += (await valuesOf(name)).join();
+    await assert.rejects(
+      node.topic(name, { partition: 0 }).produce({ value: "x" }),
+      /delayed records/,
+    );
+  }
+  assert.deepEqual(stored.match(/public|secret/g), ["public"]);
+});
+
+test("a line that denies a topic covers its pending records", async (t) => {
+  const lines = [
+    "root, *, produce, allow",
+    "root, *, monitor, allow",
+    "app, *, consume, allow",
+    "app, *, monitor, allow",
+    "app, salaries, consume, deny",
+  ];
+  const { as } = await startGuarded(t, lines.map((line) => `p, ${line}\n`).join(""), {
+    model: DENY_MODEL,
+  });
+  const [root, app] = [await as("root"), await as("app")];
+  const changes = [{ record: { value: "secret" }, delay_ms: DAY_MS }];
+  assert.equal(
+    (await root.http("POST /v1/schedule?topic=salaries&create=true", { changes })).status,
+    200,
+  );
+  const [store] =
+    /__proglog_delayed\.\d+/.exec((await root.http("GET /v1/topics")).text) ?? assert.fail();
+  for (const route of [
+    "GET /v1/topics/delayed?topic=salaries",
+    `GET /v1/records?topic=${store}&offset=0`,
+    `POST /v1/search?topic=${store}`,
+  ]) {
+    assert.equal((await app.http(route)).status, 403, route);
+  }
+});
