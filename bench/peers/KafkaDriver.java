@@ -5,6 +5,8 @@ import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -67,7 +69,11 @@ public final class KafkaDriver {
       case "committed":
         return committed(address, topic, Integer.parseInt(words[3]));
       case "produce":
-        return produce(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
+        return produce(address, topic, POOL, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
+      case "repeat":
+        byte[][] same = new byte[VALUES][];
+        Arrays.fill(same, Base64.getDecoder().decode(words[4]));
+        return produce(address, topic, same, 0, Integer.parseInt(words[3]));
       case "read":
         return read(address, topic, Integer.parseInt(words[3]), null);
       case "check":
@@ -91,7 +97,8 @@ public final class KafkaDriver {
   }
 
   /** Appends values in the order of their numbers. Returns the seconds until all are acknowledged. */
-  private static String produce(String address, String topic, int from, int to) throws Exception {
+  private static String produce(String address, String topic, byte[][] values, int from, int to)
+      throws Exception {
     KafkaProducer<byte[], byte[]> producer =
         producers.computeIfAbsent(address, KafkaDriver::producerOf);
     // Creates the topic if it does not exist.
@@ -99,7 +106,7 @@ public final class KafkaDriver {
     AtomicReference<Exception> failure = new AtomicReference<>();
     long start = System.nanoTime();
     for (int n = from; n < to; n++) {
-      ProducerRecord<byte[], byte[]> record = new ProducerRecord<>(topic, POOL[n % VALUES]);
+      ProducerRecord<byte[], byte[]> record = new ProducerRecord<>(topic, values[n % VALUES]);
       producer.send(record, (metadata, error) -> {
         if (error != null) failure.set(error);
       });
@@ -200,7 +207,7 @@ public final class KafkaDriver {
   }
 
   private static void check(ConsumerRecord<byte[], byte[]> record, int expected, byte[][] values) {
-    boolean isEqual = java.util.Arrays.equals(record.value(), values[expected % VALUES]);
+    boolean isEqual = Arrays.equals(record.value(), values[expected % VALUES]);
     if (record.offset() == expected && isEqual) return;
     throw new IllegalStateException("offset " + record.offset() + " is not record " + expected);
   }

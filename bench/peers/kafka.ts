@@ -108,6 +108,14 @@ export class KafkaDriver implements AsyncDisposable {
     return (to - from) / Number(await this.#program.call("produce", address, topic, from, to));
   }
 
+  /** Appends one value many times. Returns the records per second. */
+  async repeat(address: string, topic: string, value: Buffer, count: number): Promise<number> {
+    return (
+      count /
+      Number(await this.#program.call("repeat", address, topic, count, value.toString("base64")))
+    );
+  }
+
   /** Reads from the start of the topic. Returns the records per second. */
   async read(address: string, topic: string, count: number): Promise<number> {
     return count / Number(await this.#program.call("read", address, topic, count));

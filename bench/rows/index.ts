@@ -28,6 +28,7 @@ export type RowName =
   | "kafka-groups"
   | "kafka-transactions"
   | "compaction"
+  | "schemas"
   | "open-log"
   | "tail-latency"
   | "idle-streams"
@@ -146,6 +147,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "compaction of 1 GB: time, memory, space, reads and appends, against Apache Kafka",
     load: () => import("./kafka/compaction.ts"),
     minutesMax: 12,
+  },
+  schemas: {
+    title: "validated batches against others; lookups of a schema, against node:http alone",
+    load: () => import("./kafka/schemas.ts"),
+    minutesMax: 5,
   },
   "open-log": {
     title: "opening a log of 10 MB, 1 GB and (--full) 10 GB: time and memory",

@@ -13,8 +13,20 @@ export class HttpDriver implements Disposable {
   /** Returns the body of the answer. Rejects unless the status is 200. */
   post(body: Uint8Array): Promise<string> {
     const headers = { "content-type": "application/json", "content-length": body.length };
+    return this.#send("POST", headers, body);
+  }
+
+  get(): Promise<string> {
+    return this.#send("GET", {});
+  }
+
+  #send(
+    method: string,
+    headers: Record<string, string | number>,
+    body?: Uint8Array,
+  ): Promise<string> {
     return new Promise((resolve, reject) => {
-      const sent = request(this.#url, { agent: this.#agent, method: "POST", headers }, (answer) => {
+      const sent = request(this.#url, { agent: this.#agent, method, headers }, (answer) => {
         const chunks: Buffer[] = [];
         answer.on("data", (chunk: Buffer) => chunks.push(chunk));
         answer.on("error", reject);
