@@ -93,7 +93,7 @@ class Comparison {
     if (type !== "array") return;
     const count = Math.max(reader.prefixItems?.length ?? 0, writer.prefixItems?.length ?? 0);
     for (let at = 0; at <= count && at < (writer.maxItems ?? Infinity); at++) {
-      const read = reader.prefixItems?.[at] ?? reader.items ?? reader.unevaluatedItems;
+      const read = reader.prefixItems?.[at] ?? reader.items;
       yield* this.of(read, writer.prefixItems?.[at] ?? writer.items, [...path, at]);
     }
   }
@@ -138,6 +138,8 @@ class Comparison {
 function* narrowedKeys(reader: Rules, writer: Rules, type: string): Generator<string> {
   const kind = type === "integer" ? "number" : type;
   for (const key of ["enum", "const"] as const) if (reader[key] !== undefined) yield key;
+  if (type === "object" && reader.unevaluatedProperties) yield "unevaluatedProperties";
+  if (type === "array" && reader.unevaluatedItems) yield "unevaluatedItems";
   for (const [appliesTo = kind, ...keys] of FIXED) {
     if (appliesTo !== kind || reader[keys[0]] === undefined) continue;
     yield* keys.filter((key) => !isSame(reader[key], writer[key]));
@@ -165,7 +167,7 @@ function isEmpty(rules: Rules): boolean {
 }
 
 function othersOf(rules: Rules): Rules {
-  return rules.additionalProperties ?? rules.unevaluatedProperties ?? ANYTHING;
+  return rules.additionalProperties ?? ANYTHING;
 }
 
 /** All rules that apply to a property. */
@@ -191,6 +193,8 @@ function both(a: Rules, b: Rules): Rules {
   const taken = GROUPS.filter((group) => Object.keys(a).some((key) => group.test(key)));
   const added = Object.entries(b).filter(([key]) => !taken.some((group) => group.test(key)));
   const joined: Rules = { ...Object.fromEntries(added), ...a };
+  delete joined.unevaluatedItems;
+  delete joined.unevaluatedProperties;
   if (a.required && b.required) joined.required = [...a.required, ...b.required];
   if (a.type && b.type && b.type.length < a.type.length) joined.type = b.type;
   if (a.$ref ?? a.allOf)

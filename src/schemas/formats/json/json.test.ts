@@ -46,6 +46,7 @@ test("a wider JSON Schema reads a narrower one, and not the other way", () => {
     closed({ value, next: { anyOf: [{ type: "null" }, { $ref: "#/properties/a" }] } });
   for (const [wide, narrow] of [
     [number, integer],
+    [{}, { unevaluatedProperties: false }],
     [{ type: ["string", "null"] }, text],
     [{ oneOf: [text, number] }, integer],
     [{ enum: [1, 2] }, { const: 1 }],

@@ -34,11 +34,7 @@ export function parseProtobuf(root: Schema): ProtoSchema {
     const imports = parsed.file.dependency.map((path) =>
       load(path, schema?.references.find((each) => each.name === path)?.schema),
     );
-    const result = link(
-      parsed,
-      imports.map(({ file }) => file),
-      (path) => linked.get(path)?.file,
-    );
+    const result = link(parsed, imports);
     linked.set(name, result);
     return result;
   };
@@ -62,17 +58,19 @@ function readFile(text: string): ParsedFile {
   return { file, options: [] };
 }
 
-function link(
-  { file, options }: ParsedFile,
-  imports: readonly DescFile[],
-  find: (name: string) => DescFile | undefined,
-): ProtoSchema {
-  const visible = new Set(imports);
-  for (const { proto } of visible) {
-    for (const at of proto.publicDependency)
-      visible.add(find(proto.dependency[at] as string) as DescFile);
+function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): ProtoSchema {
+  // Each file comes after its imports.
+  const files = new Map(
+    imports.flatMap(({ registry }) =>
+      [...registry.files].map(({ proto }) => [proto.name, proto] as const),
+    ),
+  );
+  const visible = new Set(imports.map((each) => each.file.proto));
+  for (const { dependency, publicDependency } of visible) {
+    for (const at of publicDependency)
+      visible.add(files.get(dependency[at] as string) as typeof file);
   }
-  const names = new Names([...[...visible].map(({ proto }) => proto), file]);
+  const names = new Names([...visible, file]);
   const top = file.package && `.${file.package}`;
   for (const [scope, of] of scopesOf(file)) {
     for (const field of [...of.extension, ...("field" in of ? of.field : [])]) {
@@ -100,7 +98,9 @@ function link(
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }
-  const registry = createFileRegistry(file, (name) => find(name)?.proto);
+  const registry = createFileRegistry(
+    create(pb.FileDescriptorSetSchema, { file: [...files.values(), file] }),
+  );
   for (const option of options) if (isCustom(option)) setOption(option, top, names, registry);
   return { file: registry.getFile(file.name) as DescFile, registry, names };
 }

@@ -3,6 +3,7 @@ export const PROTO3: string = String.raw`
 syntax = 'proto3'; // a comment
 package shop.v1;
 import public "google/protobuf/timestamp.proto";
+import "google/type/interval.proto";
 import "confluent/meta.proto";
 import "google/type/money.proto";
 option java_package = "com." "shop\u00e9\n"; option optimize_for = CODE_SIZE;

@@ -1,0 +1,71 @@
+/** Checks that the tests run with a few seeds, and the proofs with many. */
+import assert from "node:assert/strict";
+import { fromJson, toBinary } from "@bufbuild/protobuf";
+import { below, seededRandom } from "#base";
+import { Refusal } from "../format.ts";
+import { parseProtobuf } from "../protobuf/link.ts";
+import { jobs, readerOf, reasons, schemaOf } from "./direct.ts";
+import type { DirectReader } from "./direct.ts";
+import { avroCase, avscType } from "./random-avro.ts";
+import type { AvroCase } from "./random-avro.ts";
+import { PROTO3 } from "./samples.ts";
+
+/** Returns the case with our canonical text as its schema. */
+export function agreeWithAvsc(seed: number): AvroCase {
+  const { schema, bytes, json } = avroCase(seed);
+  const given = schemaOf("AVRO", schema);
+  const canonical: unknown = JSON.parse(jobs.parse(given).canonical);
+  assert.deepEqual(JSON.parse(readerOf(given).decode(bytes)), json, `seed ${seed}`);
+  assert.deepEqual(avscType(canonical).schema(), avscType(schema).schema(), `seed ${seed}`);
+  assert.equal(reasons(given, schemaOf("AVRO", canonical)), "");
+  jobs.unloadAll();
+  return { schema: canonical, bytes, json };
+}
+
+/** Changes a valid payload. Each result must be refused, or be valid and decode. Returns the number of refusals. */
+function fuzz(reader: DirectReader, valid: Uint8Array, seed: number, count: number): number {
+  const random = seededRandom(seed);
+  let refusals = 0;
+  reader.check(valid);
+  for (let round = 0; round < count; round++) {
+    const bytes = [...valid];
+    for (let edits = below(random, 3); edits >= 0; edits--) {
+      const added = Array<number>([0, 1, 1, 9][below(random, 4)] ?? 0).fill(below(random, 256));
+      bytes.splice(below(random, bytes.length + 1), below(random, 3), ...added);
+    }
+    try {
+      reader.check(bytes);
+      JSON.parse(reader.decode(bytes));
+    } catch (caught) {
+      // Protobuf's JSON has no form for a time outside of the years 1 to 9999.
+      const isExpected = caught instanceof Refusal || String(caught).includes("Timestamp to JSON");
+      if (!isExpected)
+        assert.fail(`seed ${seed}, ${Buffer.from(bytes).toString("hex")}: ${String(caught)}`);
+      refusals += 1;
+    }
+  }
+  return refusals;
+}
+
+export function fuzzAvro(seed: number, count: number): number {
+  const { schema, bytes } = avroCase(seed);
+  return fuzz(readerOf(schemaOf("AVRO", schema)), bytes, seed, count);
+}
+
+export function fuzzProtobuf(seed: number, count: number): number {
+  const schema = schemaOf("PROTOBUF", PROTO3);
+  const [type = assert.fail()] = parseProtobuf(schema).file.messages;
+  const order = fromJson(type, {
+    id: "é",
+    by_sku: { a: { count: "-5", parent: { card: "c" } } },
+    sizes: [1, -1],
+    cents: "18446744073709551615",
+    cash: { units: "3" },
+    at: "2020-01-01T00:00:00Z",
+    state: "LOST",
+    weights: [0.5],
+    states: { 7: "NEW" },
+    crc: 9,
+  });
+  return fuzz(readerOf(schema), Uint8Array.of(0, ...toBinary(type, order)), seed, count);
+}
