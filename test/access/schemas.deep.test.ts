@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { searchQueryOf } from "../../src/base/index.ts";
+import { encodeConsumeRequest, encodeSearchRequest } from "../../src/protocols/api/index.ts";
 import { avro } from "../schemas/registry-api.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 
@@ -60,6 +62,35 @@ test("a subject has the permissions of its topic", async (t) => {
   const overGrpc = async (path: string) =>
     (await reader.control("CallSchemaRegistry", { method: "GET", path })).status;
   assert.deepEqual([await overGrpc("/schemas/ids/1"), await overGrpc("/schemas/ids/2")], [7, 0]);
+
+  await t.test("records are decoded only with schemas that the client may read", async () => {
+    const record = { key: "\0\0\0\0\x01", value: "\0\0\0\0\x04" };
+    assert.equal((await writer.http("POST /v1/records?topic=orders", record)).status, 200);
+    const of = {
+      log: "orders",
+      partition: 0,
+      topicEpoch: undefined,
+      linearizable: true,
+      decode: true,
+    };
+    const read = encodeConsumeRequest({
+      ...of,
+      offset: 0,
+      minOffset: 0,
+      maxRecords: 1,
+      maxBytes: 0,
+    });
+    for (const { text } of await Promise.all([
+      reader.http("GET /v1/records?topic=orders&decode=true"),
+      reader.http("GET /v1/records?topic=orders&decode=true&partition=all"),
+      reader.http("POST /v1/search?topic=orders&decode=true", {}),
+      reader.grpc("/log.v1.Log/Consume", read),
+      reader.grpc("/log.v1.Log/ConsumeStream", read),
+      reader.grpc("/log.v1.Log/Search", encodeSearchRequest({ ...searchQueryOf({}), ...of })),
+    ])) {
+      assert.deepEqual(text.match(/proglog-\w+-schema/g), ["proglog-value-schema"], text);
+    }
+  });
 
   await t.test("a client that has used its share leaves room, and can be cleaned up", async () => {
     const large = (at: number) => ({

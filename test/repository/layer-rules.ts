@@ -43,7 +43,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "groups/consumers/core",
   ],
   "protocols/kafka": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
-  "schemas/registry": ["base", "server/service", "schemas/formats"],
+  "schemas/registry": ["base", "storage/compression", "server/service", "schemas/formats"],
   "clients/core": ["base", "protocols/methods"],
   "clients/node": [
     "base",

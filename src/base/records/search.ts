@@ -42,6 +42,7 @@ export interface SearchRequest extends SearchQuery {
   readonly partition: number | "all";
   readonly topicEpoch: number | undefined;
   readonly linearizable: boolean;
+  readonly decode?: boolean | undefined;
 }
 
 /** What a search tells about a record, besides its content. */
@@ -86,6 +87,8 @@ export interface SearchOptions extends Optional<SearchQuery>, IncompleteOptions 
   readonly follow?: boolean | undefined;
   /** `stale`: search what one server has, without asking the leader. Default: `linearizable`. */
   readonly consistency?: "stale" | "linearizable" | undefined;
+  /** Search and return keys and values that name a registered schema as JSON. */
+  readonly decode?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -70,6 +70,8 @@ export interface ReadOptions extends SignalOptions {
    * this `HttpLog`. Set it to read a record of which the page learned in another way.
    */
   readonly minOffset?: number | undefined;
+  /** Return keys and values that name a registered schema as JSON. */
+  readonly decode?: boolean | undefined;
 }
 
 export interface RecordsOptions extends ReadOptions, StreamOptions {
@@ -247,7 +249,7 @@ export class HttpLog extends Admin {
 
   /** Reads the first record from an offset on. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
-    const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#freshness(options)}`;
+    const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#readQuery(options)}`;
     return this.#endpoint.get(path, options.signal, async (response) => {
       const text = await response.text();
       if (text === "") throw offsetOutOfRange(offset);
@@ -378,7 +380,7 @@ export class HttpLog extends Admin {
   #streamPath(from: number, recordsMax: number, topicEpoch: number, options: ReadOptions): string {
     const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
     const topic = this.#topic + epochParameter(topicEpoch);
-    return `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
+    return `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#readQuery(options)}`;
   }
 
   /** Converts a position to offsets. Calls the server only if necessary. */
@@ -423,6 +425,10 @@ export class HttpLog extends Admin {
     if (minOffset !== undefined) return minOffset < 0 ? "" : `&min_offset=${minOffset}`;
     const own = this.#ownEnd;
     return own === undefined ? "" : `&min_offset=${own.next - 1}${this.#epochMin}`;
+  }
+
+  #readQuery(options: ReadOptions): string {
+    return this.#freshness(options) + (options.decode === true ? "&decode=true" : "");
   }
 
   async #append(body: string, signal: AbortSignal | undefined): Promise<readonly number[]> {

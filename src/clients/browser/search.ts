@@ -28,7 +28,8 @@ export function search(
   const { signal, follow = false } = options;
   const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
     const epoch = request.topicEpoch === undefined ? "" : `&topic_epoch=${request.topicEpoch}`;
-    const path = `/v1/search?linearizable=${request.linearizable}${selection}${epoch}`;
+    const decode = request.decode === true ? "&decode=true" : "";
+    const path = `/v1/search?linearizable=${request.linearizable}${selection}${epoch}${decode}`;
     const attempt = (): Promise<Json> => endpoint.postOnce(path, requestToJson(request), signal);
     const json = await endpoint.retrying(attempt, { signal, follow });
     return pageFromJson(json, target.log || DEFAULT_TOPIC);

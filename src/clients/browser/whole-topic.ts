@@ -64,6 +64,8 @@ export interface TopicRecordsOptions extends StreamOptions {
    * further partitions begin at their start.
    */
   readonly from?: "start" | "end" | Date | readonly number[] | undefined;
+  /** Return keys and values that name a registered schema as JSON. */
+  readonly decode?: boolean | undefined;
 }
 
 export interface TopicStream extends ClosableStream<ReadRecord> {
@@ -212,6 +214,7 @@ export class WholeTopic {
     for (let left = limit; left > 0; mustBeFresh = !follow) {
       const path = (): string =>
         `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
+        (options.decode === true ? "&decode=true" : "") +
         `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
       let lastId = "";
       const onId = (id: string): boolean => {

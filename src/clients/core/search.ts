@@ -24,6 +24,7 @@ const OPTIONS: Readonly<Record<keyof SearchOptions, true>> = {
   limit: true,
   recordBytesMax: true,
   follow: true,
+  decode: true,
   consistency: true,
   signal: true,
   onIncomplete: true,
@@ -55,6 +56,7 @@ export async function* searchPages<Found>(
     ...target,
     topicEpoch: undefined,
     linearizable: consistency !== "stale",
+    decode: options.decode,
   };
   const report = (heldBack: readonly HeldRange[] = []): void =>
     reportIncomplete(target.log || DEFAULT_TOPIC, heldBack, options, ports.warn);

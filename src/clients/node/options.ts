@@ -64,6 +64,8 @@ export interface ReadOptions extends CallOptions {
   readonly consistency?: "stale" | "linearizable" | undefined;
   /** Wait until the server has the record at this offset. */
   readonly minOffset?: number | undefined;
+  /** Return keys and values that name a registered schema as JSON. */
+  readonly decode?: boolean | undefined;
 }
 
 export interface OffsetsOptions extends CallOptions, Pick<ReadOptions, "consistency"> {

@@ -49,13 +49,19 @@ type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
 export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
 const PRODUCE_OPTIONS: OptionNames<ProduceOptions> = { signal: true, expectedOffset: true };
-const READ_OPTIONS: OptionNames<ReadOptions> = { signal: true, consistency: true, minOffset: true };
+const READ_OPTIONS: OptionNames<ReadOptions> = {
+  signal: true,
+  consistency: true,
+  minOffset: true,
+  decode: true,
+};
 export const TOPIC_RECORDS_OPTIONS: OptionNames<TopicRecordsOptions> = {
   from: true,
   follow: true,
   limit: true,
   closeSignal: true,
   onIncomplete: true,
+  decode: true,
   signal: true,
   consistency: true,
 };

@@ -34,6 +34,7 @@ export interface ConsumeRequest extends RequestedTopic {
   readonly maxRecords: number;
   /** End the stream after about this number of bytes; 0: no limit. */
   readonly maxBytes: number;
+  readonly decode?: boolean | undefined;
 }
 
 const CONSISTENCY_LINEARIZABLE = 1;
@@ -46,6 +47,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
   let minOffset: number | bigint | undefined;
   let maxRecords = 0;
   let maxBytes = 0;
+  let decode = false;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     switch (reader.field) {
@@ -64,6 +66,9 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
       case 14:
         maxBytes = endAfter(reader.uint64());
         break;
+      case 30:
+        decode = reader.bool();
+        break;
       default:
         if (!readTarget(reader, target)) reader.skip();
     }
@@ -73,7 +78,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
   }
   const linearizable = consistency === CONSISTENCY_LINEARIZABLE;
   const { log, partition, topicEpoch, topicEpochMin } = target;
-  return {
+  const request: ConsumeRequest = {
     offset,
     log,
     partition,
@@ -84,6 +89,7 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
     maxRecords,
     maxBytes,
   };
+  return decode ? Object.assign(request, { decode }) : request;
 }
 
 /** A limit above 2^53−1 is never reached. */
@@ -101,7 +107,8 @@ export function encodeConsumeRequest(request: OutgoingConsumeRequest): Buffer {
   const { offset, minOffset, maxRecords, maxBytes } = request;
   const consistency = request.linearizable ? CONSISTENCY_LINEARIZABLE : 0;
   let size = varintFieldSize(1, offset) + varintFieldSize(11, consistency);
-  size += targetSize(request);
+  const decode = request.decode === true ? 1 : 0;
+  size += targetSize(request) + varintFieldSize(30, decode);
   size += presentFieldSize(12, minOffset);
   size += varintFieldSize(13, maxRecords) + varintFieldSize(14, maxBytes);
 
@@ -112,6 +119,7 @@ export function encodeConsumeRequest(request: OutgoingConsumeRequest): Buffer {
   if (minOffset !== undefined) writer.presentField(12, minOffset);
   writer.varintField(13, maxRecords);
   writer.varintField(14, maxBytes);
+  writer.varintField(30, decode);
   return writer.finish();
 }
 

@@ -62,6 +62,7 @@ export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
     partition: allPartitions ? ALL_PARTITIONS : partition,
     topicEpoch: message.topicEpoch || undefined,
     linearizable: consistency === CONSISTENCY_LINEARIZABLE,
+    ...(message.decode && { decode: true }),
   };
 }
 

@@ -38,13 +38,14 @@ async function follow(all: Tails, call: Call, sink: CallSink): Promise<void> {
   try {
     const signal = lazySignalOf(call);
     const decoded = decodeConsumeRequest(call.request);
-    const found = tailsOf(all, decoded, openCallOf(call)?.access, signal);
+    const access = openCallOf(call)?.access;
+    const found = tailsOf(all, decoded, access, signal);
     const tails = found instanceof Promise ? await found : found;
     const request = checkOffsets(tails.log, decoded);
     if (request.minOffset !== undefined && isBehind(tails.log, request)) {
       await tails.waitFor(request.minOffset, signal(), subjectOf(call));
     }
-    if (!call.cancelled) sink.follow(tails, request);
+    if (!call.cancelled) sink.follow(tails.viewFor(request.decode, access), request);
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
   }

@@ -209,7 +209,7 @@ export class LogService {
     this.#checkOpen();
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
-    const caller = { subject: subjectOf(call), signal: signal(), holding };
+    const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
     return inRoomOf(call, signal, async () =>
       counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
     );

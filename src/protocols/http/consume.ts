@@ -19,6 +19,7 @@ const PARAMETERS = [
   "follow",
   "min_offset",
   "event_ids",
+  "decode",
   ...TOPIC_PARAMETERS,
 ];
 

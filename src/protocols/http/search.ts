@@ -11,13 +11,13 @@ import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf } from "#base";
 import type { FoundRecord, SearchPage, SearchQuery } from "#base";
 import { searchRecords } from "#server/service";
 import type { GatewayContext } from "./context.ts";
-import { JSON_TYPE, readQuery } from "./exchange.ts";
+import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import * as limits from "./limits.ts";
 import { readPosition } from "./position.ts";
 import { namesAllPartitions, readTopic, tellOfOtherPartitions } from "./topics.ts";
 
-const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable"];
+const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
 const FIELDS: ReadonlySet<string> = new Set([
   "text",
   "ignore_case",
@@ -42,10 +42,11 @@ export async function search(context: GatewayContext, exchange: Exchange): Promi
     partition: namesAllPartitions(query) ? ALL_PARTITIONS : partition,
     topicEpoch,
     linearizable,
+    decode: readFlag(query, "decode"),
     ...asked,
   } as const;
   const { signal, open } = exchange;
-  const caller = { subject: exchange.subject, signal, holding: open };
+  const caller = { subject: exchange.subject, signal, holding: open, access: exchange.access };
   await open.answers.run(
     () => signal,
     async () => {

@@ -32,7 +32,7 @@ export async function tailsIn(
 ): Promise<PartitionTails> {
   const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
   tellOfOtherPartitions(context, query, exchange);
-  return tails;
+  return tails.viewFor(readFlag(query, "decode"), exchange.access);
 }
 
 export function namesAllPartitions(query: Query): boolean {
@@ -40,17 +40,18 @@ export function namesAllPartitions(query: Query): boolean {
 }
 
 /** All partitions of the topic in the query. Rejects with `UNKNOWN_LOG` if it has fewer than `countMin`. */
-export function partitionsIn(
+export async function partitionsIn(
   { tails }: GatewayContext,
   query: Query,
   exchange: Exchange,
   countMin: number = 1,
 ): Promise<PartitionReader[]> {
-  return findPartitions(
+  const logs = await findPartitions(
     tails,
     withFields(readTopic(query), { partition: countMin - 1 }),
     exchange.signal,
   );
+  return readFlag(query, "decode") ? logs.map((log) => tails.decoded(log, exchange.access)) : logs;
 }
 
 /** A request without `partition` uses partition 0. If the topic has others, the answer says so. */

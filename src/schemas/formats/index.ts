@@ -6,7 +6,7 @@
  * `avro`, `json` and `protobuf` are loaded only there.
  */
 export type { Schema, SchemaType } from "./format.ts";
-export type { RecordPart } from "./payloads.ts";
+export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
 export type { DecodedPart, FindSchema, InvalidRecord } from "./schema-formats.ts";
 export type { Turn } from "./thread/threads.ts";

@@ -19,6 +19,21 @@ export const SCHEMA_HEADERS: Readonly<Record<RecordPart, string>> = {
 const ID_BYTES = 5;
 const GUID_BYTES = 17;
 
+/** A quick test whether one of the cursor's records may name a schema. */
+export function namesSchema(cursor: RecordCursor): boolean {
+  const { bytes } = cursor;
+  const hasPrefix = (start: number, end: number): boolean =>
+    end - start >= ID_BYTES && bytes[start] === 0;
+  let isNamed = false;
+  const visit = (start: number): void => void (isNamed ||= bytes[start] === "_".charCodeAt(0));
+  while (!isNamed && cursor.next()) {
+    isNamed =
+      hasPrefix(cursor.keyStart, cursor.keyEnd) || hasPrefix(cursor.valueStart, cursor.valueEnd);
+    if (cursor.headerCount > 0) cursor.forEachHeader(visit);
+  }
+  return isNamed;
+}
+
 /** The payloads of consecutive records, as many as a thread gets at once. */
 export class Payloads {
   readonly names: SchemaName[] = [];

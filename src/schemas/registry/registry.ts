@@ -2,11 +2,12 @@ import { ProglogError } from "#base";
 import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse, RecordValidator } from "#base";
 import { SchemaFormats } from "#schemas/formats";
 import type { FindSchema } from "#schemas/formats";
-import type { CallAccess, RegistryControl, Topics } from "#server/service";
+import type { CallAccess, PartitionReader, RegistryControl, Topics } from "#server/service";
+import { Decoding } from "./decoding.ts";
 import { registryCodeOf } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { SubjectAccess } from "./permissions.ts";
-import { readableSchemas, tableWith } from "./reads.ts";
+import { readableSchemas } from "./reads.ts";
 import type { Call } from "./request.ts";
 import { dispatch } from "./routes.ts";
 import { Store } from "./store.ts";
@@ -20,11 +21,13 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly validator: RecordValidator;
   readonly #topics: Topics;
   readonly #store: Store;
+  readonly #decoding: Decoding;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new Store(deps);
     this.formats = new SchemaFormats(deps.observer);
+    this.#decoding = new Decoding(this.formats);
     this.validator = new Validator(deps, this.#store, this.formats);
   }
 
@@ -55,15 +58,17 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     }
   }
 
-  /** Finds every schema that the client may read, whatever its subject. */
-  finder(access: CallAccess | undefined): FindSchema {
+  /** A view that decodes records with every schema that the client may read, whatever its subject. */
+  decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
     const reader = { store: this.#store, access: new SubjectAccess(access, this.#topics) };
-    return async (_part, name) => {
+    const find: FindSchema = async (_part, name) => {
       if (name === undefined) return "the record names no schema";
-      const table = await tableWith(reader, name);
+      // A schema precedes its records in the log, so this needs no leader.
+      const table = await this.#store.local();
       const [row] = readableSchemas(reader, table, name);
       return row === undefined ? `the schema ${name} is unknown` : table.resolved(row);
     };
+    return this.#decoding.viewOf(log, find, access?.caller.subject);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

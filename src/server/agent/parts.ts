@@ -227,6 +227,7 @@ export function startServices(
   stops.started(() => registry[Symbol.asyncDispose]());
   const tails = new Tails(topics);
   tails.observer = observer;
+  tails.decoded = (log, access) => registry.decoded(log, access);
   tails.onRead = (records) => observer.count("read_records_total", records);
   cluster.readiness.dismissReads = (error) => tails.dismiss(error);
   const { groups, work, updateMetrics, close } = startGroups(

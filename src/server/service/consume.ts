@@ -13,13 +13,13 @@ import {
 } from "#base";
 import type { RecordCursor, Span } from "#base";
 import { cursorIn } from "#storage/compression";
+import type { CallAccess } from "./access/call-access.ts";
 import * as limits from "./limits.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
 import type { PartitionTails, Tails } from "./tails/tails.ts";
 import { isBehind, tailsOf } from "./targets.ts";
-import type { Access } from "./targets.ts";
 import type { PartitionReader } from "./topics.ts";
 
 /** A read request with offsets that a log can have. */
@@ -147,7 +147,7 @@ export async function consume(
   bytes: Buffer,
   signal: () => AbortSignal,
   reader: RecordReader<Buffer> = {},
-  access?: Access,
+  access?: CallAccess,
 ): Promise<Buffer> {
   const decoded = decodeConsumeRequest(bytes);
   const found = tailsOf(all, decoded, access, signal);
@@ -156,5 +156,6 @@ export async function consume(
   if (request.minOffset !== undefined && isBehind(tails.log, request)) {
     await tails.waitFor(request.minOffset, signal(), reader.subject);
   }
-  return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, reader);
+  const view = tails.viewFor(request.decode, access);
+  return readRecord(view, request.offset, signal, encodeConsumeResponseAt, reader);
 }

@@ -225,6 +225,9 @@ export interface PartitionReader extends TopicPartition {
 
   /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
   readonly lastErasure?: number | undefined;
+
+  /** If this is a result of `Tails.decoded`: the same view of another partition. */
+  viewOf?(other: PartitionReader): PartitionReader;
 }
 
 /** The lowest and the next offset, and the stable one if it is below the next. */

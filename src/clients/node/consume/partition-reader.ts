@@ -198,6 +198,7 @@ export class PartitionReader implements TopicPartition {
       log: this.#target.log,
       partition: this.#target.partition,
       linearizable: options.consistency === "linearizable",
+      decode: options.decode,
       minOffset: own === undefined ? minOffset : own.next - 1,
       signal: options.signal,
     };

@@ -30,6 +30,7 @@ export interface ReadRange extends RequestedTopic {
   /** Continue after the offset that was the end of the log at the start. */
   readonly follow: boolean;
   readonly linearizable: boolean;
+  readonly decode?: boolean | undefined;
   readonly minOffset: number | undefined;
   readonly signal: AbortSignal | undefined;
   /** End early, after about this number of bytes. */
@@ -114,7 +115,9 @@ export async function* readBatches(
         if (known !== undefined) {
           const again = batches.shift();
           if (again === undefined) continue;
-          const isSame = isIncompleteBatch(again) || isSameBatch(readBatchHeader(again), known);
+          // Another server may decode other records of the batch, or none.
+          const mayDiffer = range.decode === true || isIncompleteBatch(again);
+          const isSame = mayDiffer || isSameBatch(readBatchHeader(again), known);
           known = undefined;
           if (!isSame) throw wasSetBack(next - 1);
           // Batches without records may have been merged.

@@ -170,7 +170,7 @@ class WholeTopicReader {
 
   /** Finds the ranges of the partitions that are not read yet. */
   #open(from: NonNullable<TopicRecordsOptions["from"]>): Promise<Partition[]> {
-    const { follow, consistency } = this.#options;
+    const { follow, consistency, decode } = this.#options;
     const { signal } = this.#stop;
     const topic = this.#topic;
     const first = this.#partitions.length;
@@ -181,7 +181,7 @@ class WholeTopicReader {
         const reader = this.#readerOf(partition);
         const start = isList(from) ? (from[partition] ?? "start") : from;
         const range = await reader
-          .resolve({ from: start, follow, consistency, signal })
+          .resolve({ from: start, follow, consistency, decode, signal })
           .catch((error: unknown) => Promise.reject(inPartition(error, partition)));
         const progress = { topic, partition, position: range.from, end: range.end };
         const knownEnd = range.follow ? range.from : range.end;

@@ -380,6 +380,10 @@ const TOPIC_TO_READ = [
   }),
 ];
 
+const DECODE = inQuery("decode", "Replace keys and values that name a registered schema by JSON.", {
+  type: "boolean",
+});
+
 const produceOne = operation("produceOne", {
   tag: "Records",
   summary: "Append one record, given as base64",
@@ -460,6 +464,7 @@ const consumeRecords = operation("consumeRecords", {
     }),
     inQuery("limit", "End after this number of records.", { type: "integer", minimum: 1 }),
     inQuery("follow", "Continue with new records.", { type: "boolean" }),
+    DECODE,
     inQuery(
       "min_offset",
       "Wait until this server has the record at this offset. Use it to read your own writes from a server that may be behind.",
@@ -535,7 +540,10 @@ const { paths, schemas } = withMethods({
   "/": { get: consumeOne, post: produceOne },
   "/v1/records": { get: consumeRecords, post: produceRecords },
   "/v1/search": {
-    post: searchOperation(TOPIC_TO_READ.filter(({ name }) => name !== "topic_epoch_min")),
+    post: searchOperation([
+      ...TOPIC_TO_READ.filter(({ name }) => name !== "topic_epoch_min"),
+      DECODE,
+    ]),
   },
   "/v1/servers": { get: getServers },
   "/v1/offsets": { get: getOffsets },

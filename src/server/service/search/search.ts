@@ -13,6 +13,7 @@ import {
   withFields,
 } from "#base";
 import type { HeldRange, SearchBound, SearchPage, SearchRequest } from "#base";
+import type { CallAccess } from "../access/call-access.ts";
 import * as limits from "../limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { Tails } from "../tails/tails.ts";
@@ -28,6 +29,7 @@ export interface SearchCaller {
   readonly subject: string;
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
+  readonly access?: CallAccess | undefined;
 }
 
 /** One read, a small batch after decompression, the answer, and the matches of one batch. */
@@ -41,7 +43,7 @@ const SCAN_MEMORY_BYTES =
 export async function searchRecords(
   tails: Tails,
   request: SearchRequest,
-  { subject, signal, holding }: SearchCaller,
+  { subject, signal, holding, access }: SearchCaller,
 ): Promise<SearchPage> {
   const partitions = await partitionsOf(tails, request, signal);
   const isAhead = (log: PartitionReader, at: number): boolean =>
@@ -55,7 +57,8 @@ export async function searchRecords(
       const ranges: SearchRange[] = [];
       const held: HeldRange[] = [];
       for (const log of partitions) {
-        const [range, heldBack] = await rangeOf(log, ranges.length, request, signal);
+        const view = request.decode === true ? tails.decoded(log, access) : log;
+        const [range, heldBack] = await rangeOf(view, ranges.length, request, signal);
         ranges.push(range);
         held.push(...heldBack);
       }

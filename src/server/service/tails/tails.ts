@@ -9,6 +9,7 @@ import {
   systemClock,
 } from "#base";
 import type { Clock, Observer } from "#base";
+import type { CallAccess } from "../access/call-access.ts";
 import * as limits from "../limits.ts";
 import { LinkedList, LinkedTurns } from "../linked-list.ts";
 import { processMeter } from "../memory/meter.ts";
@@ -49,6 +50,8 @@ export class Tails {
   onRead: (records: number) => void = () => undefined;
   /** Hears of reads that a limit refuses. */
   observer: Observer = silentObserver;
+  /** A view with JSON in place of the keys and values whose schemas the caller may read. */
+  decoded: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader = (log) => log;
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedTurns<TailEntry>();
@@ -198,6 +201,11 @@ export class PartitionTails implements TailHost {
       })),
       cut: new TailReads(log, this.all.reads, cutRun),
     };
+  }
+
+  /** The readers for a request, which may ask for decoded records. */
+  viewFor(decode: boolean | undefined, access: CallAccess | undefined): PartitionTails {
+    return decode === true ? this.all.of(this.all.decoded(this.log, access)) : this;
   }
 
   countRead(records: number): void {
