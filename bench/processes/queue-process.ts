@@ -1,4 +1,5 @@
 import { argv } from "node:process";
+import { DelayLoads } from "../peers/queues/delay-loads.ts";
 import { Loads } from "../peers/queues/loads.ts";
 import type { Backlog, Drain, Stream } from "../peers/queues/loads.ts";
 import type { QueuePlace } from "../peers/queues/queue.ts";
@@ -8,6 +9,7 @@ import { answerParent } from "./answer-parent.ts";
 /** The producer and the worker of one system. Each call names a queue, which its first call creates. */
 const [system, place] = [argv[2] as SystemName, JSON.parse(argv[3] ?? "{}") as QueuePlace];
 const queues = new Map<string, Loads>();
+let delays: DelayLoads | undefined;
 
 async function on(name: string): Promise<Loads> {
   const loads = queues.get(name) ?? new Loads(await SYSTEMS[system].open(place, name));
@@ -21,6 +23,10 @@ answerParent(
     drain: async ([name, drain]: [string, Drain]) => (await on(name)).drain(drain),
     warmUp: async ([name, seconds]: [string, number]) => (await on(name)).warmUp(seconds),
     stream: async ([name, stream]: [string, Stream]) => (await on(name)).stream(stream),
+    delayed: async ([load, argument]: [keyof DelayLoads, never]) => {
+      delays ??= new DelayLoads(await SYSTEMS[system].open(place, "later"));
+      return delays[load](argument);
+    },
   },
   () => Promise.resolve(),
 );

@@ -23,6 +23,9 @@ export type RowName =
   | "consumers"
   | "consumers-latency"
   | "consumers-keys"
+  | "consumers-batches"
+  | "delays"
+  | "delays-pending"
   | "kafka"
   | "kafka-start"
   | "kafka-groups"
@@ -122,6 +125,21 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "a consumer beside 100 failing keys, with one key, and as a loop",
     load: () => import("./consumers/consumers-keys.ts"),
     minutesMax: 4,
+  },
+  "consumers-batches": {
+    title: "runBatch with busy keys, against run with even keys",
+    load: () => import("./consumers/consumers-batches.ts"),
+    minutesMax: 4,
+  },
+  delays: {
+    title: "scheduling and releasing delayed records, against BullMQ and pg-boss",
+    load: () => import("./consumers/delays.ts"),
+    minutesMax: 12,
+  },
+  "delays-pending": {
+    title: "failover with a million pending records, and memory with ten million",
+    load: () => import("./consumers/delays-pending.ts"),
+    minutesMax: 15,
   },
   kafka: {
     title: "Kafka's Java client, kcat and kafkajs, against Apache Kafka, where it was fetched",

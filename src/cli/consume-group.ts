@@ -7,6 +7,8 @@ import type { Context } from "./run.ts";
 
 export interface GroupChoice extends ClientOptions, PartitionsChoice {
   readonly order?: ConsumerOrder;
+  readonly ratePerSecond?: number;
+  readonly groupConcurrency?: number;
   readonly from: Position;
   readonly follow?: boolean;
   readonly limit?: number;
@@ -30,6 +32,8 @@ export async function consumeGroup(
   const consumer = log.consumer(group, {
     from: await startOf(log, options, signal),
     order,
+    ratePerSecond: options.ratePerSecond,
+    groupConcurrency: options.groupConcurrency,
     follow,
     closeSignal: signal,
     onIncomplete: ({ message }) => notice(context, message),

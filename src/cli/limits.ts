@@ -35,3 +35,6 @@ export const mirrorPiecesMax = 512;
 export const describedTransactionsMax = 5;
 /** After this time, the description is printed without them. */
 export const describeTransactionsTimeoutMs = 10_000;
+
+/** `topic describe` waits so long for the delayed records, which only the leader knows. */
+export const describeDelayedTimeoutMs = 10_000;

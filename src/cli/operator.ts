@@ -95,7 +95,7 @@ export function retentionMsOption(): Option {
 }
 
 /** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
-function withUnit(text: string): number {
+export function withUnit(text: string): number {
   const ms = setting("retentionMs")(text);
   if (Number(text) !== 0 && ms !== Infinity && !/[a-z]/.test(text)) {
     throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");

@@ -94,6 +94,62 @@ describe("consumers", () => {
     });
   }
 
+  test("typed topics have batches, deduplication and delayed outputs", async () => {
+    await fill("numbers", ["1", "1x", "12"]);
+    await fill("numbers-out", []);
+    const numbers = client.topic("numbers").typed(json(z.number()));
+    const out = client.topic("numbers-out", { partition: "all" }).typed(json(z.number().max(50)));
+    for (const expected of [false, true]) {
+      assert.equal((await numbers.produce(13, { key: "1", dedupeId: "d" })).duplicate, expected);
+    }
+    const [seen, errors]: [number[], unknown[]] = [[], []];
+    await numbers
+      .consumer("g", { follow: false, onError: (error) => errors.push(error) })
+      .runBatch(async (records) => {
+        for (const record of records) {
+          seen.push(record.value);
+          record.produce("numbers-out", await out.toRecord(record.value, { key: "k" }), {
+            id: `n${record.value}`,
+            delayMs: 3_600_000,
+          });
+        }
+      });
+    assert.deepEqual([seen, errors.length], [[1, 12, 13], 1]);
+    await assert.rejects(out.toRecord(51), { code: "INVALID_ARGUMENT" });
+    await out.cancel("n12");
+    await out.produce(2, { key: "j", id: "n1", delayMs: 7_200_000 });
+    const { records } = await client.delayed("numbers-out");
+    assert.deepEqual(
+      records.map(({ key, value }) => `${key}=${value}`),
+      ["k=13", "j=2"],
+    );
+  });
+
+  test("the command line delays, shows, cancels and deduplicates records", async () => {
+    await fill("later", []);
+    assert.match(
+      (await cli("produce later --value a\u001b --delay 1h --id one")).stdout,
+      /^one is due at 2/,
+    );
+    const { stdout } = await cli("topic describe later");
+    assert.match(stdout, /1 delayed record:\ndue .*\n\S+ +one +- +- +a/);
+    assert.ok(!stdout.includes("\u001b"));
+    await cli("topic cancel later one");
+    for (const [flags, reason] of [
+      ["--delay 5", /--delay.*needs a unit/],
+      ["--at soon", /--at.*Give a time/],
+      ["--cron often --id x", /cron/],
+      ["--id x", /--id needs --delay/],
+      ["--value b --delay 1h --id x", /name one record/],
+    ] as const) {
+      assert.match((await cli(`produce later --value a ${flags}`)).stderr, reason);
+    }
+    assert.doesNotMatch((await cli("topic describe later")).stdout, /delayed/);
+    for (const outcome of [/appended/, /dropped/])
+      assert.match((await cli("produce later --value c --dedupe-id d")).stdout, outcome);
+    assert.equal((await cli("consume later -g g --rate-per-second 50")).stdout, "c\n");
+  });
+
   test("a loop continues with the record at which it was left, or after the one that closed it", async () => {
     await fill("loop", ["0", "1", "2", "3", "4"]);
     const seen: string[] = [];

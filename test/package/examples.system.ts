@@ -92,6 +92,10 @@ test("examples/orders passes its tests, and behaves as the tutorial says", async
   assert.equal(await server.end("SIGTERM"), 0, server.stderr());
 });
 
+test("examples/webhooks passes its tests", (t) => {
+  runProgram("npm", ["test"], { cwd: install(t, "webhooks") });
+});
+
 test("examples/exactly-once passes its tests", needsPostgres, (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "exactly-once") });
 });

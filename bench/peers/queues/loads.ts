@@ -1,5 +1,6 @@
 /** The loads for a queue. They run in the process of its client, and their handlers do nothing. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { firstIndexWhere } from "../../../src/base/index.ts";
 import { paced } from "../../support/pace.ts";
 import type { Job, Queue, WorkOptions } from "./queue.ts";
 
@@ -9,6 +10,8 @@ export const CONCURRENCY = 64;
 export interface Backlog {
   readonly records: number;
   readonly keys: number;
+  /** The share of a key is inverse to its rank. Default: all have the same. */
+  readonly isZipf?: boolean;
 }
 
 export interface Drain extends WorkOptions {
@@ -49,12 +52,11 @@ export class Loads {
   }
 
   /** Replaces the jobs that were finished, so that each round begins with the same backlog. */
-  async fill({ records, keys }: Backlog): Promise<void> {
+  async fill({ records, keys, isZipf = false }: Backlog): Promise<void> {
+    const keyOf = isZipf ? zipfKeys(keys) : () => this.#published % keys;
     for (let missing = records + this.#finished - this.#published; missing > 0;) {
       const length = Math.min(missing, FILL_JOBS);
-      await this.#queue.fill(
-        Array.from({ length }, () => this.#nextJob(`key-${this.#published % keys}`)),
-      );
+      await this.#queue.fill(Array.from({ length }, () => this.#nextJob(`key-${keyOf()}`)));
       missing -= length;
     }
     await this.#queue.filled?.();
@@ -137,7 +139,16 @@ export class Loads {
   }
 }
 
-class Milestone {
+function zipfKeys(keys: number): () => number {
+  let total = 0;
+  const sums = Array.from({ length: keys }, (_, rank) => (total += 1 / (rank + 1)));
+  return () => {
+    const drawn = Math.random() * total;
+    return firstIndexWhere(keys, (rank) => (sums[rank] as number) > drawn);
+  };
+}
+
+export class Milestone {
   reach!: () => void;
   readonly #reached = new Promise<boolean>((resolve) => (this.reach = () => resolve(true)));
 

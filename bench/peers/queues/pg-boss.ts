@@ -33,6 +33,8 @@ export async function openPgBoss({ port, folder }: QueuePlace, name: string): Pr
   });
   await boss.start();
   await boss.createQueue(name, { policy: "key_strict_fifo", notify: true });
+  // Delayed jobs need no order by key, so they get the standard policy.
+  await boss.createQueue(`${name}-delayed`, {});
   return {
     // The jobs of one call have the same time, and so no order: their keys must differ.
     fill: (jobs) =>
@@ -43,6 +45,7 @@ export async function openPgBoss({ port, folder }: QueuePlace, name: string): Pr
     // Without statistics, PostgreSQL plans its queries for an empty table.
     filled: () => boss.getDb().executeSql("analyze"),
     publish: (job) => boss.send(name, job, { singletonKey: job.key }),
+    publishDelayed: (job) => boss.send(`${name}-delayed`, job, { startAfter: new Date(job.atMs) }),
     async work(handle, { concurrency }) {
       const options = {
         batchSize: concurrency,

@@ -17,7 +17,8 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
       await producer.flush();
     },
     publish: (job) => topic.produce(recordOf(job)),
-    work(handle, { concurrency, isLoop = false }) {
+    publishDelayed: (job) => topic.produce(recordOf(job), { at: job.atMs }),
+    work(handle, { concurrency, isLoop = false, isBatch = false }) {
       const consumer = topic.consumer("bench", RETRIES);
       const handler = (record: Delivery): void => handle(record.json<Job>());
       const loop = async (): Promise<void> => {
@@ -26,7 +27,11 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
       const onError = (error: unknown, record?: Delivery): void => {
         if (record === undefined) console.error(error);
       };
-      const running = isLoop ? loop() : consumer.run(handler, { concurrency, onError });
+      const run = (): Promise<void> =>
+        isBatch
+          ? consumer.runBatch((records) => records.forEach(handler), { concurrency, onError })
+          : consumer.run(handler, { concurrency, onError });
+      const running = isLoop ? loop() : run();
       return Promise.resolve(async () => {
         await Promise.all([consumer.close(), running]);
         return performance.now();

@@ -6,11 +6,18 @@ export interface Job {
   readonly padding: string;
 }
 
+export interface DelayedJob extends Job {
+  /** When it is due, in milliseconds since 1970. */
+  readonly atMs: number;
+}
+
 export interface WorkOptions {
   /** The most handlers at once. */
   readonly concurrency: number;
   /** For proglog: a `for await` loop in place of `run`. */
   readonly isLoop?: boolean | undefined;
+  /** For proglog: `runBatch` with its default size. */
+  readonly isBatch?: boolean | undefined;
 }
 
 /** Ends a worker. Resolves with the `performance.now()` at which its last result was acknowledged. */
@@ -23,6 +30,9 @@ export interface Queue {
   /** Prepares the server for a backlog that `fill` has made. */
   filled?(): Promise<unknown>;
   publish(job: Job): Promise<unknown>;
+  publishDelayed?(job: DelayedJob): Promise<unknown>;
+  /** Only if the client has a faster way than many calls at once. */
+  fillDelayed?(jobs: readonly DelayedJob[]): Promise<unknown>;
   /** Starts a worker. A job is finished when `handle` returns. */
   work(handle: (job: Job) => void, options: WorkOptions): Promise<StopWorker>;
 }

@@ -14,7 +14,7 @@ interface BullMq {
     name: string,
     options: object,
   ) => {
-    add(name: string, job: Job): Promise<unknown>;
+    add(name: string, job: Job, options?: object): Promise<unknown>;
     addBulk(jobs: readonly object[]): Promise<unknown>;
   };
   Worker: new (
@@ -40,6 +40,9 @@ export async function openBullMq({ port, folder }: QueuePlace, name: string): Pr
   return {
     fill: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
     publish: (job) => queue.add("job", job),
+    publishDelayed: (job) => queue.add("job", job, delayUntil(job.atMs)),
+    fillDelayed: (jobs) =>
+      queue.addBulk(jobs.map((data) => ({ name: "job", data, opts: delayUntil(data.atMs) }))),
     async work(handle, { concurrency }) {
       const worker = new Worker(name, handlerOf(handle), { connection, concurrency });
       const stop = stopperOf(worker);
@@ -64,6 +67,11 @@ export async function openGroupMq({ port, folder }: QueuePlace, name: string): P
       return Promise.resolve(stopperOf(worker));
     },
   };
+}
+
+function delayUntil(atMs: number): object {
+  const timestamp = Date.now();
+  return { timestamp, delay: atMs - timestamp };
 }
 
 function handlerOf(handle: (job: Job) => void): Handler {

@@ -2,9 +2,10 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { arch, execPath, platform, versions } from "node:process";
 import { Child } from "../../processes/child.ts";
-import { familyCpuSeconds } from "../../support/processes.ts";
+import { familyCpuSeconds, residentMB } from "../../support/processes.ts";
 import { Usage } from "../../support/usage.ts";
 import { installPackages, type Program } from "../programs.ts";
+import type { DelayLoads } from "./delay-loads.ts";
 import type { Backlog, Drain, Drained, Stream } from "./loads.ts";
 import { type SystemName, SYSTEMS } from "./systems.ts";
 
@@ -67,6 +68,17 @@ export class Side implements AsyncDisposable {
       },
     };
     return rounds;
+  }
+
+  delayed<Load extends keyof DelayLoads>(
+    load: Load,
+    argument: Parameters<DelayLoads[Load]>[0],
+  ): ReturnType<DelayLoads[Load]> {
+    return this.#client.call("delayed", [load, argument]) as ReturnType<DelayLoads[Load]>;
+  }
+
+  get serverMB(): number {
+    return residentMB(this.#server.pid);
   }
 
   async warmUp(queue: string, seconds: number): Promise<void> {

@@ -85,6 +85,16 @@ export function define(command: Command, run: Run): void {
         "with --group: which records wait for each other; it must be that of the group (default: partition)",
       ).choices(["partition", "key", "none"]),
     )
+    .option(
+      "--rate-per-second <records>",
+      "with --group: the most records that all its workers take in a second",
+      Number,
+    )
+    .option(
+      "--group-concurrency <number>",
+      "with --group: the most handlers that run at once in all its workers",
+      wholeNumber(1),
+    )
     .addOption(
       new Option("--from <position>", `first record of each partition: ${POSITIONS}`)
         .argParser(position)
@@ -161,6 +171,9 @@ function conflictOfSearch(options: ConsumeOptions): string | undefined {
 
 function conflictOfGroup(options: ConsumeOptions): string | undefined {
   const { group, order, partition, last, stale } = options;
+  if (group === undefined && (options.ratePerSecond ?? options.groupConcurrency) !== undefined) {
+    return "--rate-per-second and --group-concurrency need --group";
+  }
   if (group === undefined) return order === undefined ? undefined : "--order needs --group";
   if (typeof partition === "number") return "a group reads all partitions: leave out --partition";
   if (last !== undefined) {

@@ -19,6 +19,7 @@ import {
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
+import { addDelayOptions, type DelayChoice, produceScheduled, scheduleOf } from "../delays.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
 import { notice, noticeOnce } from "../output/notice.ts";
@@ -28,7 +29,7 @@ import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
 
 type Format = "value" | "json" | "base64";
 
-interface ProduceOptions extends ClientOptions, PartitionsChoice {
+interface ProduceOptions extends ClientOptions, PartitionsChoice, DelayChoice {
   readonly create?: boolean;
   readonly compression?: Compression;
   readonly value?: readonly string[];
@@ -100,6 +101,7 @@ export function define(command: Command, run: Run): void {
       }
       await run(options, (context) => produce(context, withDefaultPartition(context, options)));
     });
+  addDelayOptions(command);
 }
 
 function collect(text: string, before: readonly string[] = []): string[] {
@@ -113,6 +115,7 @@ function header(text: string, before: readonly RecordHeader[] = []): RecordHeade
 }
 
 async function produce(context: Context, options: ProduceOptions): Promise<void> {
+  const schedule = scheduleOf(options);
   const failed = new AbortController();
   const signal = AbortSignal.any([context.signal, failed.signal]);
   const acks = new Acks(context, () => failed.abort());
@@ -126,11 +129,6 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)
       : client.topic(topic ?? DEFAULT_TOPIC, { partition, create });
-  const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });
-  const silenceTimer = setTimeout(
-    () => acks.warnOfSilence(address, options.timeout),
-    WARN_OF_SILENCE_MS,
-  );
   // Not awaited here: without a server, the records would wait for two timeouts.
   const noticed =
     topic !== undefined && partition === undefined
@@ -141,6 +139,16 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
           "with --partition all, the key chooses the partition",
         )
       : undefined;
+  if (schedule !== undefined) {
+    const records = recordsOf(context, options, signal);
+    await produceScheduled(context, log, records, schedule).finally(() => noticed);
+    return;
+  }
+  const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });
+  const silenceTimer = setTimeout(
+    () => acks.warnOfSilence(address, options.timeout),
+    WARN_OF_SILENCE_MS,
+  );
   let isOutputClosed = false;
   try {
     for await (const record of recordsOf(context, options, signal)) {

@@ -8,6 +8,7 @@ import {
   hasCompactPolicy,
   invalid,
   isInternalName,
+  printable,
   retentionOf,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
@@ -18,6 +19,7 @@ import {
 import type { TopicSettings } from "#clients/node";
 import { connectTo, topicName, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
+import { delayedIn, delayedText } from "../delays.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import { retentionBytesOption, retentionOption, subcommandsOf } from "../operator.ts";
 import type { OperatorContext, RetentionOptions } from "../operator.ts";
@@ -107,7 +109,7 @@ export function define(command: Command, run: Run): void {
 
   addNamed(
     "describe",
-    "show the settings and the partitions of a topic",
+    "show the settings, the partitions and the delayed records of a topic",
     async (context, options, name) => {
       const { signal } = context;
       await using client = connectTo(context, options);
@@ -117,10 +119,27 @@ export function define(command: Command, run: Run): void {
         throw invalid(message);
       }
       const topic = await client.describeTopic(name, { signal });
-      const held = await heldInTopic(context, options, topic);
-      printWithHeld(context, { json: topic, text: described(topic) }, held);
+      const [held, delayed] = await Promise.all([
+        heldInTopic(context, options, topic),
+        delayedIn(context, client, topic),
+      ]);
+      const text = described(topic) + (delayed ? `\n\n${delayedText(delayed)}` : "");
+      printWithHeld(context, { json: { ...topic, ...(delayed && { delayed }) }, text }, held);
     },
   );
+
+  addNamed(
+    "cancel",
+    "remove a delayed record or a schedule",
+    async (context, options, name, id) => {
+      await using client = connectTo(context, options);
+      await client.topic(name).cancel(id, { signal: context.signal });
+      context.print(
+        { topic: name, cancelled: id },
+        `${name} now has no pending record ${printable(id)}`,
+      );
+    },
+  ).argument("<id>", "its id, which proglog topic describe shows");
 
   addCommand("list", "list the topics, except default", async (context, options, prefix = "") => {
     const { signal, json, out } = context;

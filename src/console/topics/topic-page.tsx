@@ -24,6 +24,7 @@ import { usePoll } from "../state/poll.ts";
 import { hrefOf, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { type TopicPermissions, usePermissions, useSession } from "../state/session.ts";
+import { Delayed } from "./delayed.tsx";
 import {
   Compaction,
   CompactionBadge,
@@ -36,6 +37,7 @@ import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./to
 
 const TABS = {
   "/topic": "Records",
+  "/topic/delayed": "Delayed",
   "/topic/groups": "Groups",
   "/topic/partitions": "Partitions",
   "/topic/settings": "Settings",
@@ -96,11 +98,14 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
   const totals = data?.totals;
   const rate = totals?.recordsPerSecond ?? null;
   const may = permissions.data?.get(name);
-  const tabs = Object.entries(TABS).map(([each, title]) => ({
-    title,
-    href: hrefOf(each, { topic: name }),
-    isCurrent: each === path,
-  }));
+  const hasDelays = name !== DEFAULT_TOPIC && totals?.isInternal !== true;
+  const tabs = Object.entries(TABS)
+    .filter(([each]) => hasDelays || each !== "/topic/delayed")
+    .map(([each, title]) => ({
+      title,
+      href: hrefOf(each, { topic: name }),
+      isCurrent: each === path,
+    }));
   return (
     <>
       {header}
@@ -144,6 +149,8 @@ function TabContent(
     );
   }
   if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
+  if (may.consume && path === "/topic/delayed")
+    return <Delayed topic={topic.name} mayCancel={may.produce} />;
   if (may.consume) return <Records topic={topic} may={may} />;
   return (
     <div class="card">

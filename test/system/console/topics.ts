@@ -8,6 +8,24 @@ import { KafkaClient } from "../../support/kafka-client.ts";
 import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
 
 export function topicTests(): void {
+  test("a person sees delayed records as text, and cancels one", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const orders = server.client().topic("orders");
+    await orders.produce({ key: "ada", value: MARKUP }, { id: MARKUP, delayMs: 3_600_000 });
+    await orders.produce(
+      { value: "report" },
+      { id: "yearly", cron: "0 9 1 1 *", timeZone: "Europe/Berlin" },
+    );
+    await using visitor = await visit(`${server.httpUrl}/console/topic/delayed?topic=orders`);
+    const { page } = visitor;
+    await page.getByText("2 pending records").waitFor();
+    await expectAccessible(page);
+    await page.getByRole("button", { name: `Cancel ${MARKUP}` }).click();
+    await page.getByRole("button", { name: "Remove" }).click();
+    await page.getByText("1 pending record").waitFor();
+    await page.getByRole("cell", { name: "0 9 1 1 * Europe/Berlin" }).waitFor();
+  });
+
   test("a person creates, changes, truncates and deletes a topic", async () => {
     await using server = await startTestServer();
     const client = server.client();

@@ -3,12 +3,13 @@ import type {
   Consumer,
   ConsumerCloseOptions,
   Delivery,
+  OutputOptions,
   RunBatchOptions,
   RunOptions,
 } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
-/** A `Delivery` with a valid value. Outputs are bytes or strings, because their topics have other types. */
+/** A `Delivery` with a valid value. For a typed output, use `toRecord` of its topic. */
 export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "json"> {
   readonly value: T;
 }
@@ -127,11 +128,7 @@ class DeliveredValue<T> implements TypedDelivery<T> {
     this.#record.reject(reason);
   }
 
-  produce(
-    topic: string,
-    record: ProducerRecord,
-    options?: { partition?: number | undefined },
-  ): void {
+  produce(topic: string, record: ProducerRecord, options?: OutputOptions): void {
     this.#record.produce(topic, record, options);
   }
 }

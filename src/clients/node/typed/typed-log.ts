@@ -15,6 +15,8 @@ import type {
   Consumer,
   ConsumerOptions,
   DecodingTableOptions,
+  ScheduleAnswer,
+  ScheduleOptions,
   Table,
   TableOptions,
 } from "#clients/core";
@@ -46,13 +48,14 @@ export interface BytesLog {
 }
 
 /** What a partition and a whole topic of bytes have in common. */
-interface BytesReaders {
+interface BytesMethods {
+  cancel(id: string, options: CallOptions): Promise<void>;
   consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
 
 function typedTable<Output>(
-  topic: BytesReaders,
+  topic: BytesMethods,
   codec: Codec<never, Output>,
   options: TableOptions,
 ): Promise<Table<Output>> {
@@ -62,6 +65,8 @@ function typedTable<Output>(
 
 /** The other fields of a record: `key`, `headers` and `timestampMs`. */
 export type RecordMeta<Bytes = Uint8Array> = Omit<ProducerRecord<Bytes>, "value">;
+
+type Meta = RecordMeta<string | Uint8Array>;
 
 /** A record with a valid value. */
 export interface ValidRecord<T> extends Omit<LogRecord, "value">, TopicPartition {
@@ -91,23 +96,37 @@ export interface ValuesOptions extends RecordsOptions {
  * fail validation are returned as invalid, and reading continues.
  */
 export class TypedLog<Input, Output = Input> {
-  readonly #log: BytesLog & BytesReaders;
+  readonly #log: BytesLog & BytesMethods;
   readonly #codec: Codec<Input, Output>;
 
   /** @private Made by `Client.typed`. */
-  constructor(log: BytesLog & BytesReaders, codec: Codec<Input, Output>) {
+  constructor(log: BytesLog & BytesMethods, codec: Codec<Input, Output>) {
     this.#log = log;
     this.#codec = codec;
   }
 
+  /** Appends a value later, by a schedule, or unless it is a duplicate. */
+  produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
   /** Like `Client.produce`. Rejects with `INVALID_ARGUMENT` if the value is invalid. */
+  produce(value: Input, options?: Meta & ProduceOptions): Promise<ProduceAnswer>;
   async produce(
     value: Input,
-    options: RecordMeta<string | Uint8Array> & ProduceOptions = {},
-  ): Promise<ProduceAnswer> {
+    options: Meta & ProduceOptions = {},
+  ): Promise<ProduceAnswer | ScheduleAnswer> {
     const { key, headers, timestampMs, ...rest } = options;
-    const bytes = await encode(this.#codec, value, key);
-    return this.#log.produce(inBytes({ value: bytes, key, headers, timestampMs }), rest);
+    const record = await recordOf(this.#codec, value, { key, headers, timestampMs });
+    return this.#log.produce(inBytes(record), rest);
+  }
+
+  /** Removes the pending record or the schedule with this id. */
+  cancel(id: string, options: CallOptions = {}): Promise<void> {
+    return this.#log.cancel(id, options);
+  }
+
+  /** Validates and encodes a value without sending it, for the output of a handler. */
+  toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
+    warnings.ofOptions("toRecord()", meta, META_OPTIONS);
+    return recordOf(this.#codec, value, meta);
   }
 
   /** Appends a tombstone: a record with the key and no value. It deletes the key from tables. */
@@ -193,7 +212,8 @@ async function* validOnes<T>(
   }
 }
 
-const SEND_OPTIONS = { key: true, headers: true, timestampMs: true, signal: true } as const;
+const META_OPTIONS = { key: true, headers: true, timestampMs: true } as const;
+const SEND_OPTIONS = { ...META_OPTIONS, signal: true } as const;
 
 /** A producer of values, with the guarantees of `Producer`. */
 export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposable {
@@ -253,6 +273,14 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   }
 }
 
+async function recordOf<Input>(
+  codec: Codec<Input, unknown>,
+  value: Input,
+  { key, headers, timestampMs }: Meta,
+): Promise<ProducerRecord> {
+  return { value: await encode(codec, value, key), key, headers, timestampMs };
+}
+
 async function encode<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
@@ -281,7 +309,7 @@ function looksLikeRecord(value: unknown): boolean {
 }
 
 /** The `WholeTopic` below a typed one. */
-interface BytesTopic extends BytesReaders {
+interface BytesTopic extends BytesMethods {
   produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
   producer(options: ProducerOptions): Producer<TopicAck>;
   records(options: TopicRecordsOptions): TopicStream;
@@ -300,13 +328,27 @@ export class TypedTopic<Input, Output = Input> {
     this.#codec = codec;
   }
 
+  /** Appends a value later, by a schedule, or unless it is a duplicate. */
+  produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
+  produce(value: Input, options?: Meta & CallOptions): Promise<TopicProduceAnswer>;
   async produce(
     value: Input,
-    options: RecordMeta<string | Uint8Array> & CallOptions = {},
-  ): Promise<TopicProduceAnswer> {
+    options: Meta & CallOptions = {},
+  ): Promise<TopicProduceAnswer | ScheduleAnswer> {
     const { key, headers, timestampMs, ...rest } = options;
-    const bytes = await encode(this.#codec, value, key);
-    return this.#topic.produce({ value: bytes, key, headers, timestampMs }, rest);
+    const record = await recordOf(this.#codec, value, { key, headers, timestampMs });
+    return this.#topic.produce(record, rest);
+  }
+
+  /** Removes the pending record or the schedule with this id. */
+  cancel(id: string, options: CallOptions = {}): Promise<void> {
+    return this.#topic.cancel(id, options);
+  }
+
+  /** Validates and encodes a value without sending it, for the output of a handler. */
+  toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
+    warnings.ofOptions("toRecord()", meta, META_OPTIONS);
+    return recordOf(this.#codec, value, meta);
   }
 
   async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<TopicProduceAnswer> {

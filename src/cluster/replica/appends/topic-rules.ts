@@ -270,7 +270,8 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
-  [CONTROLS_LEVEL]: "delays, schemas, pause, retry and chosen dead letters",
+  [CONTROLS_LEVEL]:
+    "batches, limits of groups, delays, schemas, pause, retry and chosen dead letters",
 };
 
 function featureOf(level: number): string {
