@@ -18,6 +18,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -32,6 +33,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class KafkaDriver {
   private static final int VALUE_BYTES = 100;
   private static final int VALUES = 4_000;
+  /** Commits of offsets before the consumer waits; the default of max.poll.records. */
+  private static final int COMMITS_AHEAD = 500;
   private static final Duration SILENT_MAX = Duration.ofSeconds(30);
   private static final long START_NANOS_MAX = 60_000_000_000L;
   private static final long CONNECT_PAUSE_MS = 2;
@@ -68,6 +71,8 @@ public final class KafkaDriver {
         return commit(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "committed":
         return committed(address, topic, Integer.parseInt(words[3]));
+      case "offsets":
+        return offsets(address, topic, Integer.parseInt(words[3]));
       case "produce":
         return produce(address, topic, POOL, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "repeat":
@@ -115,6 +120,37 @@ public final class KafkaDriver {
     double seconds = (System.nanoTime() - start) / 1e9;
     if (failure.get() != null) throw failure.get();
     return Double.toString(seconds);
+  }
+
+  /** Commits one offset after another for this time, without waiting for each. Returns the commits per second. */
+  private static String offsets(String address, String topic, int forMs) throws Exception {
+    Map<String, Object> settings = Map.of(
+        "bootstrap.servers", address,
+        "group.id", topic,
+        "enable.auto.commit", false,
+        "key.deserializer", ByteArrayDeserializer.class,
+        "value.deserializer", ByteArrayDeserializer.class);
+    try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings)) {
+      TopicPartition partition = new TopicPartition(topic, 0);
+      consumer.assign(List.of(partition));
+      consumer.commitSync(Map.of(partition, new OffsetAndMetadata(0)));
+      AtomicReference<Exception> failure = new AtomicReference<>();
+      long offset = 0;
+      long start = System.nanoTime();
+      while (System.nanoTime() - start < forMs * 1_000_000L) {
+        for (int n = 1; n < COMMITS_AHEAD; n++) {
+          consumer.commitAsync(Map.of(partition, new OffsetAndMetadata(++offset)), (offsets, error) -> {
+            if (error != null) failure.set(error);
+          });
+        }
+        consumer.commitSync(Map.of(partition, new OffsetAndMetadata(++offset)));
+      }
+      double seconds = (System.nanoTime() - start) / 1e9;
+      if (failure.get() != null) throw failure.get();
+      long stored = consumer.committed(consumer.assignment()).get(partition).offset();
+      if (stored != offset) throw new IllegalStateException("offset " + stored + ", not " + offset);
+      return Double.toString(offset / seconds);
+    }
   }
 
   /** Returns the number of commits, and the seconds until all producers have stopped. */

@@ -98,6 +98,11 @@ export class KafkaDriver implements AsyncDisposable {
     return { commits, seconds };
   }
 
+  /** One consumer commits offsets for this time, without waiting for each. Returns the commits per second. */
+  async commitOffsets(address: string, topic: string, forMs: number): Promise<number> {
+    return Number(await this.#program.call("offsets", address, topic, forMs));
+  }
+
   /** Checks that each partition of the topic has exactly this number of committed records. */
   async checkCommitted(address: string, topic: string, count: number): Promise<void> {
     await this.#program.call("committed", address, topic, count);

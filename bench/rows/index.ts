@@ -30,6 +30,7 @@ export type RowName =
   | "kafka-start"
   | "kafka-groups"
   | "kafka-transactions"
+  | "kafka-commits"
   | "compaction"
   | "schemas"
   | "open-log"
@@ -160,6 +161,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "commits of Kafka's Java client, against Apache Kafka with and without fsync",
     load: () => import("./kafka/kafka-transactions.ts"),
     minutesMax: 8,
+  },
+  "kafka-commits": {
+    title: "commits of offsets on one connection, against Apache Kafka",
+    load: () => import("./kafka/kafka-commits.ts"),
+    minutesMax: 5,
   },
   compaction: {
     title: "compaction of 1 GB: time, memory, space, reads and appends, against Apache Kafka",
