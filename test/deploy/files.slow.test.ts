@@ -66,6 +66,16 @@ describe("compose.yaml", () => {
     }
   });
 
+  test("the agent accepts the settings of the recipe for tests with Kafka clients", async () => {
+    const [recipe = ""] = /^services:[^`]+/m.exec(read("docs", "kafka.md")) ?? [];
+    const { kafka } = (parse(recipe) as { services: { kafka: (typeof services)[number][1] } })
+      .services;
+    const config = await loadConfig({
+      env: { ...kafka.environment, PROGLOG_KAFKA_PORT: "if-free" },
+    });
+    assert.deepEqual(kafka.ports, [`${config.advertiseKafkaAddr}:9092`]);
+  });
+
   test("the agent accepts the settings of each server, once there is a key", async () => {
     for (const [name, { environment, ports }] of services) {
       const { NODE_OPTIONS, PROGLOG_GOSSIP_KEY, ...env } = environment;

@@ -168,7 +168,7 @@ export class Coordinator {
     { subject, access }: GroupClient,
     onPassed?: () => void,
   ): Promise<ReplyTo<Kind>> {
-    const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
+    const request = { request: ++this.#lastRequest, ...unnumbered } as unknown as GroupRequest;
     if (this.#isUndecided(groupId)) await this.#consumers.load();
     if (access === undefined) return this.#pass(groupId, request, subject, onPassed);
     const subscribed = subscriptionIn(request, access);

@@ -196,8 +196,11 @@ function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
     "num.partitions": String(partitions),
     "transaction.max.timeout.ms": String(timeoutsMs.transactionMax),
   };
-  const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
-  return Object.entries(values).map(([name, value]) => ({ name, value, ...rest }));
+  return Object.entries(values).map(([name, value]) => {
+    // An address has no default.
+    const configSource = name === "advertised.listeners" ? SOURCE.server : SOURCE.default;
+    return { name, value, configSource, readOnly: true, isSensitive: false };
+  });
 }
 
 type Altered = ResponseOf<typeof ALTER_CONFIGS>;

@@ -98,7 +98,8 @@ export async function committedIn(
   topics: RequestOf<typeof OFFSET_COMMIT>["topics"],
 ): Promise<CommittedPartition[]> {
   const placed = await answerPartitions(call, topics, (each, topic) => ({
-    ...partitionOf(call, topic, each.partitionIndex),
+    topicId: partitionOf(call, topic, each.partitionIndex).topicId,
+    partition: each.partitionIndex,
     offset: each.committedOffset,
     leaderEpoch: each.committedLeaderEpoch,
     metadata: each.committedMetadata,

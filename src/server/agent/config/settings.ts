@@ -307,8 +307,8 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "none: Kafka clients need no password",
   ),
   insecurePasswords: flag(
-    "accept passwords in clear text beyond loopback, where every machine on the network path can " +
-      "read and reuse them",
+    "offer Kafka clients SASL PLAIN without TLS beyond loopback, where every machine on the " +
+      "network path can read and reuse their passwords",
   ),
   basicAuth: flag(
     "accept the users of --kafka-users-file on HTTP and gRPC too, over TLS; every client then needs a password or a certificate",
