@@ -10,7 +10,7 @@ import type { StoredSettingName, TopicSettings } from "#base";
 import { statedFactors } from "./replicas.ts";
 
 /** Types of settings in DescribeConfigs. */
-const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
+export const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
 type TypeName = keyof typeof TYPE;
 
 interface TopicConfig {

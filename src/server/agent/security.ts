@@ -299,7 +299,7 @@ function authenticationBy(
     named: (socket, user) => authorizer.callerNamed(socket, user),
     mechanisms: (socket) => passwords.mechanisms(maySendPassword(socket, config)),
     begin: (mechanism) => passwords.begin(mechanism),
-    users: () => users.value.byName,
+    users: () => passwords.users,
     onChange: (listener) => passwords.onChange(listener),
   };
 }

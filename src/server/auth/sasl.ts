@@ -45,6 +45,10 @@ export class Passwords {
     this.#users = users;
   }
 
+  get users(): ReadonlyMap<string, User> {
+    return this.#users.value.byName;
+  }
+
   /** Calls back when users or passwords have changed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void {
     return this.#users.onChange(listener);

@@ -19,7 +19,7 @@ import type {
   INCREMENTAL_ALTER_CONFIGS,
   LIST_CONFIG_RESOURCES,
 } from "../messages/index.ts";
-import { inSyncMin, isListConfig, TOPIC_CONFIGS, visibleNames } from "../topic-configs.ts";
+import { inSyncMin, isListConfig, TOPIC_CONFIGS, TYPE, visibleNames } from "../topic-configs.ts";
 import { ANSWER_ELEMENTS_MAX, answerEach, checkElementCount, withoutRepeats } from "./elements.ts";
 import { shownNames } from "./metadata.ts";
 import {
@@ -181,10 +181,6 @@ function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
   const { partitions, settings } = newTopics;
   const own = addressOf(server);
   const values = {
-    "advertised.listeners":
-      own === undefined
-        ? null
-        : `${call.login.securityProtocol}://${formatAddress(own.host, own.port)}`,
     "auto.create.topics.enable": String(call.services.createsTopics),
     "default.replication.factor": String(votersCount),
     "delete.topic.enable": "true",
@@ -196,11 +192,18 @@ function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
     "num.partitions": String(partitions),
     "transaction.max.timeout.ms": String(timeoutsMs.transactionMax),
   };
-  return Object.entries(values).map(([name, value]) => {
-    // An address has no default.
-    const configSource = name === "advertised.listeners" ? SOURCE.server : SOURCE.default;
-    return { name, value, configSource, readOnly: true, isSensitive: false };
-  });
+  const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
+  const listeners = {
+    name: "advertised.listeners",
+    value:
+      own === undefined
+        ? null
+        : `${call.login.securityProtocol}://${formatAddress(own.host, own.port)}`,
+    ...rest,
+    configSource: SOURCE.server,
+    configType: TYPE.list,
+  };
+  return [listeners, ...Object.entries(values).map(([name, value]) => ({ name, value, ...rest }))];
 }
 
 type Altered = ResponseOf<typeof ALTER_CONFIGS>;
