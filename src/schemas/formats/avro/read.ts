@@ -53,45 +53,55 @@ class Reader {
     if (++this.#values > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
     switch (type.kind) {
       case "string":
-        return this.#readString();
+        this.#readString();
+        break;
       case "int":
       case "long": {
         const value = readZigzag(input);
         if (type.kind === "int" && value !== (value | 0)) refuse("an int has more than 32 bits");
-        return output?.add(
-          input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)),
-        );
+        output?.add(input.at - at < 8 ? String(value) : longToJson(bytes.subarray(at, input.at)));
+        break;
       }
       case "record":
-        return this.#readFields(type, depth + 1);
+        this.#readFields(type, depth + 1);
+        break;
       case "union":
-        return this.#read(
+        this.#read(
           type.members[readZigzag(input)] ?? refuse("the union has no such branch"),
           depth,
         );
+        break;
       case "null":
-        return output?.add("null");
+        output?.add("null");
+        break;
       case "boolean":
         if ((bytes[skip(input, 1)] as number) > 1) refuse("a boolean is neither 0 nor 1");
-        return output?.add(String(bytes[at] === 1));
+        output?.add(String(bytes[at] === 1));
+        break;
       case "float":
         skip(input, 4);
-        return output?.add(numberToJson(shortestFloat(bytes.readFloatLE(at))));
+        output?.add(numberToJson(shortestFloat(bytes.readFloatLE(at))));
+        break;
       case "double":
         skip(input, 8);
-        return output?.add(numberToJson(bytes.readDoubleLE(at)));
+        output?.add(numberToJson(bytes.readDoubleLE(at)));
+        break;
       case "enum": {
         const symbol = (type.json["symbols"] as string[])[readZigzag(input)];
         if (symbol === undefined) refuse(`the enum ${type.name} has no such symbol`);
-        return output?.add(`"${symbol}"`);
+        output?.add(`"${symbol}"`);
+        break;
       }
       case "bytes":
-        return this.#readBytes(type, readZigzag(input));
+        this.#readBytes(type, readZigzag(input));
+        break;
       case "fixed":
-        return this.#readBytes(type, type.json["size"] as number);
+        this.#readBytes(type, type.json["size"] as number);
+        break;
       case "array":
       case "map":
-        return this.#readBlocks(type.members[0] as AvroType, type.kind === "map", depth + 1);
+        this.#readBlocks(type.members[0] as AvroType, type.kind === "map", depth + 1);
+        break;
     }
   }
 

@@ -212,7 +212,10 @@ class Parser {
     if (label === "optional" && isProto3) field.proto3Optional = true;
     this.#end(() => {
       const key = ["json_name", "default"].find((word) => tokens.skip(word));
-      if (key === undefined) return this.#option(field, pb.FieldOptionsSchema);
+      if (key === undefined) {
+        this.#option(field, pb.FieldOptionsSchema);
+        return;
+      }
       tokens.expect("=");
       if (key === "json_name") field.jsonName = this.#string().toString();
       else if (isProto3) tokens.fail("proto3 has no defaults");

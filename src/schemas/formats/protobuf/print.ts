@@ -68,7 +68,7 @@ export function printProtobuf(
     const hasLabel =
       field.label !== Label.OPTIONAL ||
       (file.syntax === "proto3" ? field.proto3Optional : oneofOf(field) < 0);
-    const label = hasLabel ? `${String(Label[field.label]).toLowerCase()} ` : "";
+    const label = hasLabel ? `${Label[field.label].toLowerCase()} ` : "";
     const type = entry ? `map<${entry.field.map(typeOf).join(", ")}>` : label + typeOf(field);
     return `${type} ${name} = ${field.number}${brackets(options)};`;
   }

@@ -23,7 +23,7 @@ export function avscType(schema: unknown): avsc.Type {
     toJSON: Number,
     isValid: (value: unknown) => typeof value === "bigint",
     compare: () => 0,
-  }) as avsc.Type;
+  });
   return avsc.Type.forSchema(schema as avsc.Schema, { wrapUnions: true, registry: { long } });
 }
 
