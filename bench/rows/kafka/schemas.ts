@@ -137,6 +137,7 @@ async function appends(context: RowContext, server: AgentServer): Promise<RowRes
   const unit = "records/s";
   const results: RowResult[] = [];
   const plain = (at: string) => () => java.produce(at, "plain", 0, count);
+  for (const at of [address, other]) await java.create(at, "plain", false);
   // Both servers and the client compile their paths.
   await inPairs(pairsOf(context), plain(address), plain(other));
   for (const { schemaType, schema, payload, goal } of FORMATS) {
