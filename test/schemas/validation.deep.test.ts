@@ -129,12 +129,22 @@ test("schemas in a cluster", async (t) => {
     for (const batch of inAllCodecs(batchOf(GOOD, BAD)))
       assert.match(await send(batch), /^87 .*record 1 .*cents/);
     for (const batch of inAllCodecs(batchOf(GOOD))) assert.match(await send(batch), /^0 /);
+    // The first batch still waits in the log when the second is refused.
+    const release = leader.replica.appends.hold({ topic: "orders", partition: 0, except: {} });
+    const appendBatch = t.mock.method(leader.replica.appends, "appendBatch");
+    const inFlight = [GOOD, BAD, GOOD].map((value, sequence) =>
+      send(encodeBatch(recordsOf(value), { nowMs: 1, stamp: { id: 1, epoch: 0, sequence } })),
+    );
+    await until(() => appendBatch.mock.calls[1]?.arguments[1]?.stream?.closed !== undefined);
+    release();
+    const codes = (await Promise.all(inFlight)).map((answer) => parseInt(answer));
+    assert.deepEqual(codes, [0, 87, 45], "the client drops only the invalid batch");
     await producer.send(GOOD);
     const stamp = { id: producer.ids.producerId, epoch: producer.ids.producerEpoch, sequence: 1 };
     const invalid = asTransactional(encodeBatch(recordsOf(BAD), { nowMs: 1, stamp }));
     assert.match(await send(invalid, "cashier"), /^87 /);
     assert.equal(await producer.end("commit"), 0);
-    assert.deepEqual(await valuesIn(client, "orders"), Array<string>(6).fill(GOOD));
+    assert.deepEqual(await valuesIn(client, "orders"), Array<string>(7).fill(GOOD));
   });
 
   await t.test("a record must name a present version of its own subject", async () => {
@@ -183,6 +193,23 @@ test("schemas in a cluster", async (t) => {
       await Promise.all([created, assert.rejects(appended, ProglogError)]);
     },
   );
+
+  await t.test("delayed records and large ones are checked", async () => {
+    await create("later");
+    await assert.rejects(distant.topic("later").produce({ value: BAD }, { delayMs: 1 }), /cents/);
+    await distant.topic("later").produce({ value: GOOD }, { delayMs: 1 });
+    await until(async () => (await valuesIn(client, "later")).length === 1);
+
+    const recordBytesMax = 4_000_000;
+    await client.changeTopic("later", {
+      settings: { "max.message.bytes": String(recordBytesMax) },
+    });
+    await using large = connect(`ipv4:${leader.rpcAddress}`, { recordBytesMax });
+    const send = (value: string) =>
+      large.topic("later").produce({ value: value.padStart(3_000_000) });
+    await assert.rejects(send(BAD), REFUSED);
+    await send(GOOD);
+  });
 
   await t.test("a key from before the validation can be erased", async () => {
     await client.createTopic("users", { settings: { "cleanup.policy": "compact" } });

@@ -1,4 +1,5 @@
-import type { AppendStream, BatchHeader, ProglogError } from "#base";
+import { ProglogError } from "#base";
+import type { AppendStream, BatchHeader } from "#base";
 import * as limits from "./limits.ts";
 
 interface Row {
@@ -64,7 +65,8 @@ export class ProducerOrder {
     row.inFlight -= 1;
     if (error !== undefined) {
       row.refused ??= { sequence: header.baseSequence, error };
-      row.stream.failed ??= error;
+      // After an invalid record, the log refuses the later batches itself. Earlier ones may still wait in it.
+      if (!isInvalidRecord(error)) row.stream.failed ??= error;
       return;
     }
     if (row.refused !== undefined && isAfter(header.baseSequence, row.refused.sequence)) {
@@ -77,6 +79,26 @@ export class ProducerOrder {
     const [oldest] = this.#rows.keys();
     if (oldest !== undefined) this.#rows.delete(oldest);
   }
+}
+
+function isInvalidRecord({ code, details }: ProglogError): boolean {
+  return code === "INVALID_ARGUMENT" && details["position"] !== undefined;
+}
+
+const answeredInvalid = new WeakSet<ProglogError>();
+
+/**
+ * Batches behind one with an invalid record get the same error from the log, for which clients would drop
+ * them. Kafka reports a gap in their sequences, after which clients send them again.
+ */
+export function blamedOnce(error: ProglogError): ProglogError {
+  if (!isInvalidRecord(error)) return error;
+  if (!answeredInvalid.has(error)) {
+    answeredInvalid.add(error);
+    return error;
+  }
+  const message = "an earlier batch of this producer had an invalid record";
+  return new ProglogError("SEQUENCE_GAP", message, { notAppended: true });
 }
 
 function isAfter(sequence: number, other: number): boolean {

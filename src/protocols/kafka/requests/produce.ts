@@ -20,6 +20,7 @@ import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
+import { blamedOnce } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
@@ -152,7 +153,7 @@ async function append(
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
     // The refused batch is still missing, so the client must send both again.
-    const error = refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own;
+    const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
     const { message: errorMessage } = error;
     return {
       index,
