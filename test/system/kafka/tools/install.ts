@@ -30,6 +30,24 @@ export const CONNECT: Toolchain = {
   install: (folder) => copyJars(join(HERE, "connect"), folder),
 };
 
+/** This and `FLINK` are only for proofs, which install them. */
+export const MIRROR_MAKER: Toolchain = {
+  programs: ["java", "mvn"],
+  source: join(HERE, "mirror-maker"),
+  files: ["pom.xml"],
+  install: (folder) => copyJars(MIRROR_MAKER.source, folder),
+};
+
+export const FLINK: Toolchain = {
+  programs: ["java", "javac", "mvn"],
+  source: join(HERE, "flink"),
+  files: ["pom.xml", "Copy.java"],
+  async install(folder) {
+    await copyJars(FLINK.source, folder);
+    await runIn(FLINK.source, "javac", ["-cp", join(folder, "*"), "-d", folder, "Copy.java"]);
+  },
+};
+
 /** NestJS with its transport for Kafka. */
 export const NEST: Toolchain = {
   programs: ["npm"],
