@@ -8,7 +8,7 @@ import { code, list } from "./markdown.ts";
 const MEANINGS: Readonly<Record<ErrorCode, string>> = {
   INVALID_ARGUMENT: "The call is wrong: correct the program.",
   RECORD_TOO_LARGE:
-    "The record exceeds its [limit](limits.md): store large data elsewhere, and append a reference.",
+    "The record exceeds its [limit](limits.md): raise that, or append a reference to the data.",
   BATCH_TOO_LARGE: "The batch exceeds its [limit](limits.md): send fewer records at once.",
   CORRUPT_BATCH:
     "The checksum or the format of a batch is wrong: it was changed in transit or built wrongly.",

@@ -42,7 +42,10 @@ export function limitTable(): string {
         bytes(limits.readableBatchBytesMax),
       ],
       ["records in one `POST /v1/records`", count(limits.httpRecordsMax)],
-      ["the body of an HTTP request", bytes(limits.httpBodyBytesMax)],
+      [
+        "the body of an HTTP request; that of a worker",
+        `${bytes(limits.httpBodyBytesMax)}; ${bytes((limits.httpBodyBytesMax / limits.recordBytesMax) * limits.largeRecordBytesMax)}`,
+      ],
       ["the name of a producer", bytes(limits.producerNameBytesMax)],
       ["idempotent producers that a log remembers", count(limits.producersMax)],
       [

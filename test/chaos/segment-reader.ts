@@ -31,7 +31,7 @@ export interface FoundLog {
 
 const HEADER = 48;
 const LENGTH_MIN = 40;
-const LENGTH_MAX = 40 + (2 << 20);
+const LENGTH_MAX = 40 + (24 << 20);
 const FENCE = 255;
 const EMPTIED = 254;
 const RECORDS = 0;

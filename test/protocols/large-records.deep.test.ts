@@ -5,7 +5,13 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
-import { decodeBatch, encodeBatch, isCompressed, limits } from "../../src/base/index.ts";
+import {
+  decodeBatch,
+  encodeBatch,
+  isCompressed,
+  LARGE_RECORDS_LEVEL,
+  limits,
+} from "../../src/base/index.ts";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
@@ -168,28 +174,55 @@ test("large records", async (t) => {
     }
     await assertHas(reader, "keys", [LARGE, TEXT]);
     await assertHas(reader, "jobs.work.dead", [LARGEST]);
-    const exported = await succeeds(["log", "export", "--topic", "kafka", "--partition", "all", ...address]);
+    const exported = await succeeds([
+      "log",
+      "export",
+      "--topic",
+      "kafka",
+      "--partition",
+      "all",
+      ...address,
+    ]);
     const batch = encodeBatch([{ value: LARGE }], { nowMs: 1, recordBytesMax });
-    for (const [format, content] of [["json", exported], ["batches", batch]] as const) {
+    for (const [format, content] of [
+      ["json", exported],
+      ["batches", batch],
+    ] as const) {
       const file = join(cluster.folder, format);
       writeFileSync(file, content);
-      await succeeds(["log", "import", file, "--topic", "kafka", "--format", format, "--address", copy.rpcAddress]);
+      await succeeds([
+        "log",
+        "import",
+        file,
+        "--topic",
+        "kafka",
+        "--format",
+        format,
+        "--address",
+        copy.rpcAddress,
+      ]);
     }
     await assertHas(reader, "kafka", [TEXT, LARGE]);
     for await (const batches of reader.topic("kafka").batches())
       assert.ok(!batches.some(isCompressed));
   });
 
-  await t.test("are restored from a backup, and work in an embedded log", async () => {
+  await t.test("are restored from a backup", async (t) => {
     const [backup, dataDir] = [join(cluster.folder, "backup"), join(cluster.folder, "restored")];
     await succeeds(["backup", backup, ...address]);
     await succeeds(["restore", backup, "--data-dir", dataDir]);
+    await using reader = connect((await startServer(t, { dataDir })).rpcAddress);
+    await assertHas(reader, "ports", [LARGE, null, TEXT]);
+  });
+
+  await t.test("raise the level of an embedded log", async (t) => {
+    const dataDir = join(cluster.folder, "embedded");
     await using log = await openLog(dataDir);
-    await log.topic("ports").append([{ value: LARGE }]);
-    assert.deepEqual(
-      await printsIn(log.topic("ports").records()),
-      [LARGE, null, TEXT, LARGE].map(printOf),
-    );
+    await log.createTopic("documents", { settings });
+    await log.topic("documents").append([{ value: LARGE }]);
+    assert.deepEqual(await printsIn(log.topic("documents").records()), [printOf(LARGE)]);
+    await log.close();
+    assert.equal((await startServer(t, { dataDir })).replica.featureLevel, LARGE_RECORDS_LEVEL);
   });
 
   await t.test("reach a new server, and are repaired there", async () => {

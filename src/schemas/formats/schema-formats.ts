@@ -116,7 +116,7 @@ export class SchemaFormats implements AsyncDisposable {
     };
     if (codec === BATCH_CODEC.none) return check();
     const inflate = (): Promise<Uint8Array> =>
-      inflateWhole(block, baseLimits.inflatedBatchBytesMax, codec, turn.client);
+      inflateWhole(block, baseLimits.largeBatchBytesMax, codec, turn.client);
     return this.#inflated.run(() => inflate().then(check), turn.client);
   }
 

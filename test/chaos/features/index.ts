@@ -7,6 +7,7 @@ import { erasure } from "./erasure.ts";
 import type { Feature } from "./feature.ts";
 import { freshness } from "./freshness.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
+import { largeRecords } from "./large-records.ts";
 import { payments } from "./payments.ts";
 import { schemas } from "./schemas.ts";
 import { transactions } from "./transactions.ts";
@@ -25,6 +26,7 @@ export const FEATURES: readonly Feature[] = [
   schemas,
   answers,
   freshness,
+  largeRecords,
   archive,
   appends,
 ];

@@ -20,8 +20,18 @@ async function run(folder: string): Promise<Figures> {
   await using client = connect(cluster.addresses.join(","), { recordBytesMax: RECORD_BYTES });
   await client.createTopic("documents", { settings: { "max.message.bytes": "11000000" } });
   await client.createTopic("orders", { partitions: 3 });
-  const kafka = new kafkajs.Kafka({ brokers: cluster.kafkaAddresses.split(","), logLevel: kafkajs.logLevel.NOTHING });
-  const members = [0, 1, 2].map(() => kafka.consumer({ groupId: "billing", sessionTimeout: 6_000, heartbeatInterval: 500, maxWaitTimeInMs: 500 }));
+  const kafka = new kafkajs.Kafka({
+    brokers: cluster.kafkaAddresses.split(","),
+    logLevel: kafkajs.logLevel.NOTHING,
+  });
+  const members = [0, 1, 2].map(() =>
+    kafka.consumer({
+      groupId: "billing",
+      sessionTimeout: 6_000,
+      heartbeatInterval: 500,
+      maxWaitTimeInMs: 500,
+    }),
+  );
   const [admin, sender] = [kafka.admin(), kafka.producer({ idempotent: true })];
   let joins = 0;
   const state = async () => {
@@ -35,7 +45,8 @@ async function run(folder: string): Promise<Figures> {
     for (let count = 0; count < RECORDS; count++) await producer.send({ value });
     await producer.flush();
     await sender.connect();
-    for (let count = 0; count < RECORDS; count++) await sender.send({ topic: "documents", messages: [{ value }] });
+    for (let count = 0; count < RECORDS; count++)
+      await sender.send({ topic: "documents", messages: [{ value }] });
     const body = Buffer.from(JSON.stringify({ value_base64: value.toString("base64") }));
     for (let count = 0; count < RECORDS; count++) {
       const url = `http://${cluster.addresses[count % cluster.count]}/v1/records?topic=documents`;
@@ -44,22 +55,28 @@ async function run(folder: string): Promise<Figures> {
     }
   };
   const read = async (): Promise<void> => {
-    for await (const record of client.topic("documents").records({ follow: true, limit: 3 * RECORDS })) {
+    for await (const record of client
+      .topic("documents")
+      .records({ follow: true, limit: 3 * RECORDS })) {
       assert.ok(record.value !== null && value.equals(record.value));
     }
   };
   try {
-    await Promise.all(members.map(async (member) => {
-      member.on(member.events.GROUP_JOIN, () => (joins += 1));
-      await member.subscribe({ topic: "orders" });
-      await member.run({ eachMessage: () => Promise.resolve() });
-    }));
+    await Promise.all(
+      members.map(async (member) => {
+        member.on(member.events.GROUP_JOIN, () => (joins += 1));
+        await member.subscribe({ topic: "orders" });
+        await member.run({ eachMessage: () => Promise.resolve() });
+      }),
+    );
     const before = await state();
     assert.equal(before.ids?.length, members.length);
     const beganMs = performance.now();
     await Promise.all([write(), read()]);
     const seconds = (performance.now() - beganMs) / 1_000;
-    const peakMiB = Math.max(...cluster.addresses.map((_, at) => peakMiBOf(cluster.server(at).pid)));
+    const peakMiB = Math.max(
+      ...cluster.addresses.map((_, at) => peakMiBOf(cluster.server(at).pid)),
+    );
     assert.ok(peakMiB < MEMORY_MIB, `a server has used ${peakMiB} MiB`);
     assert.deepEqual(await state(), before);
     return { records: 3 * RECORDS, seconds, peakMiB };
@@ -75,8 +92,10 @@ function peakMiBOf(pid: number | undefined): number {
 
 export const proof: Proof = {
   name: "large-records",
-  title: "records of 10 MB through all ports of three servers with the chart's heap, beside a Kafka group",
+  title:
+    "records of 10 MB through all ports of three servers with the chart's heap, beside a Kafka group",
   parts: 1,
   run: () => inFolder(run),
-  summary: (parts) => `${total(parts, "records")} records in ${total(parts, "seconds").toFixed(1)} s, without an election or a rebalance; at most ${total(parts, "peakMiB")} MiB in a server`,
+  summary: (parts) =>
+    `${total(parts, "records")} records in ${total(parts, "seconds").toFixed(1)} s, without an election or a rebalance; at most ${total(parts, "peakMiB")} MiB in a server`,
 };

@@ -17,7 +17,12 @@ async function run(folder: string): Promise<Figures> {
   await using cluster = await ClusterProcesses.start({ folder, flags, hasKafka: true });
   await using client = connect(cluster.addresses.join(","));
   for (const name of ["input", "output"]) await client.createTopic(name);
-  await using flink = new JavaProcess({ classPath: path, main: "Copy", args: [cluster.kafkaAddresses], folder });
+  await using flink = new JavaProcess({
+    classPath: path,
+    main: "Copy",
+    args: [cluster.kafkaAddresses],
+    folder,
+  });
   await using producer = client.topic("input").producer();
   const output = client.topic("output");
   const sent: string[] = [];
@@ -31,7 +36,8 @@ async function run(folder: string): Promise<Figures> {
   const assertCopied = async (): Promise<void> => {
     const copied = await until("the last record is committed", async () => {
       const values: string[] = [];
-      for await (const record of output.records({ onIncomplete: () => undefined })) values.push(record.text());
+      for await (const record of output.records({ onIncomplete: () => undefined }))
+        values.push(record.text());
       return values.at(-1) === sent.at(-1) ? values : undefined;
     });
     assert.deepEqual(copied, sent);
@@ -59,8 +65,10 @@ async function run(folder: string): Promise<Figures> {
 
 export const proof: Proof = {
   name: "kafka-flink",
-  title: "Flink copies a topic exactly once, across `kill -9` of the leader and a restart of its job",
+  title:
+    "Flink copies a topic exactly once, across `kill -9` of the leader and a restart of its job",
   parts: 1,
   run: () => inFolder(run),
-  summary: (parts) => `${total(parts, "kills")} kills in open transactions, and an exact copy of ${total(parts, "records")} records`,
+  summary: (parts) =>
+    `${total(parts, "kills")} kills in open transactions, and an exact copy of ${total(parts, "records")} records`,
 };

@@ -59,7 +59,11 @@ class Side implements AsyncDisposable {
       await until(`${groupId} has no lag`, async () => {
         const [committed] = await this.admin.fetchOffsets({ groupId, topics: [topic] });
         const ends = await this.admin.fetchTopicOffsets(topic);
-        const isAtEnd = ends.every(({ partition, high }) => committed?.partitions.some((each) => each.partition === partition && each.offset === high));
+        const isAtEnd = ends.every(({ partition, high }) =>
+          committed?.partitions.some(
+            (each) => each.partition === partition && each.offset === high,
+          ),
+        );
         return isAtEnd || undefined;
       });
     } finally {
@@ -82,24 +86,44 @@ class Side implements AsyncDisposable {
 
 function settingsFor(source: Side, target: Side): string {
   const page = readFileSync(join(root, "docs", "move-from-kafka.md"), "utf8");
-  const settings = /```properties\n([^`]+)```/.exec(page)?.[1] ?? assert.fail("the page has no settings");
-  return settings.replace("kafka:9092", source.address).replace("proglog:9092", target.address).replaceAll("factor = 3", "factor = 1");
+  const settings =
+    /```properties\n([^`]+)```/.exec(page)?.[1] ?? assert.fail("the page has no settings");
+  return settings
+    .replace("kafka:9092", source.address)
+    .replace("proglog:9092", target.address)
+    .replaceAll("factor = 3", "factor = 1");
 }
 
 /** Returns the number of compared records. `toEnd` moves the group to the end of the copy. */
-async function move(source: Side, target: Side, folder: string, toEnd: () => Promise<unknown>): Promise<number> {
+async function move(
+  source: Side,
+  target: Side,
+  folder: string,
+  toEnd: () => Promise<unknown>,
+): Promise<number> {
   const file = join(folder, "move.properties");
   writeFileSync(file, settingsFor(source, target));
   const main = "org.apache.kafka.connect.mirror.MirrorMaker";
   const args = [file, "--clusters", "new"];
-  await using maker = new JavaProcess({ classPath: await classPath(MIRROR_MAKER), main, args, folder });
-  const copied = () => until("the copy is complete", async () => (await target.count()) >= (await source.count()) || undefined);
+  await using maker = new JavaProcess({
+    classPath: await classPath(MIRROR_MAKER),
+    main,
+    args,
+    folder,
+  });
+  const copied = () =>
+    until(
+      "the copy is complete",
+      async () => (await target.count()) >= (await source.count()) || undefined,
+    );
   await withOutput([maker], async () => {
     await copied();
     await source.write("during");
     await source.drain(GROUP);
     await copied();
-    await until("the group is copied", async () => (await target.admin.listGroups()).groups.find(({ groupId }) => groupId === GROUP));
+    await until("the group is copied", async () =>
+      (await target.admin.listGroups()).groups.find(({ groupId }) => groupId === GROUP),
+    );
   });
   await maker.end("SIGTERM");
   const original = await source.drain("original");
@@ -127,7 +151,9 @@ async function run(folder: string): Promise<Figures> {
   await kafka.drain(GROUP);
   // With this, the offsets of the copy differ.
   await kafka.admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: "10" }] });
-  const there = await move(kafka, ours, folder, () => proglog(address, "group", "reset", GROUP, "--topic", topic, "--to", "end"));
+  const there = await move(kafka, ours, folder, () =>
+    proglog(address, "group", "reset", GROUP, "--topic", topic, "--to", "end"),
+  );
 
   await kafka.admin.deleteGroups([GROUP]);
   await kafka.admin.deleteTopics({ topics: [topic] });
@@ -144,5 +170,6 @@ export const proof: Proof = {
   title: "MirrorMaker 2 moves a topic and its group from Apache Kafka, and back",
   parts: 1,
   run: () => inFolder(run),
-  summary: (parts) => `${total(parts, "there")} records copied and ${total(parts, "back")} copied back, some of 5 MB; the group missed and repeated none`,
+  summary: (parts) =>
+    `${total(parts, "there")} records copied and ${total(parts, "back")} copied back, some of 5 MB; the group missed and repeated none`,
 };

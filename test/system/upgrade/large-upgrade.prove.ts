@@ -21,7 +21,12 @@ async function run(folder: string): Promise<Figures> {
   const old = installRelease(folder, "0.3.0");
   const released = (await import(pathToFileURL(old.client).href)) as { connect: typeof connect };
   const [archive, backup] = [join(folder, "archive"), join(folder, "backup")];
-  await using cluster = await ClusterProcesses.start({ folder, count: 2, main: old.main, flags: ["--archive", archive] });
+  await using cluster = await ClusterProcesses.start({
+    folder,
+    count: 2,
+    main: old.main,
+    flags: ["--archive", archive],
+  });
   const address = cluster.addresses.join(",");
   await using operator = new ClusterClient(address);
   await using client = connect(`ipv4:${cluster.addresses[1]}`, { recordBytesMax });
@@ -35,10 +40,15 @@ async function run(folder: string): Promise<Figures> {
   };
 
   await upgrade(1);
-  for (const [at, message] of [/at most 1048576/, /newer version of proglog on server-0/].entries()) {
+  for (const [at, message] of [
+    /at most 1048576/,
+    /newer version of proglog on server-0/,
+  ].entries()) {
     await until("the leader refuses the record", async () => {
       await operator.ask("TransferLeadership", { to: `server-${at}` });
-      return assert.rejects(topic.produce({ value: values[0] }), { code: "RECORD_TOO_LARGE", message }).then(() => true);
+      return assert
+        .rejects(topic.produce({ value: values[0] }), { code: "RECORD_TOO_LARGE", message })
+        .then(() => true);
     });
   }
   await upgrade(0);
@@ -65,7 +75,11 @@ async function run(folder: string): Promise<Figures> {
   await proglog(address, "backup", backup);
   await Promise.all([cluster.end(0, "SIGKILL"), cluster.end(1, "SIGTERM")]);
   const restore = (main: string, from: string, to: string) =>
-    spawnSync(process.execPath, [main, "restore", from, "--data-dir", to], { env: cleanEnvironment(), encoding: "utf8", timeout: 120_000 });
+    spawnSync(process.execPath, [main, "restore", from, "--data-dir", to], {
+      env: cleanEnvironment(),
+      encoding: "utf8",
+      timeout: 120_000,
+    });
   for (const from of [archive, backup]) {
     const { status, stderr } = restore(old.main, from, `${from}-refused`);
     assert.notEqual(status, 0, stderr);
@@ -89,5 +103,6 @@ export const proof: Proof = {
   title: "records of 16 MiB beside servers, readers and workers of 0.3.0",
   parts: 1,
   run: () => inFolder(run),
-  summary: (parts) => `refused until all servers were upgraded; clients of 0.3.0 got ${total(parts, "records")} records, also after a restore; 0.3.0 refused the directories, the backup and the archive`,
+  summary: (parts) =>
+    `refused until all servers were upgraded; clients of 0.3.0 got ${total(parts, "records")} records, also after a restore; 0.3.0 refused the directories, the backup and the archive`,
 };

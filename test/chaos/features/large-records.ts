@@ -1,0 +1,46 @@
+/** Appends records above the size of an ordinary entry, so that all faults meet such entries. */
+import { connect } from "../../../src/clients/node/index.ts";
+import { waitUnless } from "../wait.ts";
+import type { Part, Scene } from "./feature.ts";
+
+const TOPIC = "documents";
+const RECORD_BYTES = 3_200_000;
+/** It doubles after each record, because a new server needs three seconds for one. */
+const FIRST_PAUSE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
+
+const valueAt = (offset: number): Buffer => Buffer.alloc(RECORD_BYTES, `document ${offset} `);
+
+export async function largeRecords({ lab, journal, signal }: Scene): Promise<Part> {
+  await using creator = lab.client();
+  await creator.createTopic(TOPIC, { settings: { "max.message.bytes": String(RECORD_BYTES) } });
+  let acknowledgedEnd = 0;
+  const append = async (): Promise<void> => {
+    const options = { topic: TOPIC, recordBytesMax: RECORD_BYTES, timeoutMs: TIMEOUT_MS };
+    await using client = connect(lab.addresses.join(","), options);
+    const { next } = await client.offsets({ consistency: "linearizable" });
+    if (next < acknowledgedEnd) journal.violate("S1", `the large record ${next} was lost`);
+    await client.produce({ value: valueAt(next) }, { expectedOffset: next });
+    acknowledgedEnd = next + 1;
+    journal.count("large records");
+  };
+  return {
+    async run() {
+      await waitUnless(FIRST_PAUSE_MS, signal);
+      while (!signal.aborted) {
+        await append().catch(() => undefined);
+        await waitUnless(FIRST_PAUSE_MS * 2 ** acknowledgedEnd, signal);
+      }
+    },
+    async judge() {
+      await using client = lab.client();
+      let end = 0;
+      for await (const { value } of client.topic(TOPIC).records({ consistency: "linearizable" })) {
+        if (value === null || !valueAt(end).equals(value))
+          journal.violate("S1", `the large record ${end} has changed`);
+        end += 1;
+      }
+      if (end < acknowledgedEnd) journal.violate("S1", `the large record ${end} was lost`);
+    },
+  };
+}
