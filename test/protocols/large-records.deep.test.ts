@@ -81,6 +81,25 @@ test("large records", async (t) => {
     assert.equal(printOf((await client.topic("ports").read(0)).value), printOf(LARGE));
   });
 
+  await t.test("pass HTTP in lists and in lines", async () => {
+    await client.createTopic("lists", { settings });
+    const value = '{"name":"Zoë"}\\'.repeat(100_000);
+    const lines = [JSON.stringify({ value: "small" }), JSON.stringify({ value })];
+    for (const [type, body] of Object.entries({
+      json: `{"records":[${lines.join()}]}`,
+      ndjson: lines.join("\n"),
+    })) {
+      const headers = { "content-type": `application/${type}` };
+      const answer = await fetch(`http://${leader.rpcAddress}/v1/records?topic=lists`, {
+        method: "POST",
+        headers,
+        body,
+      });
+      assert.ok(answer.ok, await answer.text());
+    }
+    await assertHas(client, "lists", ["small", Buffer.from(value), "small", Buffer.from(value)]);
+  });
+
   await t.test("are refused by other topics", async () => {
     for (const log of [client, client.topic("small"), page.topic("small")]) {
       await assert.rejects(log.produce({ value: TEXT }), {

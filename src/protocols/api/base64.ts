@@ -9,11 +9,16 @@ export function decodeBase64(text: string, name: string): Buffer {
   const end = endOfData(text);
   const padded = end < text.length;
   const wrongLength = end % 4 === 1 || (padded && text.length % 4 !== 0);
-  // A search for a single invalid character cannot backtrack, whatever the length of the text.
-  if (wrongLength || /[^A-Za-z0-9+/]/.test(padded ? text.slice(0, end) : text)) {
+  const bytes = Buffer.from(text, "base64");
+  // Encoding again is several times faster than a search. The last group can have other spellings.
+  const groups = Math.floor(end / 4);
+  const isExact =
+    bytes.toString("base64", 0, 3 * groups) === text.slice(0, 4 * groups) &&
+    bytes.length >= 3 * groups;
+  if (wrongLength || !isExact || /[^A-Za-z0-9+/]/.test(text.slice(4 * groups, end))) {
     throw new ProglogError("INVALID_ARGUMENT", `${name} is not base64`);
   }
-  return Buffer.from(text, "base64");
+  return bytes;
 }
 
 /** The position of the padding. */

@@ -24,15 +24,20 @@ export function parseJson(
   name = "the body",
   marksMax: number = limits.jsonMarksMax,
 ): unknown {
+  return parseChecked(scanJson(bytes, depthMax, name, marksMax), name);
+}
+
+/** The first pass of `parseJson`. Returns the same bytes. */
+export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax?: number): Buffer {
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const scanner = new JsonScanner(bytes, depthMax, name, marksMax);
   while (scanner.next() >= 0);
-  return parseChecked(bytes, name);
+  return bytes;
 }
 
-/** The same for bytes that a `JsonScanner` has already checked. */
-export function parseChecked(bytes: Buffer, name: string): unknown {
+/** The second pass, for bytes that a `JsonScanner` has already checked. */
+export function parseChecked(bytes: Buffer | string, name: string): unknown {
   try {
     return JSON.parse(bytes.toString());
   } catch (cause) {
@@ -63,8 +68,11 @@ export class JsonList {
 
   /** Parses an entry. Throws `INVALID_ARGUMENT` if it is not JSON. */
   at(index: number): unknown {
-    const [start, end] = this.#places.slice(2 * index, 2 * index + 2);
-    return parseChecked(this.#bytes.subarray(start, end), `entry ${index} of ${this.#name}`);
+    return parseChecked(this.bytesAt(index), `entry ${index} of ${this.#name}`);
+  }
+
+  bytesAt(index: number): Buffer {
+    return this.#bytes.subarray(this.#places[2 * index], this.#places[2 * index + 1]);
   }
 }
 
@@ -134,14 +142,13 @@ function endOfString(bytes: Buffer, start: number): number {
     if (byte === QUOTE) return at;
     if (byte === BACKSLASH) break;
   }
-  for (let from = start; ;) {
-    const quote = bytes.indexOf(QUOTE, from);
-    if (quote < 0) return bytes.length;
-    let at = quote;
-    while (at > from && bytes[at - 1] === BACKSLASH) at -= 1;
-    if ((quote - at) % 2 === 0) return quote;
-    from = quote + 1;
-  }
+  const quote = bytes.indexOf(QUOTE, start);
+  if (quote < 0) return bytes.length;
+  if (bytes[quote - 1] !== BACKSLASH) return quote;
+  // Text with one escaped quote is usually JSON itself, and has too many for a native search each.
+  let at = start;
+  while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
+  return Math.min(at, bytes.length);
 }
 
 /**

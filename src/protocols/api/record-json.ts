@@ -225,10 +225,10 @@ function headerToJson({ key, value }: RecordHeader): string {
   return `{"key":${JSON.stringify(key)},${bytesToJson("value", value)}}`;
 }
 
-/** Above `escapedBytesMax`, text with zero bytes is written as base64: it is binary, and its escapes take six bytes each. */
+/** Above `escapedBytesMax`, text is written as base64 too, because escaping it would block the event loop. */
 function bytesToJson(name: string, bytes: Uint8Array | null, escapedBytesMax = Infinity): string {
   if (bytes === null) return `"${name}":null`;
-  const isBinary = !isUtf8(bytes) || (bytes.length > escapedBytesMax && bytes.includes(0));
+  const isBinary = bytes.length > escapedBytesMax || !isUtf8(bytes);
   if (isBinary) return `"${name}_base64":"${encodeBase64(bytes)}"`;
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString();
   return `"${name}":${JSON.stringify(text)}`;

@@ -264,3 +264,9 @@ test("min_offset waits for the record, LINEARIZABLE waits for a read barrier, an
   });
   while (server.tails.count > 0) await new Promise(setImmediate);
 });
+
+test("only methods with records take messages of the larger size", async () => {
+  await using server = await LogServer.start(new MemoryCommitLog());
+  const request = Buffer.alloc(limits.grpcMessageBytesMax + 1);
+  await assert.rejects(server.client().unary("GetOffsets", request), /larger than max/);
+});

@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#protocols/api";
 import type { JsonObject } from "#protocols/api";
-import { invalid, ProglogError } from "#base";
+import { invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";
 
@@ -33,7 +33,47 @@ export class SharedLoop {
   }
 }
 
+export function isLargeJson(bytes: Uint8Array): boolean {
+  return bytes.length > limits.httpBodyBytesMax;
+}
+
+const largeSteps = new Semaphore(1);
+
+/**
+ * Runs one pass over large JSON, after a pause. All passes over 16 MiB together, or those of several requests,
+ * take longer than an election timeout.
+ */
+export function largeStep<T>(step: () => T): Promise<T> {
+  return largeSteps.run(() => sleep(systemClock, limits.largeJsonPauseMs).then(step));
+}
+
+/** The text and its values take several times the memory of the body, so only one body has them at a time. */
+const largeParses = new Semaphore(1);
+
+/** Parses the bytes that `scan` has checked and returns, and gives the value to `read`, each as a `largeStep`. */
+export function readLargeJson<T>(
+  scan: () => Buffer,
+  name: string,
+  read: (json: unknown) => T,
+  caller: Caller | undefined,
+): Promise<T> {
+  return largeParses.run(async () => {
+    // The meter no longer counts the body of a client that has left.
+    caller?.signal.throwIfAborted();
+    const bytes = await largeStep(scan);
+    const text = await largeStep(() => bytes.toString());
+    const json = await largeStep(() => parseChecked(text, name));
+    const result = await largeStep(() => read(json));
+    return largeStep(() => result);
+  });
+}
+
+interface Caller {
+  readonly signal: AbortSignal;
+}
+
 export interface PartsOptions {
+  readonly caller?: Caller;
   readonly depthMax: number;
   /**
    * The maximum number of entries in one list. A longer list throws `BATCH_TOO_LARGE` as soon as it
@@ -52,6 +92,7 @@ export interface PartsOptions {
 export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Promise<JsonObject> {
   const name = "the body";
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
+  if (isLargeJson(bytes)) await largeStep(() => undefined);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const loop = new SharedLoop(options.clock);
   const scanner = new JsonScanner(bytes, options.depthMax, name);
@@ -90,7 +131,11 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   }
   if (places !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
   frame.push(bytes.subarray(framedTo));
-  const object = asObject(parseChecked(Buffer.concat(frame), name), name);
+  const join = (): Buffer => Buffer.concat(frame);
+  const json = isLargeJson(bytes)
+    ? await readLargeJson(join, name, (value) => value, options.caller)
+    : parseChecked(join(), name);
+  const object = asObject(json, name);
   // If a name is repeated, the last value is used. The other values must still be valid JSON.
   const overwritten = new Set(lists.keys());
   const fields = Object.entries(object).map(([field, value]): [string, unknown] => {

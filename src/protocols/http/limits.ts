@@ -11,6 +11,8 @@ export const httpHeadersTimeoutMs = 10_000;
 export const httpHeaderBytesMax: number = 16 * KiB;
 /** A JSON body. Base64 adds a third, and there are field names. */
 export const httpBodyBytesMax: number = 1.5 * recordBytesMax;
+/** The pause before each step of parsing a larger one, in which the server sends its heartbeats. */
+export const largeJsonPauseMs = 10;
 /** A whole HTTP/1.1 request, including its body. */
 export const httpRequestTimeoutMs = 60_000;
 /** A connection without a request. Longer than the idle timeout of common load balancers (60 s). */

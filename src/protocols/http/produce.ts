@@ -8,6 +8,7 @@ import {
   readRecordLine,
   RECORD_FIELDS,
   refuseUnknownFields,
+  scanJson,
   startOfRecord,
 } from "#protocols/api";
 import type { JsonObject } from "#protocols/api";
@@ -21,6 +22,7 @@ import {
   ProglogError,
   recordLimitOf,
   recordSize,
+  withFields,
 } from "#base";
 import type { AppendAnswer, AppendedBatch, AppendTarget, ProducerStamp, RecordInput } from "#base";
 import { appendRecord, partitionCountFor, partitionerOf } from "#server/service";
@@ -28,7 +30,7 @@ import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
-import { parseJsonParts, SharedLoop } from "./json-parts.ts";
+import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "./limits.ts";
 import {
   namesAllPartitions,
@@ -49,6 +51,8 @@ interface Conditions {
 interface ProduceRequest extends Conditions {
   readonly count: number;
   recordAt(index: number): RecordInput;
+  /** The JSON of a record, unless it is parsed already. */
+  bytesAt?(index: number): Buffer;
 }
 
 const NEWLINE = 0x0a;
@@ -91,12 +95,18 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   exchange.open.hold(body.length);
   const { jsonDepthMax: depthMax, recordsMax } = context.limits;
   const { clock } = context;
-  const request = isNdjson
+  let request = isNdjson
     ? readNdjson(body, query, recordsMax)
-    : readJson(await parseJsonParts(body, { depthMax, entriesMax: recordsMax, clock }));
+    : readJson(
+        await parseJsonParts(body, { depthMax, entriesMax: recordsMax, clock, caller: exchange }),
+      );
   if (request.count === 0) throw invalid("there are no records in the request");
   if (request.count > recordsMax) {
     throw new ProglogError("BATCH_TOO_LARGE", `the request has more than ${recordsMax} records`);
+  }
+  if (isLargeJson(body)) {
+    request = await withLargeRecords(request, depthMax, exchange);
+    exchange.throwIfRevoked();
   }
   if (namesAllPartitions(query)) {
     await appendByKey(context, exchange, request, to);
@@ -110,6 +120,29 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   const { topicEpoch } = answer;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
   exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+}
+
+/** The same request, whose large records are read in advance, in steps. */
+async function withLargeRecords(
+  request: ProduceRequest,
+  depthMax: number,
+  exchange: Exchange,
+): Promise<ProduceRequest> {
+  const large = new Map<number, RecordInput>();
+  for (let index = 0; index < request.count; index++) {
+    const bytes = request.bytesAt?.(index);
+    const place = `record ${index}`;
+    if (bytes === undefined) large.set(index, await largeStep(() => request.recordAt(index)));
+    else if (isLargeJson(bytes)) {
+      const scan = (): Buffer => scanJson(bytes, depthMax, place);
+      large.set(
+        index,
+        await readLargeJson(scan, place, (json) => readRecord(json, place), exchange),
+      );
+    }
+  }
+  const recordAt = (index: number): RecordInput => large.get(index) ?? request.recordAt(index);
+  return largeStep(() => withFields(request, { recordAt }));
 }
 
 /** Matches the conditions of an append before its first other field, and the name of that field. */
@@ -265,6 +298,7 @@ function readJson(object: JsonObject): ProduceRequest {
     expectedOffset,
     stamp,
     count: records.length,
+    bytesAt: (index) => records.bytesAt(index),
     recordAt: (index) => readRecord(records.at(index), `records[${index}]`),
   };
 }
@@ -280,6 +314,7 @@ function readNdjson(body: Buffer, query: Query, recordsMax: number): ProduceRequ
     expectedOffset: readExpectedOffset(query.get("expected_offset")),
     stamp: stamp.every((part) => part === undefined) ? undefined : readStamp(stamp),
     count: lines.length,
+    bytesAt: (index) => lines[index] as Buffer,
     recordAt: (index) => {
       const record = readRecordLine(lines[index] as Buffer, `record ${index}`);
       assert(record !== undefined, "the line is not blank");

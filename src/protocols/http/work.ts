@@ -3,8 +3,9 @@ import {
   asWholeNumber,
   CONSUMER_ORDERS,
   delayedOutput,
-  parseJson,
+  parseChecked,
   recordToJson,
+  scanJson,
   tooManyInWork,
   WORK_OUTCOMES,
 } from "#protocols/api";
@@ -23,6 +24,7 @@ import type { GatewayContext } from "./context.ts";
 import { errorBody, JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { Fields } from "./fields.ts";
+import { isLargeJson, readLargeJson } from "./json-parts.ts";
 import * as limits from "./limits.ts";
 import { readPosition } from "./position.ts";
 import { OF_DELAY, readChange } from "./schedule.ts";
@@ -66,10 +68,10 @@ export async function work(context: GatewayContext, exchange: Exchange): Promise
   // The decoded outputs take about as much memory again.
   exchange.open.hold(body.length);
   const { jsonDepthMax } = context.limits;
-  const request = readRequest(
-    query,
-    parseJson(body, jsonDepthMax, "the body", limits.workMarksMax),
-  );
+  const scan = (): Buffer => scanJson(body, jsonDepthMax, "the body", limits.workMarksMax);
+  const request = isLargeJson(body)
+    ? await readLargeJson(scan, "the body", (json) => readRequest(query, json), exchange)
+    : readRequest(query, parseChecked(scan(), "the body"));
   exchange.proposed = true;
   await context.work.answer(request, {
     access: exchange.access,
