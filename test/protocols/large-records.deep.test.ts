@@ -1,4 +1,4 @@
-/** Records above the default limits pass every port and every feature of a cluster. */
+/** Records above the default limits pass every port and every feature of a cluster. The proof `large-upgrade` has the largest ones. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -26,9 +26,8 @@ import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli, startServer, succeeds } from "../support/server.ts";
 
 const recordBytesMax = limits.largeRecordBytesMax;
-const LARGEST = randomBytes(recordBytesMax);
 /** Above the size of an entry without the level. */
-const LARGE = LARGEST.subarray(0, 3_300_000);
+const LARGE = randomBytes(3_200_000);
 const TEXT = "x".repeat(LARGE.length);
 const settings = { "max.message.bytes": "2147483647" };
 
@@ -55,13 +54,16 @@ async function assertHas(
 test("large records", async (t) => {
   const heard = hearing();
   const cluster = await startCluster(t, 2, {
-    settings: { kafkaPort: "auto", compactionInterval: 10, compactionBytesPerSecond: 0 },
+    settings: { kafkaPort: "auto", compactionInterval: 200, compactionBytesPerSecond: 0 },
     optionsFor: () => ({ observer: heard.observer }),
   });
   const leader = await cluster.untilLed();
   const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
   const address = ["--address", leader.rpcAddress];
-  await using client = connect(`ipv4:${follower.rpcAddress}`, { recordBytesMax });
+  await using client = connect(`ipv4:${follower.rpcAddress}`, {
+    recordBytesMax,
+    timeoutMs: 120_000,
+  });
   const page = connectOverHttp(`http://${follower.rpcAddress}`, { recordBytesMax });
   for (const name of ["ports", "kafka", "jobs", "results", "keys"])
     await client.createTopic(name, { settings });
@@ -132,12 +134,12 @@ test("large records", async (t) => {
     await assertHas(client, "kafka", [TEXT]);
   });
 
-  await t.test("become dead letters and outputs, at the largest size", async () => {
-    await client.topic("jobs").produce({ value: LARGEST });
+  await t.test("become dead letters and outputs", async () => {
+    await client.topic("jobs").produce({ value: LARGE });
     const consumer = () =>
       client.topic("jobs").consumer("work", { follow: false, onError: () => undefined });
     await consumer().run((record) => record.reject("not yet"));
-    await assertHas(client, "jobs.work.dead", [LARGEST]);
+    await assertHas(client, "jobs.work.dead", [LARGE]);
     await leader.replica.removeBefore({ topic: "jobs", partition: 0 }, 1);
     await succeeds(["group", "redrive", "work", "--topic", "jobs", ...address]);
     await consumer().run((record) => record.produce("results", { value: record.value }));
@@ -145,7 +147,7 @@ test("large records", async (t) => {
       .topic("kafka")
       .consumer("page", { follow: false })
       .run((record) => record.produce("results", { value: record.value }));
-    await assertHas(client, "results", [LARGEST, TEXT]);
+    await assertHas(client, "results", [LARGE, TEXT]);
     await client.deleteTopic("results");
   });
 
@@ -192,7 +194,7 @@ test("large records", async (t) => {
       ]);
     }
     await assertHas(reader, "keys", [LARGE, TEXT]);
-    await assertHas(reader, "jobs.work.dead", [LARGEST]);
+    await assertHas(reader, "jobs.work.dead", [LARGE]);
     const exported = await succeeds([
       "log",
       "export",

@@ -16,6 +16,7 @@ import { ClusterProcesses } from "../support/cluster.ts";
 import { installRelease } from "./upgrade.ts";
 
 const recordBytesMax = 16 * 2 ** 20;
+const settings = { "max.message.bytes": "2147483647" };
 
 async function run(folder: string): Promise<Figures> {
   const old = installRelease(folder, "0.3.0");
@@ -30,7 +31,7 @@ async function run(folder: string): Promise<Figures> {
   const address = cluster.addresses.join(",");
   await using operator = new ClusterClient(address);
   await using client = connect(`ipv4:${cluster.addresses[1]}`, { recordBytesMax });
-  await client.createTopic("documents", { settings: { "max.message.bytes": "2147483647" } });
+  await client.createTopic("documents", { settings });
   const topic = client.topic("documents");
   const values = [randomBytes(recordBytesMax), Buffer.alloc(recordBytesMax, "x")] as const;
   const upgrade = async (at: number): Promise<void> => {
@@ -71,6 +72,17 @@ async function run(folder: string): Promise<Figures> {
   };
   await read(address);
 
+  await client.createTopic("results", { settings });
+  const consumer = () =>
+    topic.consumer("copy", { follow: false, order: "partition", onError: () => undefined });
+  await consumer().run((record) => record.reject("not yet"));
+  await proglog(address, "group", "redrive", "copy", "--topic", "documents");
+  await consumer().run((record) => record.produce("results", { value: record.value }));
+  for (const name of ["documents.copy.dead", "results"]) {
+    for await (const record of client.topic(name).records({ consistency: "linearizable" }))
+      check(record);
+  }
+
   await untilArchived(address);
   await proglog(address, "backup", backup);
   await Promise.all([cluster.end(0, "SIGKILL"), cluster.end(1, "SIGTERM")]);
@@ -94,7 +106,7 @@ async function run(folder: string): Promise<Figures> {
   assert.equal(restore(MAIN, archive, dataDir).status, 0);
   await using restored = new AgentProcess({ dataDir });
   await read(await restored.ready);
-  assert.equal(records, 10);
+  assert.equal(records, 14);
   return { records };
 }
 
@@ -104,5 +116,5 @@ export const proof: Proof = {
   parts: 1,
   run: () => inFolder(run),
   summary: (parts) =>
-    `refused until all servers were upgraded; clients of 0.3.0 got ${total(parts, "records")} records, also after a restore; 0.3.0 refused the directories, the backup and the archive`,
+    `refused until all servers were upgraded; ${total(parts, "records")} records compared: at clients of 0.3.0, as dead letters and outputs, and after a restore; 0.3.0 refused the directories, the backup and the archive`,
 };
