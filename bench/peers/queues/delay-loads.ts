@@ -30,8 +30,8 @@ export class DelayLoads {
   }
 
   /** Calls per second. */
-  schedule(calls: number): Promise<number> {
-    return callsPerSecond(CONCURRENCY, calls, () => this.#publish(this.#jobAt(farAway())));
+  schedule({ loops, calls }: { loops: number; calls: number }): Promise<number> {
+    return callsPerSecond(loops, calls, () => this.#publish(this.#jobAt(farAway())));
   }
 
   /** Adds jobs that stay pending. */

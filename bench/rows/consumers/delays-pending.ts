@@ -8,6 +8,7 @@ import { rated, type RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 
 const TOPIC = "later";
+const PART_RECORDS = 2_000;
 const REST_MS = 5_000;
 const DELAY_MS = 1_000;
 /** The leader is killed so long before the record is due. */
@@ -41,7 +42,11 @@ async function memory(directory: string, records: number): Promise<RowResult> {
 async function failover(directory: string, records: number): Promise<RowResult> {
   await using cluster = await AgentCluster.start(directory);
   const port = Number((await cluster.leader()).address.split(":").at(-1));
-  await new DelayLoads(await openProglog({ port, folder: directory }, TOPIC)).park(records);
+  const loads = new DelayLoads(await openProglog({ port, folder: directory }, TOPIC));
+  for (let parked = 0; parked < records; parked += PART_RECORDS) {
+    // An election fails the running calls, and a few more pending records do no harm.
+    await loads.park(PART_RECORDS).catch(() => loads.park(PART_RECORDS));
+  }
   const [leader, [follower]] = [await cluster.leader(), await cluster.followers()];
   await using client = connect(`ipv4:${follower?.address}`);
   const topic = client.topic(TOPIC);

@@ -1,5 +1,5 @@
 import { PeerAbsent } from "../../peers/programs.ts";
-import { CONCURRENCY } from "../../peers/queues/loads.ts";
+import { CONCURRENCY, KEYS } from "../../peers/queues/loads.ts";
 import { Side } from "../../peers/queues/side.ts";
 import { type Goal, ratedAgainst, type RowResult, skipped } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
@@ -13,6 +13,9 @@ const DUE_PER_SECOND = 100;
 async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   const records = quick ? 2_000 : 20_000;
   await using ours = await Side.start("proglog", directory);
+  // Our client makes one call for many records, so V8 would not compile its code within the first round.
+  await ours.delayed("schedule", { loops: 4, calls: records });
+  await ours.backlog("warm-up", { records, keys: KEYS }, { concurrency: 4, seconds: 15 }).run(true);
   const results: RowResult[] = [];
   for (const [name, bound] of [
     ["pg-boss", 5],
@@ -21,8 +24,10 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
     const row = `schedule, ${CONCURRENCY} loops, against ${name}`;
     try {
       await using theirs = await Side.start(name, directory);
-      const note = `one call for each record, ${records / 2} a round; both sides fsync before they answer`;
-      const measured = await paired(ours, theirs, (side) => side.delayed("schedule", records / 2));
+      const note = `one call for each record, ${records / 2} a round, for proglog after small calls as a further warm-up; both sides fsync before they answer`;
+      const measured = await paired(ours, theirs, (side) =>
+        side.delayed("schedule", { loops: CONCURRENCY, calls: records / 2 }),
+      );
       results.push(ratedAgainst({ row, unit: UNIT, note }, measured, { is: ">=", bound }));
       if (name === "BullMQ")
         results.push(...(await releases(ours, theirs, records, quick ? 10 : 50)));
