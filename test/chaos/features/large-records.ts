@@ -1,5 +1,6 @@
 /** Appends records above the size of an ordinary entry, so that all faults meet such entries. */
 import { connect } from "../../../src/clients/node/index.ts";
+import { createTopic } from "../load/operators.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -12,8 +13,7 @@ const TIMEOUT_MS = 10_000;
 const valueAt = (offset: number): Buffer => Buffer.alloc(RECORD_BYTES, `document ${offset} `);
 
 export async function largeRecords({ lab, journal, signal }: Scene): Promise<Part> {
-  await using creator = lab.client();
-  await creator.createTopic(TOPIC, { settings: { "max.message.bytes": String(RECORD_BYTES) } });
+  await createTopic(lab, TOPIC, 1, { "max.message.bytes": String(RECORD_BYTES) });
   let acknowledgedEnd = 0;
   const append = async (): Promise<void> => {
     const options = { topic: TOPIC, recordBytesMax: RECORD_BYTES, timeoutMs: TIMEOUT_MS };
