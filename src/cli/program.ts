@@ -45,6 +45,10 @@ const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     description: "show and change consumer groups, their stuck keys and dead letters",
     load: () => import("./commands/group.ts"),
   },
+  schema: {
+    description: "list, show, register, check, export and import schemas",
+    load: () => import("./commands/schema.ts"),
+  },
   transaction: {
     description: "list and abort the open transactions of Kafka's producers",
     load: () => import("./commands/transaction.ts"),

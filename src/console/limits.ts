@@ -68,3 +68,7 @@ export const jsonOpenDepthMax = 16;
 export const transactionShownAfterMs = 10_000;
 /** The same for a running handler. */
 export const handlerShownAfterMs = 5_000;
+
+/** The lines of a schema that are shown at first, and the pairs of lines that a comparison looks at. */
+export const schemaLines = 500;
+export const comparedLinePairsMax = 16_000_000;

@@ -68,7 +68,7 @@ function checkShape(record: unknown): void {
   }
 }
 
-function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers"] {
+export function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers"] {
   if (headers === undefined) return undefined;
   if (Array.isArray(headers) && headers.every(isHeader)) return headers as RecordHeader[];
   // A Map or the `Headers` of fetch would seem to be empty.

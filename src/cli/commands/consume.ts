@@ -46,6 +46,7 @@ interface ConsumeOptions extends GroupChoice {
   readonly group?: string;
   readonly last?: number;
   readonly stale?: boolean;
+  readonly decode?: boolean;
   readonly format?: RecordFormat;
   readonly search?: string;
   readonly ignoreCase?: boolean;
@@ -53,7 +54,10 @@ interface ConsumeOptions extends GroupChoice {
 }
 
 /** What all partitions are read with. */
-type Reading = Pick<RecordsOptions, "follow" | "limit" | "consistency" | "onIncomplete"> & {
+type Reading = Pick<
+  RecordsOptions,
+  "follow" | "limit" | "consistency" | "onIncomplete" | "decode"
+> & {
   readonly signal: AbortSignal;
 };
 
@@ -116,6 +120,7 @@ export function define(command: Command, run: Run): void {
       `with --search: where to look, such as key,value (default: ${SEARCH_FIELDS.join()})`,
       searchFields,
     )
+    .option("--decode", "print and search keys and values that have a registered schema as JSON")
     .option("-f, --follow", "continue with new records until Ctrl-C")
     .option(
       "--stale",
@@ -176,6 +181,7 @@ function conflictOfGroup(options: ConsumeOptions): string | undefined {
   }
   if (group === undefined) return order === undefined ? undefined : "--order needs --group";
   if (typeof partition === "number") return "a group reads all partitions: leave out --partition";
+  if (options.decode === true) return "a group gets records as they are stored: leave out --decode";
   if (last !== undefined) {
     return "a group continues at its stored place: leave out --last, or move it with proglog group reset";
   }
@@ -197,6 +203,7 @@ async function consume(
     limit,
     signal,
     consistency,
+    decode: options.decode,
     onIncomplete: ({ message }) => notice(context, message),
   };
   const isWhole = partition === ALL_PARTITIONS;
@@ -304,7 +311,7 @@ async function* matches(
       }
       // Only records above 1 MiB are cut, which only compressed batches can have.
       const { topic, partition, offset } = found;
-      const range = { from: offset, limit: 1, signal: reading.signal };
+      const range = { from: offset, limit: 1, signal: reading.signal, decode: reading.decode };
       for await (const record of client.topic(topic, { partition }).records(range)) yield record;
     }
   }

@@ -152,7 +152,7 @@ export class Endpoint {
   /** One attempt. Throws the error of a response that is not successful. */
   async request(
     path: string,
-    init: RequestInit & { readonly headers?: Record<string, string> },
+    init: Omit<RequestInit, "headers"> & { readonly headers?: Record<string, string> },
     signal: AbortSignal | undefined,
   ): Promise<Response> {
     const authorization = this.#authorization;

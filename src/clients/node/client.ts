@@ -13,6 +13,8 @@ import { type AppendResult, produceAll, type TopicAppend } from "./produce/produ
 import { CALL_OPTIONS, Topic } from "./topic.ts";
 import { adminPorts, describeTopic, topicPage } from "./topics/administration.ts";
 import { WholeTopic } from "./topics/whole-topic.ts";
+import { type RegisteredSchema, registerSchema } from "./typed/register-schema.ts";
+import type { InputOf, OutputOf, StandardJsonSchema } from "./typed/standard-schema.ts";
 import { warnings } from "./warnings.ts";
 
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
@@ -89,6 +91,19 @@ export class Client extends Topic implements AsyncDisposable {
   describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
     warnings.ofOptions("describeTopic()", options, CALL_OPTIONS);
     return reading(() => describeTopic(this.#calls, name, options));
+  }
+
+  /**
+   * Registers a schema of zod, Valibot or ArkType for the values of a topic, and returns a codec for `typed`.
+   * Rejects with `INVALID_ARGUMENT` if it is not compatible with the topic's earlier schemas.
+   */
+  registerSchema<Schema extends StandardJsonSchema>(
+    topic: string,
+    schema: Schema,
+    options: CallOptions = {},
+  ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
+    warnings.ofOptions("registerSchema()", options, CALL_OPTIONS);
+    return registerSchema(this.#calls, topic, schema, options.signal);
   }
 
   /** The removed records on the disk of the server that answers. */

@@ -63,7 +63,7 @@ async function loadLetters(
   if (known?.read === read) return known;
   const newestFirst: Letter[] = [];
   for (const { from, to } of ranges) {
-    for await (const record of topic.records({ from, limit: to - from, signal })) {
+    for await (const record of topic.records({ from, limit: to - from, decode: true, signal })) {
       if (record.offset < to) newestFirst.unshift(letterOf(record));
     }
   }

@@ -1,5 +1,5 @@
 /** Reads the bytes of keys, values and headers for display. */
-import type { SearchField } from "#clients/browser";
+import type { HttpRecord, SearchField } from "#clients/browser";
 import * as limits from "../limits.ts";
 
 export interface Filter {
@@ -72,4 +72,9 @@ export function matchesIn(text: string, filter: Filter | undefined, field: Searc
     if (ranges.push([match.index, match.index + match[0].length]) === limits.marksMax) break;
   }
   return ranges;
+}
+
+/** Whether the server has replaced the key or the value by JSON. */
+export function isDecoded({ headers }: Pick<HttpRecord, "headers">): boolean {
+  return headers.some(({ key }) => /^proglog-(key|value)-schema$/.test(key));
 }

@@ -6,17 +6,18 @@ import { type FoundRecord, type HttpRecord, ProglogError } from "#clients/browse
 import { Button, formatBytes, plural, sentence, toast } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { log } from "../state/server.ts";
+import { isDecoded } from "./content.ts";
 import { jsonOf } from "./curl.ts";
 import type { Item } from "./feed.ts";
 
-/** The list has only the beginning of a large record. Undefined if the record is erased or deleted. */
+/** The stored record: the list may have its beginning, or its JSON. Undefined if the record is erased or deleted. */
 async function wholeOf(found: FoundRecord): Promise<HttpRecord | undefined> {
   if (found.isErased) return undefined;
-  if (!found.isCut) return found;
+  if (!found.isCut && !isDecoded(found)) return found;
   const { topic, partition, offset } = found;
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
   const record = await log.topic(topic, { partition }).read(offset, { signal });
-  // An erased record has no content, and this one had more than a row.
+  // An erased record has no content, and this one had some.
   const hasContent = record.key !== null || record.value !== null || record.headers.length > 0;
   return record.offset === offset && hasContent ? record : undefined;
 }

@@ -167,6 +167,7 @@ export class Feed {
         ...MAY_BE_INCOMPLETE,
         ...filter,
         ...range,
+        decode: true,
         recordBytesMax: limits.rowBytes,
         // The page also works while the cluster has no leader.
         consistency: "stale",

@@ -18,7 +18,7 @@ import {
 import * as limits from "../limits.ts";
 import { topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { decode, type Filter, hexOf, integerOf, matchesIn } from "./content.ts";
+import { decode, type Filter, hexOf, integerOf, isDecoded, matchesIn } from "./content.ts";
 import { curlOf } from "./curl.ts";
 import type { Original } from "./draft.ts";
 import { rootOf } from "./json.ts";
@@ -34,20 +34,24 @@ export interface Appendable {
   readonly onAppendAgain?: ((record: Original) => void) | undefined;
 }
 
-/** The list has only the beginning of a large record. Undefined while the rest is loaded. */
-function useWhole(record: FoundRecord): HttpRecord | ProglogError | undefined {
+/** The list has decoded records, and only the beginning of large ones. Undefined while a record is loaded. */
+function useWhole(
+  record: FoundRecord,
+  form: "decoded" | "stored",
+): HttpRecord | ProglogError | undefined {
   const [loaded, setLoaded] = useState<HttpRecord | ProglogError>();
+  const isListed = !record.isCut && (form === "decoded" || !isDecoded(record));
   useEffect(() => {
-    if (!record.isCut) return undefined;
+    if (isListed) return undefined;
     const own = new AbortController();
     const { topic, partition, offset } = record;
     log
       .topic(topic, { partition })
-      .read(offset, { signal: own.signal })
+      .read(offset, { signal: own.signal, decode: form === "decoded" })
       .then(setLoaded, (caught: unknown) => setLoaded(ProglogError.from(caught)));
     return () => own.abort();
   }, [record]);
-  return record.isCut ? loaded : record;
+  return isListed ? record : loaded;
 }
 
 export function RecordDetails({
@@ -56,9 +60,12 @@ export function RecordDetails({
   onAppendAgain,
 }: Filtered & Appendable & { readonly record: FoundRecord }): VNode {
   const { topic, partition, offset, timestampMs, isErased } = record;
-  const loaded = useWhole(record);
+  const loaded = useWhole(record, "decoded");
   const whole = loaded instanceof ProglogError || isErased ? undefined : loaded;
-  const integer = whole && integerOf(whole.key);
+  // A copy needs the stored bytes, because the readers of the topic expect those.
+  const original = useWhole(record, "stored");
+  const stored = original instanceof ProglogError || isErased ? undefined : original;
+  const integer = stored && integerOf(stored.key);
   const link = location.origin + topicHref(topic, { partition, offset });
   return (
     <div class="record-details">
@@ -76,7 +83,9 @@ export function RecordDetails({
         )}
         {whole?.value === null && <p class="record-none">The value is null.</p>}
         {whole?.value?.length === 0 && <p class="record-none">The value is empty.</p>}
-        {whole?.value && whole.value.length > 0 && <Value bytes={whole.value} filter={filter} />}
+        {whole?.value && whole.value.length > 0 && (
+          <Value bytes={whole.value} stored={stored?.value ?? whole.value} filter={filter} />
+        )}
       </div>
       <div class="record-about">
         <dl class="record-facts">
@@ -103,22 +112,22 @@ export function RecordDetails({
           <CopyButton kind={undefined} icon="link" text={link}>
             Copy link
           </CopyButton>
-          {whole && (
+          {stored && (
             <CopyButton
               kind={undefined}
               icon="terminal"
-              text={() => curlOf(whole, { origin: location.origin, topic, partition })}
+              text={() => curlOf(stored, { origin: location.origin, topic, partition })}
             >
               Copy as curl
             </CopyButton>
           )}
-          {whole && onAppendAgain && (
-            <Button small icon="redo" onClick={() => onAppendAgain({ ...whole, partition })}>
+          {stored && onAppendAgain && (
+            <Button small icon="redo" onClick={() => onAppendAgain({ ...stored, partition })}>
               Append again
             </Button>
           )}
         </div>
-        {whole && <p class="hint">The curl command appends this record again.</p>}
+        {stored && <p class="hint">The curl command appends this record again.</p>}
       </div>
     </div>
   );
@@ -174,7 +183,11 @@ function Bytes(
   );
 }
 
-function Value({ bytes, filter }: Filtered & { readonly bytes: Uint8Array }): VNode {
+function Value({
+  bytes,
+  stored,
+  filter,
+}: Filtered & Readonly<Record<"bytes" | "stored", Uint8Array>>): VNode {
   const { of, root, isBinary } = useMemo(() => {
     const { text, isBinary } = decode(bytes);
     const marks = matchesIn(text, filter, "value");
@@ -188,12 +201,12 @@ function Value({ bytes, filter }: Filtered & { readonly bytes: Uint8Array }): VN
     <>
       <div class="snippets-bar">
         <Segmented label="Show the value as" options={views} value={view} onChange={setView} />
-        <CopyButton text={() => (view === "hex" ? hexOf(bytes) : of.text)}>Copy value</CopyButton>
+        <CopyButton text={() => (view === "hex" ? hexOf(stored) : of.text)}>Copy value</CopyButton>
       </div>
       <div class={`record-code mono as-${view}`} role="group" aria-label="Value" tabIndex={0}>
         {view === "json" && root && <JsonTree of={of} value={root} />}
         {view === "text" && <LongText of={of} />}
-        {view === "hex" && <HexDump bytes={bytes} />}
+        {view === "hex" && <HexDump key={stored.length} bytes={stored} />}
       </div>
     </>
   );

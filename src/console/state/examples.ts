@@ -41,3 +41,7 @@ export function consumeExamples(topic: string): Record<string, string> {
     ),
   };
 }
+
+export function schemaExamples(topic: string): Record<string, string> {
+  return { CLI: command(`schema register ${topic}-value schema.avsc`) };
+}

@@ -1,5 +1,5 @@
 /** The server that has sent the page. */
-import { basicAuthorization, type PasswordOptions } from "#base";
+import { basicAuthorization, type PasswordOptions, ProglogError, registryJson } from "#base";
 import { connect, type HttpLog } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { Store } from "./store.ts";
@@ -40,10 +40,10 @@ export function isSignedIn(): boolean {
   return authorization !== "";
 }
 
-/** Rejects if the server does not accept the password. */
+/** Rejects if the server does not accept the password, or if the user may do nothing. */
 export async function signIn(user: PasswordOptions): Promise<void> {
   const signal = AbortSignal.timeout(limits.actionTimeoutMs);
-  await connect(location.origin, user).permissions({ signal });
+  await connect(location.origin, user).servers({ signal });
   authorization = basicAuthorization(user) ?? "";
   tabStorage()?.setItem(AUTHORIZATION_ITEM, authorization);
   needsPassword.set(false);
@@ -80,3 +80,13 @@ async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promi
 
 /** It makes one attempt for each call: polls repeat themselves, and actions show their error. */
 export const log: HttpLog = connect(location.origin, { fetch: watchedFetch, attemptsMax: 1 });
+
+/** Reads a route of the schema registry. */
+export async function askRegistry<Answer>(path: string, signal: AbortSignal): Promise<Answer> {
+  try {
+    const response = await watchedFetch(path, { signal, cache: "no-store" });
+    return registryJson({ status: response.status, body: await response.text() }) as Answer;
+  } catch (caught) {
+    throw ProglogError.from(caught, "UNAVAILABLE");
+  }
+}

@@ -25,6 +25,7 @@ import { hrefOf, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { type TopicPermissions, usePermissions, useSession } from "../state/session.ts";
 import { Delayed } from "./delayed.tsx";
+import { Schemas } from "./schema-tab.tsx";
 import {
   Compaction,
   CompactionBadge,
@@ -40,6 +41,7 @@ const TABS = {
   "/topic/delayed": "Delayed",
   "/topic/groups": "Groups",
   "/topic/partitions": "Partitions",
+  "/topic/schema": "Schema",
   "/topic/settings": "Settings",
 };
 
@@ -148,6 +150,7 @@ function TabContent(
       </>
     );
   }
+  if (path === "/topic/schema") return <Schemas topic={topic} />;
   if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
   if (may.consume && path === "/topic/delayed")
     return <Delayed topic={topic.name} mayCancel={may.produce} />;

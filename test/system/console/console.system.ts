@@ -9,6 +9,8 @@ import { groupTests } from "./groups.ts";
 import { overviewTests, tabTests } from "./overview.ts";
 import { recordTests } from "./records.ts";
 import { closeBrowser, needsBrowser } from "./rig.ts";
+import { schemaTests } from "./schemas.ts";
+import { signInTests } from "./sign-in.ts";
 import { topicTests } from "./topics.ts";
 
 test("the console has at most 150 KB compressed", () => {
@@ -28,6 +30,8 @@ describe("the console", needsBrowser, () => {
     recordTests();
     groupTests();
     accessTests();
+    schemaTests();
+    signInTests();
   });
   tabTests();
 });

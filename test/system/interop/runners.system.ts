@@ -1,5 +1,5 @@
 /**
- * The packed file in projects of Jest, Vitest, Mocha and `node:test`: the recipes of docs/kafka.md,
+ * The packed file in projects of Jest, Vitest, Mocha and `node:test`: the recipes of the guide,
  * and the scenarios in `runners/`.
  */
 import assert from "node:assert/strict";
@@ -30,8 +30,10 @@ test("the packed file works in test runners", async (t) => {
   cpSync(join(import.meta.dirname, "runners"), folder, { recursive: true });
   const install = ["install", "--ignore-scripts", "--no-audit", "--no-fund", pack(folder)];
   runProgram("npm", install, { cwd: folder });
-  const page = readFileSync(join(root, "docs", "kafka.md"), "utf8");
-  for (const [path, text] of findFiles(page)) write(join(folder, path), text);
+  for (const name of ["kafka.md", "schemas.md"]) {
+    const page = readFileSync(join(root, "docs", name), "utf8");
+    for (const [path, text] of findFiles(page)) write(join(folder, path), text);
+  }
   for (const project of ["jest", "jest-global"]) write(join(folder, project, "package.json"), "{}");
 
   async function passes(
@@ -52,7 +54,7 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +9 passed, 9 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +10 passed, 10 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
   await t.test("Vitest", () => passes("vitest", vitest, /Tests +5 passed/));

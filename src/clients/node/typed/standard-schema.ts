@@ -12,6 +12,13 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   };
 }
 
+/** A schema that can also describe itself (Standard JSON Schema). */
+export interface StandardJsonSchema extends StandardSchema {
+  readonly "~standard": StandardSchema["~standard"] & {
+    readonly jsonSchema: { readonly input: (options: { readonly target: "draft-07" }) => unknown };
+  };
+}
+
 export type Validation<Output> =
   { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
 

@@ -37,6 +37,7 @@ import type { Ack, Sent, TopicAck } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
 import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
+import { headersOf } from "./register-schema.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 
 /** The log of bytes below a typed log. */
@@ -242,7 +243,10 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
     bytes.catch(() => undefined);
     return this.#inOrder(async () =>
-      this.#producer.send({ value: await bytes, key, headers, timestampMs }, { signal }),
+      this.#producer.send(
+        { value: await bytes, key, headers: headersOf(this.#codec, headers), timestampMs },
+        { signal },
+      ),
     );
   }
 
@@ -278,7 +282,12 @@ async function recordOf<Input>(
   value: Input,
   { key, headers, timestampMs }: Meta,
 ): Promise<ProducerRecord> {
-  return { value: await encode(codec, value, key), key, headers, timestampMs };
+  return {
+    value: await encode(codec, value, key),
+    key,
+    headers: headersOf(codec, headers),
+    timestampMs,
+  };
 }
 
 async function encode<Input>(

@@ -16,6 +16,8 @@ import { RAFT_ALPN } from "../../src/cluster/transport/index.ts";
 import { LOG_METHODS } from "../../src/protocols/api/index.ts";
 import type { AgentConfig } from "../../src/server/agent/index.ts";
 import { userLine } from "../../src/server/auth/index.ts";
+import { clusterCredentials } from "../support/cluster-credentials.ts";
+import { startCluster } from "../support/cluster.ts";
 import { BOOK_POLICY, credentials, writeServerFiles } from "../support/credentials.ts";
 import { makeFolder } from "../support/program.ts";
 import { runCli, startServer } from "../support/server.ts";
@@ -184,4 +186,20 @@ test("passwords need the setting, and TLS", async (t) => {
   assert.throws(() => connectBrowser(`http://${server.rpcAddress}`, ROOT), /only over TLS/);
   await using client = connect((await startServer(t)).rpcAddress, ROOT);
   await assert.rejects(client.offsets(), /TLS/);
+});
+
+test("a follower passes on the calls of a user with that user's permissions", async (t) => {
+  const secure = await clusterCredentials(2);
+  const kafkaUsersFile = join(makeFolder(t), "users");
+  writeFileSync(kafkaUsersFile, LINES.join("\n"));
+  const settings = { kafkaUsersFile, basicAuth: true, fsync: "relaxed" } as const;
+  const cluster = await startCluster(t, 2, { settings, settingsFor: secure.settingsFor });
+  t.after(secure.remove);
+  const leader = await cluster.untilLed();
+  const address = `ipv4:${cluster.agents.find((each) => each !== leader)?.rpcAddress}`;
+  const tls = { ca: secure.made.authority.cert };
+  await using root = connect(address, { tls, ...ROOT });
+  await using reader = connect(address, { tls, ...READER });
+  await root.groupPage();
+  await assert.rejects(reader.groupPage(), { code: "PERMISSION_DENIED" });
 });

@@ -1,5 +1,5 @@
 /** The header `Authorization` with the scheme Basic (RFC 7617). */
-import { misconfigured } from "./errors.ts";
+import { misconfigured } from "../errors.ts";
 
 /** A user of `--kafka-users-file`, for servers with `--basic-auth`. A password is sent only over TLS. */
 export interface PasswordOptions {

@@ -1,0 +1,73 @@
+/** What the clients of a schema registry read in its answers. */
+import { type ErrorCode, ProglogError } from "../errors.ts";
+
+export interface RegistryAnswer {
+  readonly status: number;
+  readonly body: string;
+}
+
+export interface SchemaVersion {
+  readonly subject: string;
+  readonly version: number;
+  readonly id: number;
+  /** Older registries have none. */
+  readonly guid?: string;
+  /** Default: `AVRO`. */
+  readonly schemaType?: string;
+  readonly schema: string;
+  readonly references?: readonly {
+    readonly name: string;
+    readonly subject: string;
+    readonly version: number;
+  }[];
+}
+
+const CODES: Readonly<Record<number, ErrorCode>> = {
+  401: "UNAUTHENTICATED",
+  403: "PERMISSION_DENIED",
+  429: "RESOURCE_EXHAUSTED",
+};
+
+/** The JSON of an answer. Throws for a refusal, with the registry's number as `details.error_code`. */
+export function registryJson({ status, body }: RegistryAnswer): unknown {
+  let json: { readonly message?: unknown; readonly error_code?: unknown } | null = null;
+  try {
+    json = JSON.parse(body) as object | null;
+    if (status === 200) return json;
+  } catch {
+    // A proxy or another kind of server has answered.
+  }
+  const { message, error_code: number = status } = json ?? {};
+  throw new ProglogError(
+    CODES[status] ?? (status >= 500 ? "UNAVAILABLE" : "INVALID_ARGUMENT"),
+    typeof message === "string"
+      ? message
+      : `the answer with HTTP status ${status} is not that of a schema registry`,
+    { details: { error_code: String(number) } },
+  );
+}
+
+/** For `catch`: undefined if the subject, or its own level or mode, does not exist. */
+export function ifUnregistered(caught: unknown): undefined {
+  if (/^4040[189]$/.test(ProglogError.from(caught).details["error_code"] ?? "")) return undefined;
+  throw caught;
+}
+
+export function versionsPath(subject: string): string {
+  return `/subjects/${encodeURIComponent(subject)}/versions`;
+}
+
+const JSON_TOKEN = /"(?:[^"\\]+|\\.)*"?|\{\}|\[\]|[{}[\],:]|\s+/g;
+
+/** A schema in lines. JSON is not parsed, which would round the defaults of 64-bit fields. */
+export function schemaLines({ schemaType, schema }: SchemaVersion): string[] {
+  if (schemaType === "PROTOBUF") return schema.trimEnd().split("\n");
+  let indent = "";
+  const spaced = (token: string): string => {
+    if (token === "{" || token === "[") return `${token}\n${(indent += "  ")}`;
+    if (token === "}" || token === "]") return `\n${(indent = indent.slice(2))}${token}`;
+    if (token === ",") return `,\n${indent}`;
+    return token === ":" ? ": " : token.trim();
+  };
+  return schema.replace(JSON_TOKEN, spaced).split("\n");
+}

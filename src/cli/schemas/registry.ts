@@ -1,0 +1,62 @@
+/** Calls the routes of a schema registry: that of the cluster over gRPC, or another one at its URL. */
+import { invalid, ProglogError, registryJson } from "#base";
+import * as limits from "../limits.ts";
+import type { OperatorContext } from "../operator.ts";
+import type { Context } from "../run.ts";
+
+/** Resolves with the JSON of the answer. Default method: GET. */
+export type Registry = <Answer>(path: string, method?: string, body?: object) => Promise<Answer>;
+
+export const USER_VARIABLE = "PROGLOG_REGISTRY_USER_INFO";
+
+export function ownRegistry({ ask, signal }: OperatorContext): Registry {
+  return async (path, method = "GET", body) => {
+    const request = { method, path, body: body === undefined ? "" : JSON.stringify(body) };
+    return registryJson(await ask("CallSchemaRegistry", request, { signal })) as never;
+  };
+}
+
+/** It only reads, and never gets the credentials for the cluster. */
+export function otherRegistry(context: Context, url: string, timeoutMs: number): Registry {
+  if (!/^https?:\/\/[^@?#]+$/.test(url) || !URL.canParse(url)) {
+    throw invalid(
+      `--from needs an http: or https: URL without a password: put user:password in ${USER_VARIABLE}`,
+    );
+  }
+  const user = context.env[USER_VARIABLE];
+  const headers = user ? { authorization: `Basic ${Buffer.from(user).toString("base64")}` } : {};
+  return async (path) => {
+    const address = url.replace(/\/+$/, "") + path;
+    const signal = AbortSignal.any([context.signal, AbortSignal.timeout(Math.ceil(timeoutMs))]);
+    try {
+      const { status, body } = await fetch(address, { headers, signal, redirect: "manual" });
+      const bytes = await readWhole(body ?? [], "the answer");
+      return registryJson({ status, body: bytes.toString() }) as never;
+    } catch (caught) {
+      context.signal.throwIfAborted();
+      // `fetch` has the reason in `cause`.
+      throw about(address, (caught as Error).cause ?? caught);
+    }
+  };
+}
+
+export async function readWhole(
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  name: string,
+): Promise<Buffer> {
+  const all: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    bytes += chunk.length;
+    if (bytes > limits.schemaInputBytesMax)
+      throw invalid(`${name} has more than ${limits.schemaInputBytesMax} bytes`);
+    all.push(chunk);
+  }
+  return Buffer.concat(all);
+}
+
+/** Begins the message of an error with the place where it occurred. */
+export function about(place: string, cause: unknown): ProglogError {
+  const { code, message, details } = ProglogError.from(cause, "UNAVAILABLE");
+  return new ProglogError(code, `${place}: ${message}`, { cause, details });
+}

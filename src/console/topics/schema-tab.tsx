@@ -1,0 +1,155 @@
+/** The schemas of a topic's values and keys, and what changed between two versions. */
+import type { VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import {
+  ifUnregistered,
+  printableField,
+  schemaLines,
+  type SchemaVersion,
+  versionsPath,
+} from "#base";
+import type { TopicInfo } from "#clients/browser";
+import { Card, CopyButton, Empty, Problem, Snippets } from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { usePart } from "../records/text.tsx";
+import { schemaExamples } from "../state/examples.ts";
+import { type Polled, usePoll } from "../state/poll.ts";
+import { askRegistry } from "../state/server.ts";
+import { lineChanges } from "./line-changes.ts";
+
+const TYPES: Readonly<Record<string, string>> = {
+  AVRO: "Avro",
+  JSON: "JSON Schema",
+  PROTOBUF: "Protobuf",
+};
+const ELEMENTS = { same: "span", removed: "del", added: "ins" } as const;
+
+interface Subject {
+  readonly part: string;
+  readonly name: string;
+  readonly versions: readonly number[];
+  readonly compatibilityLevel: string;
+}
+
+async function subjectsOf(topic: string, signal: AbortSignal): Promise<Subject[]> {
+  const subjects: Subject[] = [];
+  for (const part of ["value", "key"]) {
+    const name = `${topic}-${part}`;
+    const versions = await askRegistry<number[]>(versionsPath(name), signal).catch(ifUnregistered);
+    if (versions === undefined) continue;
+    const { compatibilityLevel } = await askRegistry<Subject>(
+      `/config/${name}?defaultToGlobal=true`,
+      signal,
+    );
+    subjects.push({ part, name, versions, compatibilityLevel });
+  }
+  return subjects;
+}
+
+export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
+  const { data, error } = usePoll(topic.name, (signal) => subjectsOf(topic.name, signal));
+  const validated = topic.settings["schema.validation"] ?? "";
+  return (
+    <>
+      <Problem error={error} />
+      {data?.map((each) => (
+        <Versions key={each.name} {...each} isValidated={validated.includes(each.part)} />
+      ))}
+      {data?.length === 0 && (
+        <div class="card">
+          <Empty
+            icon="topics"
+            title="This topic has no schema"
+            text="If a client registers one, it appears here."
+          >
+            <Snippets of={schemaExamples(topic.name)} />
+          </Empty>
+        </div>
+      )}
+    </>
+  );
+}
+
+/** A version does not change, so only a failed request is repeated. */
+function useVersion(subject: string, version: number | undefined): Polled<SchemaVersion> {
+  const path = `${versionsPath(subject)}/${version}`;
+  return usePoll<SchemaVersion>(
+    version === undefined ? undefined : path,
+    async (signal, known) => known ?? askRegistry(path, signal),
+  );
+}
+
+function Versions(props: Subject & { readonly isValidated: boolean }): VNode {
+  const { part, name, versions } = props;
+  const [chosen, choose] = useState(0);
+  const [compared, compare] = useState(0);
+  const version = versions.includes(chosen) ? chosen : versions.at(-1);
+  const base = versions.find((each) => each === compared && each !== version);
+  const { data, error } = useVersion(name, version);
+  const before = useVersion(name, base);
+  const newestFirst = versions.toReversed();
+  const note = [
+    name,
+    data && `${TYPES[data.schemaType ?? "AVRO"]}, id ${data.id}`,
+    `compatibility ${props.compatibilityLevel}`,
+    props.isValidated ? "invalid records are refused" : "records are not validated",
+  ];
+  const actions = (
+    <>
+      <select
+        aria-label="Version"
+        value={version}
+        onChange={(event) => choose(Number(event.currentTarget.value))}
+      >
+        {newestFirst.map((each) => (
+          <option value={each}>Version {each}</option>
+        ))}
+      </select>
+      {versions.length > 1 && (
+        <select
+          aria-label="Compare with"
+          value={base ?? 0}
+          onChange={(event) => compare(Number(event.currentTarget.value))}
+        >
+          <option value={0}>No comparison</option>
+          {newestFirst.map(
+            (each) => each !== version && <option value={each}>Changes from version {each}</option>,
+          )}
+        </select>
+      )}
+      {data && <CopyButton text={() => schemaLines(data).join("\n")}>Copy</CopyButton>}
+    </>
+  );
+  return (
+    <Card title={`Schema of ${part}s`} note={note.filter(Boolean).join(" · ")} actions={actions}>
+      <Problem error={error ?? before.error} />
+      {data && (
+        <Lines key={`${data.id} ${before.data?.id}`} before={before.data ?? data} after={data} />
+      )}
+    </Card>
+  );
+}
+
+/** Two versions can differ only in their references. */
+function linesOf(schema: SchemaVersion): string[] {
+  const references = (schema.references ?? []).map(
+    ({ name, subject, version }) => `// ${name} is version ${version} of ${subject}`,
+  );
+  return references.concat(schemaLines(schema));
+}
+
+function Lines({ before, after }: Readonly<Record<"before" | "after", SchemaVersion>>): VNode {
+  const lines = useMemo(() => lineChanges(linesOf(before), linesOf(after)), [before, after]);
+  const firstChange = lines.findIndex(({ kind }) => kind !== "same");
+  const part = usePart(lines.length, limits.schemaLines, "line", firstChange);
+  return (
+    <div class="schema-lines mono">
+      {part.before}
+      {lines.slice(part.from, part.to).map(({ kind, text }) => {
+        const Line = ELEMENTS[kind];
+        return <Line>{printableField(text)}</Line>;
+      })}
+      {part.after}
+    </div>
+  );
+}

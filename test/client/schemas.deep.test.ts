@@ -1,0 +1,117 @@
+/** `registerSchema` and `proglog schema`. */
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { toStandardJsonSchema } from "@valibot/to-json-schema";
+import { type } from "arktype";
+import * as v from "valibot";
+import { z } from "zod";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { runCli } from "../support/server.ts";
+
+const server = await startTestServer();
+after(() => server.close());
+const client = server.client();
+const run = (words: string, input = "", { address } = server) =>
+  runCli([...words.split(" "), "-a", address, "--timeout", "60"], { input });
+
+async function output(...given: Parameters<typeof run>): Promise<string> {
+  const { code, stdout, stderr } = await run(...given);
+  assert.equal(code, 0, stderr);
+  return stdout;
+}
+
+const LIBRARIES = {
+  zod: [
+    z.object({ cents: z.number() }),
+    z.object({ cents: z.number(), note: z.string().optional() }),
+  ],
+  valibot: [
+    toStandardJsonSchema(v.object({ cents: v.number() })),
+    toStandardJsonSchema(v.object({ cents: v.number(), note: v.optional(v.string()) })),
+  ],
+  arktype: [type({ cents: "number" }), type({ cents: "number", "note?": "string" })],
+} as const;
+
+for (const [name, [first, second]] of Object.entries(LIBRARIES)) {
+  test(`a schema of ${name} is registered once, can grow, and is named by its records`, async () => {
+    await client.createTopic(name, { settings: { "schema.validation": "value" } });
+    const codec = await client.registerSchema(name, first);
+    assert.equal((await client.registerSchema(name, second)).version, 2);
+    assert.equal((await client.registerSchema(name, first)).version, 1);
+    await assert.rejects(client.registerSchema(name, z.object({ cents: z.string() })), /cents/);
+
+    const topic = client.topic(name);
+    await topic.typed(codec).produce({ cents: 1 }, { headers: { __value_schema_id: "copied" } });
+    await client.topic(name, { partition: "all" }).typed(codec).produce({ cents: 2 });
+    const producer = topic.typed(codec).producer();
+    await producer.send({ cents: 3 });
+    await producer.close();
+    await topic.produce({ value: `\0\0\0\0${String.fromCharCode(codec.id)}{"cents":4}` });
+    await assert.rejects(topic.produce({ value: '{"cents":"5"}' }), /cents/);
+    const read: [cents: number, headers: number][] = [];
+    for await (const { value, headers } of topic
+      .typed(codec)
+      .values({ onInvalid: () => assert.fail() })) {
+      read.push([value.cents, headers.length]);
+    }
+    assert.equal(read.join(" "), "1,1 2,1 3,1 4,0");
+  });
+}
+
+test("a schema without a form in JSON Schema is refused", async () => {
+  await assert.rejects(client.registerSchema("a", v.string() as never), /toStandardJsonSchema/);
+  await assert.rejects(client.registerSchema("a", z.date()), /cannot express/);
+});
+
+test("the command line registers, checks, shows and decodes", async () => {
+  const avro = (kind: string) =>
+    `{"type":"record","name":"A","doc":"{,\\"\\u001b","fields":[{"name":"n","type":"${kind}"}]}`;
+  const check = "schema check counts-value - --type avro";
+  assert.match((await run(check, avro("long"))).stderr, /has no versions/);
+  const { id } = JSON.parse(
+    await output("schema register counts-value - --type avro --json", avro("long")),
+  ) as { id: number };
+  await output(check, avro("double"));
+  for (const kind of ["int", "unknown"]) assert.equal((await run(check, avro(kind))).code, 1);
+  assert.deepEqual(
+    JSON.parse(await output("schema show counts-value 1")),
+    JSON.parse(avro("long")),
+  );
+  assert.match(await output("schema list"), /counts-value +1 +\d+ +AVRO/);
+  assert.match((await run("schema register a missing.avsc")).stderr, /missing.avsc cannot be read/);
+  await client
+    .topic("counts", { create: true })
+    .produce({ value: Uint8Array.of(0, 0, 0, 0, id, 84) });
+  for (const more of ["", " -p all", " --search 42"]) {
+    assert.equal(await output(`consume counts --decode${more}`), '{"n":42}\n');
+  }
+});
+
+test("an import keeps ids, references, deleted versions and levels, and can be repeated", async () => {
+  const proto = (text: string) => `syntax = "proto3"; ${text}`;
+  await output("schema register z/money - --type protobuf", proto("message Money {}"));
+  for (const more of ["", "int32 b = 2;"]) {
+    const text = proto(`import "money.proto"; message Bill { Money a = 1; ${more} }`);
+    await output("schema register bill - --type protobuf --reference money.proto=z/money:1", text);
+  }
+  await fetch(`${server.schemaRegistry}/subjects/bill/versions/1`, { method: "DELETE" });
+  await fetch(`${server.schemaRegistry}/config/bill`, {
+    method: "PUT",
+    body: '{"compatibility":"FULL"}',
+  });
+  const exported = await output("schema export");
+  assert.match(exported, /"deleted":true.*"FULL"/s);
+
+  await using other = await startTestServer();
+  assert.match((await run("schema import", `${exported}{}`, other)).stderr, /line \d+ is not/);
+  assert.equal(await output("schema list", "", other), "there are no schemas\n");
+  await output(`schema import --from ${server.schemaRegistry}`, "", other);
+  assert.equal(await output("schema export", "", other), exported);
+  await output("schema import", exported, other);
+  const taken = JSON.stringify({ subject: "new", version: 1, id: 1, schema: '"int"' });
+  assert.match(
+    (await run("schema import", taken, other)).stderr,
+    /version 1 of new: .*another schema/,
+  );
+  await output("schema register new - --type avro", '"int"', other);
+});

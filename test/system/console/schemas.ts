@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { startTestServer } from "../../../src/clients/test-server/index.ts";
+import { CLIPBOARD, copiedBy, expectAccessible, MARKUP, visit } from "./rig.ts";
+
+export function schemaTests(): void {
+  test("a person finds an Avro record as JSON, copies its bytes, and compares its schemas", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const cents = { name: "cents", type: "int" };
+    for (const fields of [[cents], [cents, { name: "note", type: "string", default: MARKUP }]]) {
+      const body = JSON.stringify({
+        schema: JSON.stringify({ type: "record", name: "Order", fields }),
+      });
+      await fetch(`${server.schemaRegistry}/subjects/orders-value/versions`, {
+        method: "POST",
+        body,
+      });
+    }
+    const value = Buffer.from("0000000001f403", "hex");
+    await server.client().topic("orders").produce({ value });
+    await using visitor = await visit(
+      `${server.httpUrl}/console/topic?topic=orders&search=250`,
+      CLIPBOARD,
+    );
+    const { page } = visitor;
+    await page.locator(".record-row").filter({ hasText: '{"cents":250}' }).press("Enter");
+    assert.ok(
+      (await copiedBy(page, "Copy as curl")).includes(
+        `{"value_base64":"${value.toString("base64")}"}`,
+      ),
+    );
+
+    await page.getByRole("link", { name: "Schema" }).click();
+    await page.getByText("Avro, id 2").waitFor();
+    await page.getByLabel("Compare with").selectOption("1");
+    await page.locator("ins").getByText(MARKUP).waitFor();
+    assert.equal(await page.locator("del").count(), 0);
+    await expectAccessible(page);
+  });
+}

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { userLine } from "../../../src/server/auth/index.ts";
+import { credentials, writeServerFiles } from "../../support/credentials.ts";
+import { makeFolder } from "../../support/program.ts";
+import { startServer } from "../../support/server.ts";
+import { visit } from "./rig.ts";
+
+export function signInTests(): void {
+  test("a person signs in with a password, which the browser adds to no request itself", async (t) => {
+    const folder = makeFolder(t);
+    const kafkaUsersFile = join(folder, "users");
+    writeFileSync(kafkaUsersFile, await userLine("root", "sécret"));
+    const files = { ...writeServerFiles(folder, await credentials()), kafkaUsersFile };
+    const agent = await startServer(t, { ...files, basicAuth: true, console: true, httpPort: 0 });
+    await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
+    await using visitor = await visit(`${agent.consoleUrl}topics`, { ignoreHTTPSErrors: true });
+    const { page } = visitor;
+    const password = page.getByLabel("Password");
+    await page.getByLabel("User").fill("root");
+    await password.fill("mistyped");
+    await password.press("Enter");
+    await page.getByText("The user or the password is wrong.").waitFor();
+    await password.fill("sécret");
+    await password.press("Enter");
+    await page.getByRole("link", { name: "news" }).waitFor();
+    assert.equal(await page.evaluate("fetch('/v1/topics').then((it) => it.status)"), 401);
+    await page.reload();
+    await page.getByRole("link", { name: "news" }).waitFor();
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await password.waitFor();
+    assert.equal(await page.evaluate("sessionStorage.length"), 0);
+  });
+}
