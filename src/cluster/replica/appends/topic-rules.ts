@@ -271,7 +271,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
   [CONTROLS_LEVEL]:
-    "batches, limits of groups, delays, schemas, pause, retry and chosen dead letters",
+    "batches, limits of groups, delays, schemas, group.protocol=consumer, pause, retry and chosen dead letters",
 };
 
 function featureOf(level: number): string {
