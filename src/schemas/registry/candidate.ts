@@ -28,12 +28,7 @@ export function resolveReferences(
 ): SchemaContent["references"] {
   return given.references.map(({ name, subject, version }) => {
     call.access.check("read", subject);
-    const found = table
-      .subject(subject)
-      .versions.findLast(
-        (each) =>
-          (withDeleted || !each.deleted) && (version === LATEST || each.version === version),
-      );
+    const found = table.find(subject, version, withDeleted);
     if (found !== undefined) return { name, subject, version: found.version, id: found.id };
     throw invalidSchema(
       `the reference "${name}" names version ${version} of the subject '${subject}', which does not exist`,
@@ -92,11 +87,7 @@ export async function incompatibilities(
 ): Promise<string[]> {
   const { compatibilityLevel: level, compatibilityPolicy } = table.configOf(subject);
   if (level === "NONE") return [];
-  const options = {
-    client: call.client,
-    signal: call.signal,
-    isLenient: compatibilityPolicy === "LENIENT",
-  };
+  const options = { ...call, isLenient: compatibilityPolicy === "LENIENT" };
   const compare = async (reader: Schema, writer: Schema, what: string): Promise<string[]> => {
     const reasons = await call.formats.compare(reader, writer, options).catch(blameSchema);
     return reasons.map((reason) => `${what}: ${reason}`);

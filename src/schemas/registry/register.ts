@@ -36,11 +36,18 @@ export async function register(call: Call, subject: string): Promise<object> {
   call.access.check("produce", subject);
   const fields = fieldsOf(call);
   const [given, wanted] = [givenSchema(fields), wantedOf(subject, fields)];
+  const compared = (table: Table): Version[] =>
+    table.modeOf(subject) === "IMPORT" ? [] : versionsToCompare(table, subject);
   const basisOf = (table: Table): string => {
     const mode = table.modeOf(subject);
     const references = resolveReferences(call, table, given, mode === "IMPORT");
-    const compared = mode === "IMPORT" ? [] : versionsToCompare(table, subject);
-    return JSON.stringify([table.topicId, mode, table.configOf(subject), references, compared]);
+    return JSON.stringify([
+      table.topicId,
+      mode,
+      table.configOf(subject),
+      references,
+      compared(table),
+    ]);
   };
   for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
     const table = await call.store.current(call.signal);
@@ -49,7 +56,14 @@ export async function register(call: Call, subject: string): Promise<object> {
     if (basisOf(table) !== basis) continue;
     const { rows, answer: repeated } = decide(call, table, candidate, wanted);
     if (rows === undefined) return repeated;
-    if (table.modeOf(subject) !== "IMPORT") await checkCompatible(call, table, subject, candidate);
+    const reasons = await incompatibilities(
+      call,
+      table,
+      subject,
+      candidate.schema,
+      compared(table),
+    );
+    if (reasons.length > 0) throw incompatible(subject, reasons);
     const answer = await call.store.change<object | undefined>(call, (now) =>
       basisOf(now) === basis ? decide(call, now, candidate, wanted) : { answer: undefined },
     );
@@ -71,23 +85,9 @@ function wantedOf(subject: string, fields: Fields): Wanted {
   };
 }
 
-async function checkCompatible(
-  call: Call,
-  table: Table,
-  subject: string,
-  { schema }: Candidate,
-): Promise<void> {
-  const level = table.configOf(subject).compatibilityLevel;
-  const reasons = await incompatibilities(
-    call,
-    table,
-    subject,
-    schema,
-    versionsToCompare(table, subject),
-  );
-  if (reasons.length === 0) return;
-  const message = `Schema being registered is incompatible with an earlier schema for subject "${subject}", whose level is ${level}: ${reasons.join("; ")}`;
-  throw refusal("incompatible", message);
+function incompatible(subject: string, reasons: readonly string[]): Error {
+  const message = `Schema being registered is incompatible with an earlier schema for subject "${subject}"`;
+  return refusal("incompatible", `${message}: ${reasons.join("; ")}`);
 }
 
 /** The decision has no rows if the subject has the schema already. */

@@ -122,13 +122,17 @@ export class Table {
     return withDeleted ? versions : versions.filter(({ deleted }) => !deleted);
   }
 
+  find(subject: string, number: number, withDeleted: boolean): Version | undefined {
+    const versions = this.versions(subject, withDeleted);
+    return number === LATEST ? versions.at(-1) : versions.find((each) => each.version === number);
+  }
+
   /** Throws if the subject or the version does not exist. */
   version(subject: string, number: number, withDeleted = false): Version {
-    const versions = this.versions(subject, withDeleted);
-    if (versions.length === 0) throw noSubject(subject);
-    const found = versions.findLast(({ version }) => number === LATEST || version === number);
-    if (found === undefined) throw refusal("noVersion", `Version ${number} not found.`);
-    return found;
+    const found = this.find(subject, number, withDeleted);
+    if (found !== undefined) return found;
+    if (this.versions(subject, withDeleted).length === 0) throw noSubject(subject);
+    throw refusal("noVersion", `Version ${number} not found.`);
   }
 
   /** The versions that have a schema. */

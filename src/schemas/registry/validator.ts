@@ -15,14 +15,12 @@ type Check = (parts: readonly RecordPart[], find: FindSchema) => Promise<readonl
 
 /** Checks the records of a topic `T` against the versions of the subjects `T-key` and `T-value`. */
 export class Validator implements RecordValidator {
-  readonly #topics: Topics;
+  readonly #deps: ValidatorDeps;
   readonly #store: Store;
   readonly #formats: SchemaFormats;
-  readonly #partsOf: (topic: string) => readonly RecordPart[] | undefined;
 
   constructor(deps: ValidatorDeps, store: Store, formats: SchemaFormats) {
-    this.#topics = deps.topics;
-    this.#partsOf = (topic) => validatedParts(deps.latestSettingsOf(topic));
+    this.#deps = deps;
     this.#store = store;
     this.#formats = formats;
   }
@@ -51,9 +49,9 @@ export class Validator implements RecordValidator {
    * it needs a read barrier.
    */
   async #check(topic: string, check: Check): Promise<readonly InvalidRecord[]> {
-    const parts = this.#partsOf(topic);
+    const parts = validatedParts(this.#deps.latestSettingsOf(topic));
     if (parts === undefined) return [];
-    const table = await (this.#topics.isLeading ? this.#store.local() : this.#store.current());
+    const table = await (this.#deps.topics.isLeading ? this.#store.local() : this.#store.current());
     const { nextOffset } = table;
     const invalid = await check(parts, finderIn(table, topic));
     if (invalid.length === 0) return invalid;
