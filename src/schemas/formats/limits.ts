@@ -26,8 +26,8 @@ export const waitingJobsMax = 4_096;
 export const inflatedBatchesMax = 4;
 /** For one schema, comparison or record. */
 export const deadlineMs = 2_000;
-/** For all records of a batch, in deadlines. */
-export const batchDeadlinesMax = 5;
+/** For all records of a batch. */
+export const batchDeadlineMs = 10_000;
 /** After this time, a thread begins no further record before other clients have had their turns. */
 export const sliceMs = 20;
 /** What a thread gets at once. */

@@ -60,8 +60,8 @@ export class SchemaFormats implements AsyncDisposable {
   readonly #threads: Threads;
   readonly #inflated = new Semaphore(limits.inflatedBatchesMax);
 
-  constructor(observer: Observer = silentObserver, deadlineMs: number = limits.deadlineMs) {
-    this.#threads = new Threads(observer, deadlineMs);
+  constructor(observer: Observer = silentObserver) {
+    this.#threads = new Threads(observer);
   }
 
   /** Both results are valid texts of the schema. Protobuf may be given as a descriptor in base64. */
@@ -173,7 +173,7 @@ export class SchemaFormats implements AsyncDisposable {
 
   async *#read(cursor: RecordCursor, reading: Reading): AsyncGenerator<Slice> {
     const { goal, parts, find, count = Infinity } = reading;
-    let spent = 0;
+    let spentMs = 0;
     for (let first = 0; ;) {
       const payloads = new Payloads(cursor, parts, first, count);
       const { names, positions, end } = payloads;
@@ -194,11 +194,11 @@ export class SchemaFormats implements AsyncDisposable {
         from: 0,
       };
       while (job.from < positions.length) {
-        if (spent > limits.batchDeadlinesMax)
+        if (spentMs > limits.batchDeadlineMs)
           schemas.fill("checking its batch takes too long; send fewer records at once");
         const result = await this.#threads.use(reading, (thread) => {
-          spent -= thread.spent;
-          return readIn(thread, job, schemas, names).finally(() => (spent += thread.spent));
+          spentMs -= thread.spentMs;
+          return readIn(thread, job, schemas, names).finally(() => (spentMs += thread.spentMs));
         });
         job.from = result.next;
         const outcomes = result.outcomes.map(([at, outcome]) => ({

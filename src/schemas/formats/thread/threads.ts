@@ -22,7 +22,7 @@ export interface Turn {
 }
 
 /** A deadline is counted in ticks, so that a pause of the whole process does not refuse valid input. */
-const TICKS_PER_DEADLINE = 20;
+const TICK_MS = 100;
 
 /** The threads of a server. They start at first use, and clients take turns. */
 export class Threads implements AsyncDisposable {
@@ -31,12 +31,10 @@ export class Threads implements AsyncDisposable {
   /** With the timers that end them. */
   readonly #idle: { thread: Thread; timer: NodeJS.Timeout }[] = [];
   readonly #observer: Observer;
-  readonly #deadlineMs: number;
   #isClosed = false;
 
-  constructor(observer: Observer, deadlineMs: number) {
+  constructor(observer: Observer) {
     this.#observer = observer;
-    this.#deadlineMs = deadlineMs;
   }
 
   async use<T>({ client = "", signal }: Turn, work: (thread: Thread) => Promise<T>): Promise<T> {
@@ -65,7 +63,7 @@ export class Threads implements AsyncDisposable {
       clearTimeout(idle.timer);
       if (!idle.thread.hasEnded) return idle.thread;
     }
-    const thread: Thread = new Thread(program, this.#deadlineMs, () => this.#all.delete(thread));
+    const thread: Thread = new Thread(program, () => this.#all.delete(thread));
     this.#all.add(thread);
     return thread;
   }
@@ -85,20 +83,18 @@ function stopped(cause?: unknown): ProglogError {
 
 /** Runs one job at a time. It ends if a job needs too much time or memory. */
 export class Thread {
-  /** The time of all its jobs, in deadlines. */
-  spent = 0;
+  /** The time of all its jobs. */
+  spentMs = 0;
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
-  readonly #deadlineMs: number;
   readonly #ready: Promise<unknown>;
   #keys = new WeakMap<Schema, number>();
   #loadedBytes = 0;
   #caller: { resolve(result: unknown): void; reject(error: Error): void } | undefined;
   #failure: ProglogError | undefined;
 
-  constructor(program: string, deadlineMs: number, onExit: () => void) {
-    this.#deadlineMs = deadlineMs;
+  constructor(program: string, onExit: () => void) {
     const resourceLimits = { maxOldGenerationSizeMb: limits.threadHeapMiBMax };
     // The options of the process, such as loaders and preloaded modules, are not for this thread.
     const options = {
@@ -161,17 +157,14 @@ export class Thread {
     const beganAtMs = performance.now();
     let ticks = 0;
     const timer = setInterval(() => {
-      if (++ticks < TICKS_PER_DEADLINE) return;
-      void this.end(invalid(`checking it takes more than ${this.#deadlineMs} ms`));
-    }, this.#deadlineMs / TICKS_PER_DEADLINE);
+      if (++ticks * TICK_MS < limits.deadlineMs) return;
+      void this.end(invalid(`checking it takes more than ${limits.deadlineMs} ms`));
+    }, TICK_MS);
     try {
       return (await this.#answer()) as ReturnType<Jobs[Name]>;
     } finally {
       clearInterval(timer);
-      this.spent += Math.min(
-        (performance.now() - beganAtMs) / this.#deadlineMs,
-        (ticks + 1) / TICKS_PER_DEADLINE,
-      );
+      this.spentMs += Math.min(performance.now() - beganAtMs, (ticks + 1) * TICK_MS);
     }
   }
 
