@@ -113,7 +113,7 @@ test("passwords beside certificates and an access list", async (t) => {
       const stream = session.request({ ...headers, ...as(ROOT) }).end(body);
       const answer: Record<string, unknown> = {};
       for (const event of ["response", "trailers"])
-        stream.on(event, (more) => Object.assign(answer, more));
+        stream.on(event, (more: object) => Object.assign(answer, more));
       await once(stream.resume(), "close");
       return answer["grpc-status"];
     };

@@ -267,7 +267,9 @@ export class HttpGateway implements ExchangeHost {
   ): Promise<void> {
     const { request } = exchange;
     if (method === "OPTIONS") {
-      const preflight = { ...PREFLIGHT_HEADERS, "access-control-allow-methods": REGISTRY_METHODS };
+      const preflight = withFields(PREFLIGHT_HEADERS, {
+        "access-control-allow-methods": REGISTRY_METHODS,
+      });
       exchange.empty(204, { allow: REGISTRY_METHODS, ...(isPreflight(request) && preflight) });
       return;
     }
