@@ -29,6 +29,7 @@ export type RowName =
   | "kafka"
   | "kafka-start"
   | "kafka-groups"
+  | "kafka-join"
   | "kafka-transactions"
   | "kafka-commits"
   | "compaction"
@@ -156,6 +157,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "1,000 consumer groups, and one with 1,000 members",
     load: () => import("./kafka/kafka-groups.ts"),
     minutesMax: 5,
+  },
+  "kafka-join": {
+    title: "a member joins a group with group.protocol=consumer, against Apache Kafka",
+    load: () => import("./kafka/kafka-join.ts"),
+    minutesMax: 8,
   },
   "kafka-transactions": {
     title: "commits of Kafka's Java client, against Apache Kafka with and without fsync",

@@ -10,16 +10,16 @@ import {
 } from "@platformatic/kafka";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 
-test("@platformatic/kafka produces, and a group goes on where it has stopped", async () => {
+test("@platformatic/kafka produces, and a group goes on where it has stopped, with either protocol", async () => {
   await using server = await startTestServer();
   const common = { clientId: "test", bootstrapBrokers: [server.kafka], autocreateTopics: true };
   const producer = new Producer({ ...common, serializers: stringSerializers });
   const send = (...values: string[]): Promise<unknown> =>
     producer.send({ messages: values.map((value) => ({ topic: "orders", key: "k", value })) });
 
-  const readTwo = async (): Promise<string[]> => {
+  const readTwo = async (groupProtocol: "classic" | "consumer" = "classic"): Promise<string[]> => {
     const deserializers = stringDeserializers;
-    const consumer = new Consumer({ ...common, groupId: "readers", deserializers });
+    const consumer = new Consumer({ ...common, groupId: "readers", groupProtocol, deserializers });
     const stream = await consumer.consume({
       topics: ["orders"],
       mode: "committed",
@@ -36,9 +36,11 @@ test("@platformatic/kafka produces, and a group goes on where it has stopped", a
     await consumer.close();
     return values;
   };
-  await send("a", "b", "c", "d");
+  await send("a", "b", "c", "d", "e", "f", "g", "h");
   assert.deepEqual(await readTwo(), ["0 a", "1 b"]);
   assert.deepEqual(await readTwo(), ["2 c", "3 d"]);
+  assert.deepEqual(await readTwo("consumer"), ["4 e", "5 f"]);
+  assert.deepEqual(await readTwo(), ["6 g", "7 h"]);
   await producer.close();
 });
 

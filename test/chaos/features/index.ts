@@ -8,6 +8,7 @@ import type { Feature } from "./feature.ts";
 import { freshness } from "./freshness.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
 import { largeRecords } from "./large-records.ts";
+import { modernGroups } from "./modern-groups.ts";
 import { payments } from "./payments.ts";
 import { schemas } from "./schemas.ts";
 import { transactions } from "./transactions.ts";
@@ -20,6 +21,7 @@ export const FEATURES: readonly Feature[] = [
   payments,
   transactions,
   kafkaGroups,
+  modernGroups,
   consumers,
   erasure,
   compaction,

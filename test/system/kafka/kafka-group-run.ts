@@ -6,7 +6,7 @@ import type { Admin } from "kafkajs";
 import type { Client } from "../../../src/clients/node/index.ts";
 import { NumberWriter } from "../support/number-writer.ts";
 import type { KafkaMemberName } from "./clients/install.ts";
-import { KafkajsMember, PlatformaticMember } from "./kafka-members-js.ts";
+import { KafkajsMember, ModernPlatformaticMember, PlatformaticMember } from "./kafka-members-js.ts";
 import { KcatMember, ProgramMember } from "./kafka-members.ts";
 import type {
   Changed,
@@ -27,7 +27,9 @@ export interface GroupRunOptions {
   readonly partitions: number;
 }
 
-type JoinOptions = Partial<Pick<Membership, "instanceId" | "isCooperative" | "sessionTimeoutMs">>;
+type JoinOptions = Partial<
+  Pick<Membership, "instanceId" | "isCooperative" | "sessionTimeoutMs" | "isModern">
+>;
 
 /** Long enough for a member on a busy machine: sessions end only in the test about that. */
 const SESSION_MS = 60_000;
@@ -60,8 +62,11 @@ export class GroupRun implements AsyncDisposable {
 
   /** Starts a member. It may not have joined the group when this resolves. */
   join(client: KafkaMemberName, options?: JoinOptions): Promise<ProgramMember>;
-  join(client: GroupClientName, options?: JoinOptions): Promise<GroupMember>;
-  async join(client: GroupClientName, options: JoinOptions = {}): Promise<GroupMember> {
+  join(client: GroupClientName | "confluent-js", options?: JoinOptions): Promise<GroupMember>;
+  async join(
+    client: GroupClientName | "confluent-js",
+    options: JoinOptions = {},
+  ): Promise<GroupMember> {
     const { servers, name } = this.#options;
     const membership: Membership = {
       ...{ servers, topic: name, group: name },
@@ -173,11 +178,14 @@ export class GroupRun implements AsyncDisposable {
 }
 
 async function start(
-  client: GroupClientName,
+  client: GroupClientName | "confluent-js",
   membership: Membership,
   changed: Changed,
 ): Promise<GroupMember> {
   if (client === "kafkajs") return await KafkajsMember.join(membership, changed);
+  if (client === "platformatic" && membership.isModern === true) {
+    return new ModernPlatformaticMember(membership, changed);
+  }
   if (client === "platformatic") return await PlatformaticMember.join(membership, changed);
   if (client === "kcat") return new KcatMember(membership, changed);
   return await ProgramMember.join(client, membership, changed);

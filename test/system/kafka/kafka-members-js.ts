@@ -1,4 +1,6 @@
 /** Members of consumer groups with the clients for Node, in this process. */
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Consumer as PlatformaticConsumer } from "@platformatic/kafka";
 import type { MessagesStream } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
@@ -113,6 +115,66 @@ export class PlatformaticMember extends GroupMember {
       this.take({ event: "processed", records: [record] });
       // After a failed commit, the next owner of the partition processes the record again.
       await Promise.resolve(message.commit()).catch(() => undefined);
+    }
+  }
+}
+
+/**
+ * With `group.protocol=consumer`. A consumer of version 1.35 looks for its coordinator only once, so this
+ * member replaces it after an error.
+ */
+export class ModernPlatformaticMember extends GroupMember {
+  readonly #leaving = new AbortController();
+  readonly #running: Promise<void>;
+  #committing: Promise<unknown> | undefined;
+
+  constructor(membership: Membership, changed: Changed) {
+    super(changed);
+    this.#running = this.#run(membership);
+  }
+
+  async leave(): Promise<void> {
+    this.#leaving.abort();
+    await this.#running;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.leave();
+  }
+
+  async #run({ servers, group, topic }: Membership): Promise<void> {
+    const { signal } = this.#leaving;
+    while (!signal.aborted) {
+      const consumer = new PlatformaticConsumer({
+        clientId: "member",
+        groupId: group,
+        groupProtocol: "consumer",
+        bootstrapBrokers: servers.split(","),
+        maxWaitTime: FETCH_MS,
+        autocommit: false,
+      });
+      consumer.on("consumer:heartbeat:start", () => {
+        const partitions = consumer.assignments?.[0]?.partitions ?? [];
+        if (partitions.join() !== [...this.partitions].join()) this.replace(partitions);
+      });
+      const failed = once(consumer, "consumer:heartbeat:error", { signal });
+      await Promise.race([failed, this.#process(consumer, topic)]).catch(() => undefined);
+      consumer.removeAllListeners("consumer:heartbeat:start");
+      this.replace([]);
+      await this.#committing;
+      await consumer.close(true).catch(() => undefined);
+      await sleep(FETCH_MS);
+    }
+  }
+
+  async #process(consumer: PlatformaticConsumer, topic: string): Promise<void> {
+    const from = { mode: "committed", fallbackMode: "earliest" } as const;
+    for await (const message of await consumer.consume({ topics: [topic], ...from })) {
+      const { partition, offset, value } = message;
+      if (!this.partitions.has(partition)) continue;
+      this.#committing = Promise.resolve(message.commit()).catch(() => undefined);
+      this.take({ event: "processed", records: [[partition, Number(offset), Number(value)]] });
+      await this.#committing;
     }
   }
 }

@@ -27,6 +27,8 @@ export interface Membership {
   /** Keep partitions during a rebalance, with the assignor "cooperative-sticky". The same clients. */
   readonly isCooperative: boolean;
   readonly sessionTimeoutMs: number;
+  /** `group.protocol=consumer`, in place of the two above. For `java`, `confluent`, `confluent-js` and `platformatic`. */
+  readonly isModern?: boolean;
 }
 
 /** A record with a number as its value. */
@@ -153,7 +155,7 @@ export class ProgramMember extends ProcessMember {
   }
 
   static async join(
-    client: KafkaMemberName,
+    client: KafkaMemberName | "confluent-js",
     membership: Membership,
     changed: Changed,
   ): Promise<ProgramMember> {

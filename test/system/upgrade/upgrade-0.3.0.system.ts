@@ -5,6 +5,7 @@ import { makeFolder } from "../../support/program.ts";
 import { needsClients } from "../kafka/kafka-clients.ts";
 import { COMPACTION_FLAGS } from "../support/compaction.ts";
 import { FeatureLoad } from "./upgrade-features.ts";
+import { assertModernGroupsRefused } from "./upgrade-groups.ts";
 import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
 import { assertSchemasRefused } from "./upgrade-schemas.ts";
 import { assertIncompleteReads, readDuringTransactions } from "./upgrade-transactions.ts";
@@ -31,6 +32,7 @@ test(
       progress: () => load.step(),
       afterUpgrade: async (at, rest) => {
         if (rest.length > 0) await assertSchemasRefused(cluster, at);
+        if (rest.length > 0) await assertModernGroupsRefused(cluster);
         if (rest.length > 0) return assertControlsRefused(cluster, "before");
         await readDuringTransactions(cluster, released);
         await assertWorkersOfBoth(cluster, released, "after");

@@ -142,6 +142,21 @@ async function compileBinding(client: string, library: string, nan: string): Pro
   ]);
 }
 
+const FRANZ_TESTS: Toolchain = {
+  programs: ["go"],
+  source: HERE,
+  files: ["go.mod", "go.sum"],
+  async install(folder) {
+    const kgo = "github.com/twmb/franz-go/pkg/kgo";
+    await runHere("go", ["test", "-c", "-vet=off", "-o", join(folder, "kgo.test"), kgo]);
+  },
+};
+
+/** The program with franz-go's own tests. Only proofs need it. */
+export async function installFranzTests(): Promise<string> {
+  return join(await installed(FRANZ_TESTS), "kgo.test");
+}
+
 /** A program of ours, with the packages that it needs. */
 interface Installed {
   readonly of: Toolchain;
@@ -155,7 +170,11 @@ const CLIENTS: Readonly<Record<KafkaClientName, Installed>> = {
   "franz-go": { of: GO, command: (folder) => [join(folder, "client")] },
 };
 
-const MEMBERS: Readonly<Record<KafkaMemberName, Installed>> = {
+const MEMBERS: Readonly<Record<KafkaMemberName | "confluent-js", Installed>> = {
+  "confluent-js": {
+    of: CONFLUENT_JS,
+    command: (folder) => [process.execPath, join(HERE, "groups", "confluent-member.mjs"), folder],
+  },
   java: { of: JAVA, command: (folder) => java(folder, "Member") },
   confluent: { of: PYTHON, command: (folder) => python(folder, "groups/confluent_member.py") },
   aiokafka: { of: PYTHON, command: (folder) => python(folder, "groups/aiokafka_member.py") },
@@ -191,7 +210,9 @@ export async function installClient(client: KafkaClientName): Promise<CommandLin
 }
 
 /** The same for the program that is a member of a consumer group. */
-export async function installMember(client: KafkaMemberName): Promise<CommandLine> {
+export async function installMember(
+  client: KafkaMemberName | "confluent-js",
+): Promise<CommandLine> {
   const { of, command } = MEMBERS[client];
   return command(await installed(of));
 }

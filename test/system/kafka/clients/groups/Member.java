@@ -54,11 +54,15 @@ public final class Member implements ConsumerRebalanceListener {
     Map<String, Object> settings = new HashMap<>();
     settings.put("bootstrap.servers", asked.get("servers").asText());
     settings.put("group.id", asked.get("group").asText());
-    settings.put("session.timeout.ms", asked.get("sessionTimeoutMs").asInt());
-    settings.put("heartbeat.interval.ms", HEARTBEAT_MS);
-    boolean isCooperative = asked.get("isCooperative").asBoolean();
-    Class<?> assignor = isCooperative ? CooperativeStickyAssignor.class : RangeAssignor.class;
-    settings.put("partition.assignment.strategy", assignor.getName());
+    if (asked.path("isModern").asBoolean()) {
+      settings.put("group.protocol", "consumer");
+    } else {
+      settings.put("session.timeout.ms", asked.get("sessionTimeoutMs").asInt());
+      settings.put("heartbeat.interval.ms", HEARTBEAT_MS);
+      boolean isCooperative = asked.get("isCooperative").asBoolean();
+      Class<?> assignor = isCooperative ? CooperativeStickyAssignor.class : RangeAssignor.class;
+      settings.put("partition.assignment.strategy", assignor.getName());
+    }
     settings.put("auto.offset.reset", "earliest");
     settings.put("enable.auto.commit", false);
     if (asked.has("instanceId")) settings.put("group.instance.id", asked.get("instanceId").asText());

@@ -6,13 +6,16 @@ from membership import HEARTBEAT_MS, read_membership, report
 asked, leaving = read_membership()
 topic = asked["topic"]
 static = {} if asked.get("instanceId") is None else {"group.instance.id": asked["instanceId"]}
+classic = {
+    "session.timeout.ms": asked["sessionTimeoutMs"],
+    "heartbeat.interval.ms": HEARTBEAT_MS,
+    "partition.assignment.strategy": "cooperative-sticky" if asked["isCooperative"] else "range",
+}
 consumer = Consumer(
     {
         "bootstrap.servers": asked["servers"],
         "group.id": asked["group"],
-        "session.timeout.ms": asked["sessionTimeoutMs"],
-        "heartbeat.interval.ms": HEARTBEAT_MS,
-        "partition.assignment.strategy": "cooperative-sticky" if asked["isCooperative"] else "range",
+        **({"group.protocol": "consumer"} if asked.get("isModern") else classic),
         "auto.offset.reset": "earliest",
         "enable.auto.commit": False,
         **static,
