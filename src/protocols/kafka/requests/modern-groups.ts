@@ -15,6 +15,13 @@ import { errorAbout, refusalOf } from "./groups.ts";
 const OWN_ID_SINCE = 1;
 /** In Kafka, such a group can also have classic members. */
 const MODERN_MEMBER = 1;
+/** After these errors, a member drops its partitions, or ends. */
+const FENCING: ReadonlySet<number> = new Set([
+  GROUP_ERROR.unknownMember,
+  GROUP_ERROR.fencedMemberEpoch,
+  GROUP_ERROR.fencedInstance,
+  GROUP_ERROR.unreleasedInstance,
+]);
 
 export async function consumerGroupHeartbeat(
   request: RequestOf<typeof CONSUMER_GROUP_HEARTBEAT>,
@@ -50,6 +57,11 @@ export async function consumerGroupHeartbeat(
     },
     call.client,
   );
+  // A former leader could name partitions that have moved, or refuse a member that has joined since.
+  if (assignment !== null || FENCING.has(reply.errorCode)) {
+    const isLeading = (await call.catchUp()) && call.topics.isLeading;
+    if (!isLeading) return { errorCode: GROUP_ERROR.notCoordinator };
+  }
   return { assignment: assignment && (await assignmentOf(assignment, call)), ...reply };
 }
 
