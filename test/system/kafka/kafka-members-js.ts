@@ -162,7 +162,7 @@ export class ModernPlatformaticMember extends GroupMember {
       consumer.removeAllListeners("consumer:heartbeat:start");
       this.replace([]);
       await this.#committing;
-      await consumer.close(true).catch(() => undefined);
+      await new Promise((resolve) => consumer.close(true, resolve));
       await sleep(FETCH_MS);
     }
   }
