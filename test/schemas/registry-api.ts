@@ -22,7 +22,7 @@ export class RegistryApi {
 
   /** The JSON of any answer. */
   async ask<Answer = Fields>(route: string, body?: object): Promise<Answer> {
-    const [method = "", path] = route.split(" ");
+    const [method = "", path = ""] = route.split(" ");
     const signal = AbortSignal.timeout(this.#timeoutMs);
     const response = await fetch(this.#url + path, { method, signal, body: JSON.stringify(body) });
     return (await response.json()) as Answer;
