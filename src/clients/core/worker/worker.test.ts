@@ -622,3 +622,29 @@ test("wrong options for batches and limits are refused by name", async () => {
   await assert.rejects(consumer.runBatch(String, { size: 1_001 }), /size must be/);
   await assert.rejects(consumer.run(String, { perKey: 2 }), /perKey needs the order "key"/);
 });
+
+test("a batch that returns after one lease is lost finishes none of its records", async () => {
+  const script = new Script({ leaseMs: 6_000 });
+  void script.consumer.runBatch(
+    ([first]) => new Promise((resolve) => first?.signal.addEventListener("abort", resolve)),
+  );
+  await (await script.call()).answer([lease("a", 0), lease("b", 1, 2)]);
+  await (await script.call(1_000)).answer([], refusal("a"));
+  assert.deepEqual((await script.call()).results, ["b release 1"]);
+});
+
+test("keepers get the leases of concurrent batches in calls that a server accepts", async () => {
+  const counts: number[] = [];
+  const keeper: LeaseKeeper = {
+    keep: ({ results }) => counts.push(results.length),
+    takeKept: () => undefined,
+    close: () => undefined,
+  };
+  const script = new Script({}, keeper);
+  void script.consumer.runBatch(() => new Promise(() => undefined), { size: 600, concurrency: 2 });
+  for (const name of "ab") {
+    const leases = Array.from({ length: 600 }, (_, at) => lease(`${name}${at}`, at));
+    await (await script.call()).answer(leases);
+  }
+  assert.deepEqual(counts, [600, limits.workResultsMax, 200]);
+});

@@ -52,7 +52,8 @@ export class Worker {
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
   readonly #exchange: Exchange;
-  readonly #keeper: LeaseKeeper | undefined;
+  /** Each repeats one call. Concurrent batches can have more leases than fit into one. */
+  readonly #keepers: LeaseKeeper[] = [];
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
   readonly #handleBatch: (batch: Batch, call: BatchCall) => Promise<void>;
   readonly #held = new Map<string, HeldLease>();
@@ -79,7 +80,6 @@ export class Worker {
     this.#ports = ports;
     this.#options = options;
     this.#problems = problems;
-    this.#keeper = ports.leaseKeeper?.();
     this.#runRecords = Math.min(options.runRecordsMax, options.size ?? limits.runRecordsFirst);
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     // `size` decides which of the two functions is called.
@@ -283,8 +283,10 @@ export class Worker {
   #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
+    // A handler that returns after an abort may have left out records, also of leases that are still valid.
     const isAborted =
-      this.#interruption !== undefined || (failure !== undefined && first.isInterrupted);
+      this.#interruption !== undefined ||
+      (first.isInterrupted && (failure !== undefined || call.length > 1));
     if (call.length === 1 && (failure ?? first.verdict) !== undefined)
       batch.unexplained = undefined;
     if (failure !== undefined && !isAborted) {
@@ -293,7 +295,8 @@ export class Worker {
     }
     for (const [at, handling] of call.entries()) {
       const { held } = handling;
-      if (error === undefined && batch.leases.has(held)) this.#settle(held, handling);
+      if (!isAborted && failure === undefined && batch.leases.has(held))
+        this.#settle(held, handling);
       else if (!handling.isDecided) this.#leave(held, handling, error);
       if (call[at + 1]?.held === held || !batch.leases.has(held)) continue;
       if (isAborted) this.#giveUp(held, "release");
@@ -483,7 +486,8 @@ export class Worker {
 
   /** Before handlers start, because their blocks can follow each other without a turn of the event loop. */
   #instructKeeper(): void {
-    if (this.#keeper === undefined || this.#state === "ended") return;
+    const { leaseKeeper } = this.#ports;
+    if (leaseKeeper === undefined || this.#state === "ended") return;
     this.#noteKept();
     const results: WorkResult[] = [];
     let deadlineMs = Infinity;
@@ -494,16 +498,21 @@ export class Worker {
       deadlineMs = Math.min(deadlineMs, held.deadlineMs);
     }
     const fromMs = deadlineMs - this.#options.settings.leaseMs / 2;
-    this.#keeper.keep(this.#exchange.requestWith(results), fromMs);
+    while (this.#keepers.length * limits.workResultsMax < results.length)
+      this.#keepers.push(leaseKeeper());
+    for (const keeper of this.#keepers)
+      keeper.keep(this.#exchange.requestWith(results.splice(0, limits.workResultsMax)), fromMs);
   }
 
   #noteKept(): void {
-    const kept = this.#keeper?.takeKept();
-    if (kept === undefined) return;
-    const deadlineMs = kept.sentMs + this.#options.settings.leaseMs;
-    for (const lease of kept.leases) {
-      const held = this.#held.get(lease);
-      if (held !== undefined) held.deadlineMs = Math.max(held.deadlineMs, deadlineMs);
+    for (const keeper of this.#keepers) {
+      const kept = keeper.takeKept();
+      if (kept === undefined) continue;
+      const deadlineMs = kept.sentMs + this.#options.settings.leaseMs;
+      for (const lease of kept.leases) {
+        const held = this.#held.get(lease);
+        if (held !== undefined) held.deadlineMs = Math.max(held.deadlineMs, deadlineMs);
+      }
     }
   }
 
@@ -588,7 +597,7 @@ export class Worker {
     this.#state = "ended";
     this.#held.clear();
     this.#ready.clear();
-    this.#keeper?.close();
+    for (const keeper of this.#keepers) keeper.close();
     this.#exchange.stop();
     this.#cancelExtension?.();
     this.#cancelProgress?.();
