@@ -43,7 +43,7 @@ export const sharedJitterOffsets = 64;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 
-/** A group with a rate saves the records of this time, and one more. Followers repeat polls so often. */
+/** Unused rate accumulates for this time, which is the interval at which followers repeat polls. */
 export const rateBurstMs = 250;
 /** A batch waits until the rate allows the records of this time, or it would have single ones. */
 export const rateBatchMs = 100;

@@ -19,7 +19,7 @@ import type {
 } from "#base";
 import { inflateBatch } from "#storage/compression";
 import { LANE_LIMITS } from "#groups/consumers/core";
-import { failureOf, LeaderState, processMeter, topicDeleted } from "#server/service";
+import { failureOf, LeaderState, processMeter, refusalOf, topicDeleted } from "#server/service";
 import type {
   ConsumerControl,
   ConsumerTable,
@@ -28,7 +28,6 @@ import type {
   WorkCaller,
   WorkControl,
 } from "#server/service";
-import { notApplied } from "./delays/delays.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
@@ -154,7 +153,7 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
     const { leadership } = await this.#state.loaded(caller.signal).catch((caught: unknown) => {
-      throw notApplied(failureOf(caught));
+      throw refusalOf(caught);
     });
     return leadership.delays.schedule(request, caller);
   }

@@ -74,7 +74,7 @@ export class Timetable {
     return this.#isTrusted(due) ? due : undefined;
   }
 
-  /** Like that of `Positions`. */
+  /** The earliest positions before the horizon, up to the first one that is not wanted. */
   earliest(isWanted: (position: Position, count: number) => boolean): Position[] {
     return this.#positions.earliest(
       (each, count) => this.#isTrusted(each) && isWanted(each, count),
@@ -86,7 +86,7 @@ export class Timetable {
     if (this.#supersedes(position)) this.#add(position);
   }
 
-  /** Also begins an unfinished scan again. */
+  /** Discards what an unfinished scan has collected. */
   beginScan(): void {
     if (this.#limit !== this.#horizon) this.#cut(this.#horizon);
     this.#countBeforeScan = this.count;
@@ -95,7 +95,7 @@ export class Timetable {
     this.#sampledShare = 1;
   }
 
-  /** For all records in their order, up to the last one that `write` has had. */
+  /** A scan calls this for every record in the order of offsets, including the uncommitted ones. */
   scan(position: Position): void {
     if (this.#supersedes(position) && !isBefore(position, this.#horizon)) this.#add(position);
   }

@@ -37,3 +37,7 @@ test("a bad expression or zone is refused by name", () => {
   }
   assert.throws(() => occurrenceAfter(1, "* * * * *", "Berlin"), /timeZone "Berlin" is unknown/);
 });
+
+test("an expression cannot demand both kinds of days", () => {
+  assert.throws(() => occurrenceAfter(1, "0 0 1 * +MON#5"), /cannot have "\+"/);
+});

@@ -1,8 +1,11 @@
 import type { Cron } from "croner";
 import { assert, ProglogError, rejected } from "#base";
 
-/** The library would also take a date. */
-const CRON = /^[\w\s*,/#?@+-]+$/;
+/**
+ * The library would also take a date, and `+`, which demands both kinds of days. If those never
+ * coincide, its search blocks the server for hundreds of milliseconds.
+ */
+const FORBIDDEN = /[^\w\s*,/#?@-]/u;
 
 let Library: typeof Cron | undefined;
 
@@ -13,20 +16,21 @@ export async function loadCron(): Promise<void> {
 /** The first occurrence after a time. Throws `INVALID_ARGUMENT`. */
 export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): number {
   assert(Library !== undefined, "loadCron was awaited");
-  let reason = "it needs five fields: minute, hour, day, month and day of the week";
+  const refusal = (reason: string): ProglogError =>
+    rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
+  const [forbidden] = FORBIDDEN.exec(cron) ?? [];
+  if (forbidden !== undefined)
+    throw refusal(`its five fields cannot have ${JSON.stringify(forbidden)}`);
   try {
-    if (CRON.test(cron)) {
-      // Named zones need `Intl`, which is slow.
-      const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
-      const next = new Library(cron, { mode: "5-part", ...zone }).nextRun(new Date(nowMs));
-      if (next !== null && next.getTime() > nowMs) return next.getTime();
-      reason = "it has no further occurrence";
-    }
+    // Named zones need `Intl`, which is slow.
+    const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
+    const next = new Library(cron, { mode: "5-part", ...zone }).nextRun(new Date(nowMs));
+    if (next !== null && next.getTime() > nowMs) return next.getTime();
   } catch (caught) {
     checkZone(timeZone);
-    reason = ProglogError.from(caught).message.replace("CronPattern: ", "");
+    throw refusal(ProglogError.from(caught).message.replace("CronPattern: ", ""));
   }
-  throw rejected(`cron ${JSON.stringify(cron)} is invalid: ${reason}`);
+  throw refusal("it has no further occurrence");
 }
 
 function checkZone(timeZone: string): void {

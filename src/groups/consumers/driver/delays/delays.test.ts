@@ -223,3 +223,16 @@ test("a topic that is created again has no pending records and no markers", () =
     await rig.until(() => rig.topics.named(topic) === undefined, 100);
     assert.equal(await released(rig, 1), "new");
   }));
+
+test("a schedule without an occurrence ends its round, because the search is slow", () =>
+  withRig(async (rig) => {
+    await send(rig, [later("first", { id: "a", cron: "@daily" })]);
+    const never = (): Promise<void> =>
+      assert.rejects(send(rig, [later("x", { id: "b", cron: "0 0 30 2 *" })]), /no further/);
+    const ends: string[] = [];
+    await Promise.all([
+      send(rig, [later("good", { delayMs: 1 })]).then(() => ends.push("commit")),
+      ...[never(), never()].map((call) => call.then(() => ends.push("refusal"))),
+    ]);
+    assert.deepEqual(ends, ["refusal", "commit", "refusal"]);
+  }));

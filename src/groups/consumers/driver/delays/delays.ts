@@ -15,7 +15,7 @@ import type {
   WorkOutput,
   WorkRequest,
 } from "#base";
-import { failureOf, topicDeleted } from "#server/service";
+import { failureOf, refusalOf, topicDeleted } from "#server/service";
 import type { WorkCaller } from "#server/service";
 import { placeOutput } from "../attachments.ts";
 import type { Attachment, Attachments } from "../attachments.ts";
@@ -67,7 +67,7 @@ export class Delays implements PlanContext {
     return this.#queue.length > 0;
   }
 
-  /** Also a call with only duplicates needs an entry, which shows that this server still leads. */
+  /** Even a call with only duplicates needs an entry, to show that this server still leads. */
   get hasAnswers(): boolean {
     return this.#decided.length > 0;
   }
@@ -85,7 +85,7 @@ export class Delays implements PlanContext {
         throw this.#refusal(caught, subject);
       });
       const results = await new Promise<readonly PlannedResult[]>((resolve, reject) => {
-        if (this.#closed !== undefined) throw notApplied(this.#closed);
+        if (this.#closed !== undefined) throw refusalOf(this.#closed);
         this.#queue.push(subject, { topic, changes: request.changes, subject, resolve, reject });
         this.#requestRound();
       });
@@ -154,7 +154,7 @@ export class Delays implements PlanContext {
 
   close(error: ProglogError): void {
     this.#closed = error;
-    for (const each of this.#queue) if ("changes" in each) each.reject(notApplied(error));
+    for (const each of this.#queue) if ("changes" in each) each.reject(refusalOf(error));
     // Their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
     const { message, details } = error;
     const code = error.code === "NOT_LEADER" ? "UNAVAILABLE" : error.code;
@@ -199,7 +199,8 @@ export class Delays implements PlanContext {
       plan = planChanges(this, topic, changes);
     } catch (caught) {
       call.reject(this.#refusal(caught, call.subject));
-      return steps;
+      // For a day such as 30 February, the library has searched 400 years.
+      return changes.some(({ cron }) => cron !== undefined) ? limits.delayRoundSteps : steps;
     }
     if (!entry.fit(plan.attachments)) return undefined;
     entry.add(plan.attachments);
@@ -230,17 +231,12 @@ export class Delays implements PlanContext {
   }
 
   #refusal(caught: unknown, subject: string): ProglogError {
-    return reported(this.deps.observer, notApplied(failureOf(caught)), subject);
+    return reported(this.deps.observer, refusalOf(caught), subject);
   }
 }
 
 function stepsOf(cron: string | undefined): number {
   return cron === undefined ? 1 : limits.stepsPerCron;
-}
-
-/** The same error for a call that has changed nothing. */
-export function notApplied({ code, message, details }: ProglogError): ProglogError {
-  return new ProglogError(code, message, { details, notAppended: true });
 }
 
 /** Duplicates are rare, so the answers to the first changes are not kept in memory. */

@@ -93,7 +93,7 @@ function planChange(
     const formerMs = records.table.get(key)?.atMs ?? Infinity;
     if (formerMs <= nowMs) atMs = formerMs;
   }
-  // Also before a replacement, so that its erasure cannot revive the former record.
+  // A replacement needs a tombstone too: otherwise erasing it would revive the former record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
     const terms = { id, partition, cron, timeZone };
