@@ -4,6 +4,7 @@ import {
   isInternalTopic,
   misconfigured,
   SCHEMAS_TOPIC,
+  sourceIdOfDelayed,
 } from "#base";
 import type { Position } from "#clients/node";
 import { connectTo } from "../client-options.ts";
@@ -78,11 +79,7 @@ async function wholeTopics(
       );
     }
     for (const { name } of topics.filter(isInternalTopic)) {
-      const text =
-        name === SCHEMAS_TOPIC
-          ? `${name} is left out: copy the schemas with proglog schema export`
-          : `${name} is left out: the offsets of consumer groups are valid only in their cluster`;
-      notice(context, text);
+      notice(context, `${name} is left out: ${whyLeftOut(name)}`);
     }
     return [DEFAULT_SHAPE, ...topics.filter((each) => !isInternalTopic(each))];
   }
@@ -125,4 +122,11 @@ async function writeTopics(
     if (!json) terminal.say(`exported ${topic}: ${what}`);
   }
   await write(source.isDamaged ? { export: "end", damaged: true } : { export: "end" });
+}
+
+function whyLeftOut(name: string): string {
+  if (name === SCHEMAS_TOPIC) return "copy the schemas with proglog schema export";
+  return sourceIdOfDelayed(name) === undefined
+    ? "the offsets of consumer groups are valid only in their cluster"
+    : "only backups and archives have pending records, schedules and dedupeIds";
 }

@@ -230,12 +230,8 @@ export class HttpLog extends Admin {
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
   async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
-    await sendChange(
-      this.#endpoint,
-      { ...this.#partition, create: this.#create },
-      { id, cancel: true },
-      signal,
-    );
+    const target = { ...this.#partition, create: this.#create };
+    await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
   }
 
   /** Appends records as one batch: all of them or none. Returns their consecutive offsets. */

@@ -112,12 +112,8 @@ export class WholeTopic {
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
   async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
-    await sendChange(
-      this.#endpoint,
-      { topic: this.#name, create: this.#create },
-      { id, cancel: true },
-      signal,
-    );
+    const target = { topic: this.#name, create: this.#create };
+    await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
   }
 
   /** Appends all records or none. The answers are in the order of the records. */
