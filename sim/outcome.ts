@@ -13,6 +13,7 @@ export type Subject =
   | "modern-groups"
   | "consumers"
   | "batches"
+  | "delays"
   | "archive"
   | "transactions"
   | "compaction";

@@ -14,6 +14,7 @@ export const SUBJECTS: readonly Subject[] = [
   "modern-groups",
   "consumers",
   "batches",
+  "delays",
   "archive",
   "transactions",
   "compaction",
@@ -39,6 +40,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "consumers": {
       const { runConsumers } = await import("./consumers/run.ts");
       return runConsumers(options);
+    }
+    case "delays": {
+      const { runDelays } = await import("./delays/run.ts");
+      return runDelays(options);
     }
     case "archive": {
       const { runArchive } = await import("./archive/run.ts");

@@ -16,6 +16,7 @@ const SEEDS = {
   "modern-groups": 3,
   consumers: 3,
   batches: 2,
+  delays: 3,
   archive: 2,
   transactions: 2,
   compaction: 2,

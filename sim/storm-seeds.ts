@@ -10,6 +10,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   "modern-groups": 0.5,
   consumers: 0.2,
   batches: 0.2,
+  delays: 0.2,
   archive: 0.1,
   transactions: 0.07,
   compaction: 0.04,

@@ -14,6 +14,7 @@ const SEEDS = {
   "modern-groups": 20,
   consumers: 10,
   batches: 6,
+  delays: 10,
   archive: 6,
   transactions: 8,
   compaction: 8,

@@ -13,6 +13,7 @@ import type { Bug, Mistake } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
+import { DELAY_BUGS } from "./delay-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
@@ -32,6 +33,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...SERVER_BUGS,
   ...GROUP_BUGS,
   ...CONSUMER_BUGS,
+  ...DELAY_BUGS,
   ...ARCHIVE_BUGS,
   ...TRANSACTION_BUGS,
   ...COMPACTION_BUGS,

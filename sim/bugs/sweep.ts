@@ -4,6 +4,7 @@ import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Finder, Mistake } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
+import { DELAY_BUGS } from "./delay-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { plant } from "./workshop.ts";
@@ -32,6 +33,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
   if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
+  if (DELAY_BUGS.includes(bug)) return { subject: "delays", minutes: 0.2 };
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };

@@ -16,6 +16,8 @@ export interface Partition {
   lowest: number;
   end: number;
   erasures: number;
+  /** Single erased records. */
+  erased?: Set<number>;
 }
 
 export interface Topic extends TopicState {

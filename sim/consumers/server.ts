@@ -2,8 +2,10 @@ import { WorkRouter, type WorkRouterDeps } from "../../src/server/agent/work/wor
 import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
+  delayedTopicSettings,
   ProglogError,
   silentObserver,
+  sourceIdOfDelayed,
 } from "../../src/base/index.ts";
 import type { ConfigurationMember, TargetedBatch } from "../../src/base/index.ts";
 import { Consumers, type ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
@@ -74,6 +76,7 @@ export class Server {
       schedule: (task) => void clock.after(0.05, task),
       meter: new Meter(),
       laneLimits: stage.laneLimits,
+      delayLimits: { positionsMax: 0, positionsMin: 4, markersMax: 1_000 },
     });
     const known = (): Server | undefined => this.known;
     const replica = {
@@ -184,7 +187,9 @@ export class Server {
     const used: Partial<Topics> = {
       named,
       withId,
-      listed: { all: [] } as unknown as Topics["listed"],
+      listed: {
+        all: { [Symbol.iterator]: () => this.#stage.log.topics.values() },
+      } as unknown as Topics["listed"],
       countRecords: ({ topicId, partition }, from, to = Infinity) => {
         const view = this.#topics.get(withId(topicId)?.name ?? "")?.views[partition];
         return Math.max(0, Math.min(to, view?.highWatermark ?? 0) - from);
@@ -236,7 +241,8 @@ export class Server {
     const { log } = this.#stage;
     for (const { topic } of entry.map(({ to }) => to).filter(({ create }) => create)) {
       if (log.topics.has(topic)) continue;
-      log.create(topic, 1, topic === CONSUMERS_TOPIC ? CONSUMERS_TOPIC_SETTINGS : {});
+      if (sourceIdOfDelayed(topic) !== undefined) log.create(topic, 2, delayedTopicSettings(""));
+      else log.create(topic, 1, topic === CONSUMERS_TOPIC ? CONSUMERS_TOPIC_SETTINGS : {});
     }
     return log.commit(entry);
   }

@@ -1,4 +1,4 @@
-import { isEmptiedBatch, ProglogError } from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, isEmptiedBatch, ProglogError } from "../../src/base/index.ts";
 import type { Clock } from "../../src/base/index.ts";
 import type { ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
 import { batchAt, type Partition } from "./log.ts";
@@ -60,8 +60,8 @@ export class PartitionView implements Reader {
     throw new Error("no simulated group begins at a time");
   }
 
-  /** Simulated erasures empty whole batches. */
   isErased(offset: number): boolean {
+    if (this.#committed.erased?.has(offset) === true) return true;
     const batch = this.#committed.batches[batchAt(this.#committed, offset)];
     return batch !== undefined && isEmptiedBatch(batch);
   }
@@ -75,7 +75,11 @@ export class PartitionView implements Reader {
     const committed = this.#committed;
     const from = batchAt(committed, offset);
     // The state has a batch for each entry.
-    const count = 1 + this.#stage.below(this.topic.startsWith("__") ? 1_000 : 4);
+    const count =
+      1 +
+      this.#stage.below(
+        this.topic === CONSUMERS_TOPIC ? 1_000 : this.topic.startsWith("__") ? 40 : 4,
+      );
     const to = Math.min(from + count, batchAt(committed, this.highWatermark));
     return committed.batches.slice(from, to);
   }

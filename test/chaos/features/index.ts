@@ -3,6 +3,7 @@ import { appends } from "./appends.ts";
 import { archive } from "./archive.ts";
 import { compaction } from "./compaction.ts";
 import { consumers } from "./consumers.ts";
+import { delays } from "./delays.ts";
 import { erasure } from "./erasure.ts";
 import type { Feature } from "./feature.ts";
 import { freshness } from "./freshness.ts";
@@ -23,6 +24,7 @@ export const FEATURES: readonly Feature[] = [
   kafkaGroups,
   modernGroups,
   consumers,
+  delays,
   erasure,
   compaction,
   schemas,

@@ -1,5 +1,5 @@
 /** The records of a topic of pending records. `docs/internals/delays.md` has their format. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import type { RecordCursor, RecordHeader, RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
@@ -25,7 +25,8 @@ const FLOOR_KEY = Uint8Array.of(0);
 const decoder = new TextDecoder();
 
 export function keyOf(id: string): Uint8Array {
-  return createHash("sha256").update(id).digest().subarray(0, KEY_BYTES);
+  // As text, because a digest in a buffer of its own costs more than the hash.
+  return Buffer.from(hash("sha256", id, "binary").slice(0, KEY_BYTES), "latin1");
 }
 
 export function encodePending(

@@ -1,0 +1,76 @@
+import type { Mistake } from "./bug.ts";
+
+/** Mistakes in delayed records and deduplication. */
+export const DELAY_BUGS: readonly Mistake[] = [
+  {
+    name: "tombstone-in-later-entry",
+    file: "src/groups/consumers/driver/leadership.ts",
+    find: "await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));",
+    replace:
+      'const all = round.attachments.batches(wallMs); const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); await log.append(record, [], all.filter((each) => !own.includes(each))); await log.append(record, [], own);',
+    why: "the next leader releases a record again",
+  },
+  {
+    name: "equal-times-lost-between-scans",
+    file: "src/groups/consumers/core/delays/timetable.ts",
+    find: "!isBefore(position, this.#horizon)",
+    replace: "position.atMs > this.#horizon.atMs",
+    why: "records with the time of the horizon are never released",
+  },
+  {
+    name: "floor-passes-horizon",
+    file: "src/groups/consumers/core/delays/timetable.ts",
+    find: "this.first ?? this.#horizon",
+    replace: "this.first ?? NEVER",
+    why: "a new leader loses the records that were not in memory",
+  },
+  {
+    name: "release-before-scan-ends",
+    file: "src/groups/consumers/core/delays/timetable.ts",
+    find: "return isBefore(due, this.#horizon);",
+    replace: "return isBefore(due, this.#limit);",
+    why: "a record is released before the scan has reached its tombstone",
+  },
+  {
+    name: "scan-misses-entry-in-flight",
+    file: "src/groups/consumers/driver/delays/pending-log.ts",
+    find: "for (const position of this.#uncommitted) table.scan(position);",
+    replace: "",
+    why: "a scan ends without the latest changes",
+  },
+  {
+    name: "replacement-during-read-ignored",
+    file: "src/groups/consumers/driver/delays/plans.ts",
+    find: "if (records.table.get(key)?.offset !== offset) return [];",
+    replace: "",
+    why: "a replaced or cancelled record is released",
+  },
+  {
+    name: "tombstone-compacted-during-scan",
+    file: "src/groups/consumers/driver/delays/pending-log.ts",
+    find: "if (isOutdated(reader, erasures, [])) return;",
+    replace: "",
+    why: "a scan sees a record and not its cancellation",
+  },
+  {
+    name: "erasure-revives-replaced-record",
+    file: "src/groups/consumers/driver/delays/plans.ts",
+    find: "if (change.id !== undefined) into.push",
+    replace: "if (change.cancel) into.push",
+    why: "the erasure of a replacement brings back the former record",
+  },
+  {
+    name: "dedupe-before-markers-are-loaded",
+    file: "src/groups/consumers/driver/delays/delays.ts",
+    find: "() => markers.table.isComplete",
+    replace: "() => true",
+    why: "a new leader appends a duplicate",
+  },
+  {
+    name: "duplicate-within-one-call",
+    file: "src/groups/consumers/driver/delays/plans.ts",
+    find: "firsts.get(dedupeId)",
+    replace: "undefined",
+    why: "two records with one dedupeId share an entry",
+  },
+];

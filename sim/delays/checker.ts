@@ -1,0 +1,70 @@
+/**
+ * What clients may expect, from their calls and answers and from the records in the topic.
+ *
+ * - E1: each acknowledged delay is released once, and never early.
+ * - E2: nothing is released after its cancellation, replacement or erasure.
+ * - E3: a `dedupeId` has one record in a window, and a duplicate has an original.
+ */
+export const DEDUPE_MS = 8_000;
+
+export interface Sent {
+  /** The value of its record. */
+  readonly number: number;
+  readonly atMs: number;
+  readonly dedupeId: string | undefined;
+  isAcknowledged?: boolean;
+  /** A cancellation or a replacement was sent. */
+  mayBeEnded?: boolean;
+  /** That was acknowledged, or its own call was refused. */
+  isEnded?: boolean;
+  isReleased?: boolean;
+}
+
+export class DelayChecker {
+  readonly sent: Sent[] = [];
+  readonly #report: (rule: string, message: string) => void;
+  readonly #skewMs: number;
+  /** The time of the last record of each `dedupeId`. */
+  readonly #windows = new Map<string, number>();
+
+  /** A leader whose clock is ahead ends windows early, by up to `skewMs`. */
+  constructor(skewMs: number, report: (rule: string, message: string) => void) {
+    this.#skewMs = skewMs;
+    this.#report = report;
+  }
+
+  get missing(): Sent | undefined {
+    return this.sent.find((each) => each.isAcknowledged && !each.mayBeEnded && !each.isReleased);
+  }
+
+  add(atMs: number, dedupeId?: string): Sent {
+    const sent = { number: this.sent.length, atMs, dedupeId };
+    this.sent.push(sent);
+    return sent;
+  }
+
+  refused(sent: Sent): void {
+    if (sent.isReleased) this.#report("E2", `${sent.number} was refused, and is in the topic`);
+    sent.isEnded = true;
+  }
+
+  duplicate(sent: Sent): void {
+    this.refused(sent);
+    if (!this.#windows.has(sent.dedupeId ?? ""))
+      this.#report("E3", `${sent.number} duplicates nothing`);
+  }
+
+  /** `timestampMs` is the time of the leader. */
+  released(number: number, timestampMs: number): void {
+    const sent = this.sent[number] as Sent;
+    if (sent.isReleased) this.#report("E1", `${number} was released twice`);
+    if (timestampMs < sent.atMs) this.#report("E1", `${number} was released early`);
+    if (sent.isEnded) this.#report("E2", `${number} was released after its end`);
+    sent.isReleased = true;
+    if (sent.dedupeId === undefined) return;
+    const sinceMs = timestampMs - (this.#windows.get(sent.dedupeId) ?? -Infinity);
+    if (sinceMs < DEDUPE_MS - this.#skewMs)
+      this.#report("E3", `${number} repeats a dedupeId after ${sinceMs} ms`);
+    this.#windows.set(sent.dedupeId, timestampMs);
+  }
+}
