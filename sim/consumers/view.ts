@@ -75,11 +75,7 @@ export class PartitionView implements Reader {
     const committed = this.#committed;
     const from = batchAt(committed, offset);
     // The state has a batch for each entry.
-    const count =
-      1 +
-      this.#stage.below(
-        this.topic === CONSUMERS_TOPIC ? 1_000 : this.topic.startsWith("__") ? 40 : 4,
-      );
+    const count = 1 + this.#stage.below(this.topic === CONSUMERS_TOPIC ? 1_000 : 4);
     const to = Math.min(from + count, batchAt(committed, this.highWatermark));
     return committed.batches.slice(from, to);
   }

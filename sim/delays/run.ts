@@ -82,7 +82,7 @@ class DelayRun {
     const stops = [
       world.every(random, stage.pick(200, 600), () => this.#call()),
       world.every(random, stage.pick(5, 20), () => this.#servers.elect(stage.chance(0.5))),
-      world.every(random, stage.pick(0, 20, 100), () => this.#compact()),
+      world.every(random, stage.pick(0, 30, 200), () => this.#compact()),
       world.every(random, stage.pick(0, 60), () => this.#erase()),
       world.every(random, stage.pick(0, 4), () => (stage.fullUntilMs = world.nowMs + 1_000)),
     ];

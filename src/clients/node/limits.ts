@@ -147,5 +147,5 @@ export const unnamedLookupAttemptsMax = 5;
 export const unnamedLookupTimeoutMs = 2_000;
 export const unnamedCloseMs = 250;
 
-/** The changes that share a call of `Schedule`, unless one is larger. */
-export const scheduleCallBytes: number = 256 * 1024;
+/** The changes that share a call of `Schedule`, unless one is larger. To release one, the leader reads all of them. */
+export const scheduleCallBytes: number = 64 * 1024;

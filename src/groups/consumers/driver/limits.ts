@@ -83,7 +83,7 @@ export const delayedTopicsMax = 4_096;
  * `dedupeId`. Each takes 48 bytes. Tables double their size, so the large numbers are just below powers of two.
  */
 export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersMax", number>> = {
-  positionsMax: 500_000,
+  positionsMax: 250_000,
   positionsMin: 200,
   markersMax: 1_000_000,
 };
@@ -92,7 +92,7 @@ export const fetchingTopicsMax = 4;
 export const fetchedBytesMax: number = 16 * MiB;
 export const fetchedRecordBytes = 800;
 /** One read of pending records. Those that are closer than the second size share it. */
-export const delayReadBytes: number = 512 * KiB;
+export const delayReadBytes: number = 2 * MiB;
 export const delayReadGapBytes: number = 64 * KiB;
 /** The work and the bytes for delays in one round. A record is one step. */
 export const delayRoundSteps = 2_000;

@@ -158,7 +158,6 @@ export class PendingLog implements AttachmentIndex {
   /** Leaves the scan unfinished if compaction may have removed the tombstone of a record that it has seen. */
   async #scan(): Promise<void> {
     const { reader, table } = this;
-    const cursor = new RecordCursor();
     table.beginScan();
     for (let next = reader.lowestOffset; next < reader.highWatermark;) {
       const { erasures } = reader;
@@ -167,13 +166,7 @@ export class PendingLog implements AttachmentIndex {
       if (isOutdated(reader, erasures, [])) return;
       for (const batch of batches) {
         next = batchEndOffset(batch);
-        if (isEmptiedBatch(batch)) continue;
-        for (cursor.open(batch); cursor.next();) {
-          const key = cursor.key();
-          if (key?.length !== KEY_BYTES) continue;
-          const sizeBytes = cursor.valueStart < 0 ? 0 : cursor.contentBytes;
-          table.scan({ atMs: cursor.timestampMs, offset: cursor.offset, key, sizeBytes });
-        }
+        if (!isEmptiedBatch(batch)) scanBatch(table, batch);
         this.account();
       }
     }
@@ -190,6 +183,21 @@ export class PendingLog implements AttachmentIndex {
     signal.throwIfAborted();
     if (batches.length > 0) return batches;
     throw new ProglogError("UNAVAILABLE", `this server does not have the offset ${offset} yet`);
+  }
+}
+
+/** Allocates nothing for a record: frequent collections would move the read buffers to the old generation. */
+function scanBatch(table: Timetable, batch: Uint8Array): void {
+  const cursor = new RecordCursor();
+  const position = { atMs: 0, offset: 0, key: new Uint8Array(KEY_BYTES), sizeBytes: 0 };
+  for (cursor.open(batch); cursor.next();) {
+    const { bytes, keyStart, keyEnd } = cursor;
+    if (keyEnd - keyStart !== KEY_BYTES) continue;
+    for (let at = 0; at < KEY_BYTES; at++) position.key[at] = bytes[keyStart + at] as number;
+    position.atMs = cursor.timestampMs;
+    position.offset = cursor.offset;
+    position.sizeBytes = cursor.valueStart < 0 ? 0 : cursor.contentBytes;
+    table.scan(position);
   }
 }
 
