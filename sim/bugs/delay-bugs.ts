@@ -46,13 +46,6 @@ export const DELAY_BUGS: readonly Mistake[] = [
     why: "a replaced or cancelled record is released",
   },
   {
-    name: "tombstone-compacted-during-scan",
-    file: "src/groups/consumers/driver/delays/pending-log.ts",
-    find: "if (isOutdated(reader, erasures, [])) return;",
-    replace: "",
-    why: "a scan sees a record and not its cancellation",
-  },
-  {
     name: "erasure-revives-replaced-record",
     file: "src/groups/consumers/driver/delays/plans.ts",
     find: "if (change.id !== undefined) into.push",

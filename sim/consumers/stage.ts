@@ -1,7 +1,7 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { LANE_LIMITS, type LaneLimits } from "../../src/groups/consumers/core/index.ts";
 import type { World } from "../world/index.ts";
-import type { CommittedLog } from "./log.ts";
+import type { CommittedLog, Partition } from "./log.ts";
 
 /** The lasting faults of the network and of the log. */
 export interface Faults {
@@ -40,6 +40,8 @@ export class Stage {
   faults: Faults = NO_FAULTS;
   /** Until then, the disk is full. */
   fullUntilMs = 0;
+  /** Called just before a server reads from its disk. */
+  beforeRead: ((partition: Partition, offset: number) => void) | undefined;
 
   constructor(world: World, log: CommittedLog) {
     this.world = world;

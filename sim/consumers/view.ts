@@ -46,6 +46,7 @@ export class PartitionView implements Reader {
     await new Promise<void>((resolve) => {
       this.#clock.after(stage.around(stage.faults.readMsMean), resolve);
     });
+    stage.beforeRead?.(this.#committed, offset);
     if (offset >= this.lowestOffset) return this.#batches(offset);
     throw new ProglogError("OFFSET_OUT_OF_RANGE", `offset ${offset} was removed`);
   }

@@ -1,7 +1,15 @@
 /** Compaction and erasure in the model of the log. Removed records keep their offsets, and have no key. */
-import { batchBaseOffset, decodeBatch, encodeBatch, stampBatch } from "../../src/base/index.ts";
+import {
+  batchBaseOffset,
+  decodeBatch,
+  encodeBatch,
+  sourceIdOfDelayed,
+  stampBatch,
+} from "../../src/base/index.ts";
 import type { DecodedRecord } from "../../src/base/index.ts";
-import type { Partition } from "../consumers/log.ts";
+import { batchAt, type Partition } from "../consumers/log.ts";
+
+const NEAR_BATCHES = 4;
 
 export function recordsOf({ batches }: Partition): DecodedRecord[] {
   return batches.flatMap((batch) => decodeBatch(batch)).filter(({ key }) => key !== null);
@@ -11,6 +19,21 @@ export function recordsOf({ batches }: Partition): DecodedRecord[] {
 export function compact(partition: Partition): void {
   const last = new Map(recordsOf(partition).map(({ key, offset }) => [String(key), offset]));
   remove(partition, ({ key, value, offset }) => value === null || last.get(String(key)) !== offset);
+}
+
+/** Whether a scan at this offset has seen a record that was cancelled before its time, and not its tombstone. */
+export function splitsCancellation(partition: Partition, offset: number): boolean {
+  if (sourceIdOfDelayed(partition.topic) === undefined) return false;
+  const at = batchAt(partition, offset);
+  const recordsIn = (from: number, to: number): DecodedRecord[] =>
+    partition.batches.slice(Math.max(0, from), to).flatMap((batch) => decodeBatch(batch));
+  const seen = recordsIn(at - NEAR_BATCHES, at);
+  return recordsIn(at, at + NEAR_BATCHES).some(
+    ({ key, value, timestampMs }) =>
+      key !== null &&
+      value === null &&
+      seen.some((each) => each.timestampMs > timestampMs && String(each.key) === String(key)),
+  );
 }
 
 export function erase(partition: Partition, offset: number): void {

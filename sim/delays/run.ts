@@ -9,7 +9,7 @@ import { worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Turn } from "../world/index.ts";
 import { DEDUPE_MS, DelayChecker, type Sent } from "./checker.ts";
-import { compact, erase, recordsOf } from "./cleanup.ts";
+import { compact, erase, recordsOf, splitsCancellation } from "./cleanup.ts";
 
 const TOPICS = ["reminders", "reports"] as const;
 const SKEW_MS = 2_000;
@@ -82,11 +82,19 @@ class DelayRun {
     const stops = [
       world.every(random, stage.pick(200, 600), () => this.#call()),
       world.every(random, stage.pick(5, 20), () => this.#servers.elect(stage.chance(0.5))),
-      world.every(random, stage.pick(0, 30, 200), () => this.#compact()),
+      world.every(random, stage.pick(0, 0, 30), () => this.#compact()),
       world.every(random, stage.pick(0, 60), () => this.#erase()),
       world.every(random, stage.pick(0, 4), () => (stage.fullUntilMs = world.nowMs + 1_000)),
     ];
+    const ambushChance = stage.pick(0, 0.3);
+    stage.beforeRead = (partition, offset) => {
+      if (!stage.chance(ambushChance) || !splitsCancellation(partition, offset)) return;
+      stage.fault("ambush");
+      compact(partition);
+      this.#servers.leader?.catchUp();
+    };
     await this.#run(ms, () => false);
+    stage.beforeRead = undefined;
     for (const stop of stops) stop();
     stage.faults = NO_FAULTS;
     await this.#run(DUE_MS, () => false);

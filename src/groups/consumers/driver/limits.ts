@@ -91,6 +91,9 @@ export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersM
 export const fetchingTopicsMax = 4;
 export const fetchedBytesMax: number = 16 * MiB;
 export const fetchedRecordBytes = 800;
+/** The reads of a backlog begin small and grow by this factor, so that its first records do not wait for thousands. */
+export const fetchedRecordsFirst = 256;
+export const fetchGrowth = 64;
 /** One read of pending records. Those that are closer than the second size share it. */
 export const delayReadBytes: number = 2 * MiB;
 export const delayReadGapBytes: number = 64 * KiB;

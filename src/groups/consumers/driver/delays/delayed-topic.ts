@@ -21,7 +21,7 @@ export interface DelayHost {
   wake(topic: DelayedTopic): void;
 }
 
-/** A due record. It has no content if it was erased. */
+/** A due record. It has no content if it was erased or compacted away. */
 export interface Fetched {
   readonly position: Position;
   readonly pending: Pending | undefined;
@@ -40,6 +40,7 @@ export class DelayedTopic {
   readonly #unsubscribes: (() => void)[];
   readonly #running = new Set<PendingLog | "fetch">();
   #hasSlot = false;
+  #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
   #failure: { readonly message: string; readonly retryAtMs: number } | undefined;
   #lastErasure: number | undefined;
@@ -154,10 +155,12 @@ export class DelayedTopic {
     this.#hasSlot = true;
     const nowMs = deps.clock.now();
     let bytes = 0;
-    const due = this.records.table.earliest(({ atMs, offset, sizeBytes }) => {
+    const due = this.records.table.earliest(({ atMs, offset, sizeBytes }, count) => {
+      if (count === this.#fetchCountMax) return false;
       bytes += sizeBytes + limits.fetchedRecordBytes;
       return atMs <= nowMs && bytes <= limits.fetchedBytesMax && this.#isCommitted(offset);
     });
+    this.#fetchCountMax = Math.max(limits.fetchedRecordsFirst, limits.fetchGrowth * due.length);
     const found = await this.records.read(due, decodePending);
     if ([...found.values()].some(({ terms }) => terms.cron !== undefined)) await loadCron();
     if (!this.exists) return;

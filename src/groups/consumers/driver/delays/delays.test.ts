@@ -236,3 +236,14 @@ test("a schedule without an occurrence ends its round, because the search is slo
     ]);
     assert.deepEqual(ends, ["refusal", "commit", "refusal"]);
   }));
+
+test("a record that is erased between its read and its round is not released", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("erased", { delayMs: 5 }), later("kept", { delayMs: 5 })]);
+    const store = storeOf(rig);
+    const before = await store.read(0, 1);
+    await rig.replica.eraseRecords(store, { from: 0, to: 1 });
+    t.mock.method(store, "read", () => Promise.resolve(before));
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1), "kept");
+  }));

@@ -9,7 +9,6 @@ import {
 import type { RecordInput, Semaphore } from "#base";
 import { KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
 import type { Position } from "#groups/consumers/core";
-import { isOutdated } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
@@ -155,15 +154,13 @@ export class PendingLog implements AttachmentIndex {
     this.isOpen = true;
   }
 
-  /** Leaves the scan unfinished if compaction may have removed the tombstone of a record that it has seen. */
+  /** If compaction removes a tombstone meanwhile, its record is gone too, and the position releases nothing. */
   async #scan(): Promise<void> {
     const { reader, table } = this;
     table.beginScan();
     for (let next = reader.lowestOffset; next < reader.highWatermark;) {
-      const { erasures } = reader;
       await nextTurn(this.#options.deps);
       const batches = await this.#batches(next, limits.delayReadBytes);
-      if (isOutdated(reader, erasures, [])) return;
       for (const batch of batches) {
         next = batchEndOffset(batch);
         if (!isEmptiedBatch(batch)) scanBatch(table, batch);
