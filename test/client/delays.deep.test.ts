@@ -6,6 +6,7 @@ import { Connection } from "../../src/clients/node/connection/connection.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
+import { startServer, succeeds } from "../support/server.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -149,6 +150,20 @@ test("an erasure by key covers pending records, and the copies of released ones"
     );
   }
   assert.deepEqual(stored.match(/public|secret/g), ["public"]);
+});
+
+test("a restored server has the pending records and the windows of dedupeIds", async (t) => {
+  const options = { delayMs: DAY_MS, dedupeId: "a" };
+  const first = await node.topic("saved", { create: true }).produce({ value: "x" }, options);
+  const [backup, dataDir] = [`${cluster.folder}/backup`, `${cluster.folder}/restored`];
+  await succeeds(["backup", backup, "--address", leader.rpcAddress]);
+  await succeeds(["restore", backup, "--data-dir", dataDir]);
+  await using restored = connect((await startServer(t, { dataDir })).rpcAddress);
+  assert.deepEqual(await restored.topic("saved").produce({ value: "y" }, options), {
+    ...first,
+    duplicate: true,
+  });
+  assert.deepEqual(await restored.delayed("saved"), await node.delayed("saved"));
 });
 
 test("a line that denies a topic covers its pending records", async (t) => {
