@@ -77,6 +77,15 @@ test("a heartbeat from an older connection confirms nothing, unless it is repeat
   assert.deepEqual([lab.beat("a", 1, delayed), lab.beat("b", 2)], ["2: same", "2: 0"]);
 });
 
+test("a member learns that it has lost a partition which it was about to take", () => {
+  const lab = new ModernLab();
+  assert.deepEqual([lab.beat("a", 0), lab.beat("b", 0)], ["1: 0,1", "2: "]);
+  assert.deepEqual(
+    [lab.beat("a", 1, owning(1)), lab.beat("b", 2), lab.beat("a", 2)],
+    ["2: 1", "2: 0", "2: same"],
+  );
+});
+
 test("heartbeats do not keep a member that does not revoke, and silent members expire", () => {
   const lab = inHandover();
   lab.pass(9_999);

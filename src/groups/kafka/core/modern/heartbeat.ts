@@ -115,6 +115,10 @@ function advance(
   const isUpdated = settings !== member.settings || event.memberId !== formerId;
   if (isUpdated && !update(group, modern, member, event.memberId, settings)) return FULL;
   if (modern.computation === undefined) updateTargets(group, modern);
+  const { owned } = report;
+  const { assigned } = member;
+  // The client has yet to take some partitions. If it loses them now, it must not go on to take them.
+  const isTaking = owned !== undefined && !isSubset(assigned.keys(), owned);
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
   if (isFull || modern.isTooLarge) {
@@ -122,8 +126,6 @@ function advance(
     if (isNew) endSession(group, modern, member);
     return FULL;
   }
-  const { owned } = report;
-  const { assigned } = member;
   if (owned !== undefined) {
     member.isAcknowledged = owned.size === assigned.size && isSubset(owned, assigned);
   }
@@ -136,7 +138,7 @@ function advance(
     memberId: member.id,
     memberEpoch: member.epoch,
     heartbeatIntervalMs: intervalMsOf(group, modern, member),
-    assignment: member.isAcknowledged && !isComplete ? null : byTopic(assigned.keys()),
+    assignment: member.isAcknowledged && !isComplete && !isTaking ? null : byTopic(assigned.keys()),
   };
 }
 
