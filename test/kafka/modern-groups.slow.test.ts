@@ -68,6 +68,17 @@ test("modern groups", async (t) => {
     for (const { errorCode } of answers) assert.equal(errorCode, GROUP_ERROR.groupDenied);
   });
 
+  await t.test("a deleted topic stays in the assignment until the group revokes it", async () => {
+    await create("brief");
+    const member = { ...JOIN, groupId: "brief", subscribedTopicNames: ["brief"] };
+    const { memberEpoch, assignment } = await beat(root, member);
+    await root.control("DeleteTopic", { name: "brief" });
+    const next = await beat(root, { ...member, memberEpoch, ...assignment });
+    // The group notices the deletion within a second.
+    const isRevoking = (await described(root, "brief")).groupState === "Reconciling";
+    assert.deepEqual(next.assignment, isRevoking ? { topicPartitions: [] } : assignment);
+  });
+
   await t.test("OffsetFetch checks the member", async () => {
     const fetch = async (memberId: string | null, memberEpoch: number) => {
       const groups = [{ groupId: "g", memberId, memberEpoch, topics: null }];

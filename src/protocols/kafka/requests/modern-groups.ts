@@ -62,7 +62,13 @@ export async function consumerGroupHeartbeat(
     const isLeading = (await call.catchUp()) && call.topics.isLeading;
     if (!isLeading) return { errorCode: GROUP_ERROR.notCoordinator };
   }
-  return { assignment: assignment && (await assignmentOf(assignment, call)), ...reply };
+  if (assignment === null) return { assignment, ...reply };
+  // Deleted topics stay until the group revokes them, because clients confirm only an assignment that has changed.
+  const assigned = await answerEach(call, assignment, ({ topicId, partitions }) => ({
+    topicId: call.topicIdOf(topicId),
+    partitions,
+  }));
+  return { assignment: { topicPartitions: assigned }, ...reply };
 }
 
 type Described = ResponseOf<typeof CONSUMER_GROUP_DESCRIBE>["groups"][number];
@@ -113,7 +119,7 @@ async function describeMember(
   };
 }
 
-/** Without deleted topics, whose ids a client could not resolve. */
+/** Without deleted topics, which have no name. */
 async function assignmentOf(
   topics: readonly TopicPartitions[],
   call: KafkaCall,
