@@ -139,7 +139,7 @@ function announce(context: Context, agents: readonly Agent[], config: AgentConfi
     first?.httpAddress === undefined ? "" : `http ${all(({ httpAddress }) => httpAddress)}, `;
   const rest = `grpc ${all(({ rpcAddress }) => rpcAddress)}, gossip ${first?.gossipAddress ?? ""}`;
   const where = `${http}${rest}, data ${config.dataDir}, pid ${pid}`;
-  const kafkaAddresses = agents.flatMap(({ kafkaAddress }) => kafkaAddress ?? []);
+  const kafkaAddresses = agents.flatMap(({ advertisedKafka }) => advertisedKafka ?? []);
   if (kafkaAddresses.length > 0) sayKafkaAddresses(terminal, kafkaAddresses);
   terminal.line(`proglog ${version()} ready: ${agents.length} servers, ${where}`);
 }

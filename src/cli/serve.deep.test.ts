@@ -253,6 +253,16 @@ describe("dev", () => {
     assert.equal((await run.ended).code, 0);
   });
 
+  test("prints the advertised address for Kafka clients", async () => {
+    const flags = ["--kafka-port", "auto", "--advertise-kafka-addr", "localhost:19092"];
+    const run = beginCli(["dev", ...flags], FREE_PORTS);
+    for (const line of [/Kafka clients connect to (\S+)/, /kcat -b (\S+)/]) {
+      assert.equal((await run.says(line))[1], "localhost:19092");
+    }
+    run.signal("SIGTERM");
+    await run.ended;
+  });
+
   test("deletes its temporary directory at the end", async () => {
     const run = beginCli(["dev"], FREE_PORTS);
     const { http, dataDir } = await serverOf(run);

@@ -73,11 +73,11 @@ function local(address: string): string {
  * start several servers of a cluster find them after `ready: ` in both cases.
  */
 function announceInWords({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {
-  const { rpcAddress, httpAddress, kafkaAddress, gossipAddress, dataDir } = agent;
+  const { rpcAddress, httpAddress, advertisedKafka, gossipAddress, dataDir } = agent;
   const http = httpAddress === undefined ? "" : `http ${httpAddress}, `;
   const where = `${http}grpc ${rpcAddress}, gossip ${gossipAddress}, data ${dataDir}, pid ${pid}`;
   const state = waitsBecause === undefined ? "ready" : "not yet ready";
-  if (kafkaAddress !== undefined) sayKafkaAddresses(terminal, [kafkaAddress]);
+  if (advertisedKafka !== undefined) sayKafkaAddresses(terminal, [advertisedKafka]);
   terminal.line(`proglog ${version()} ${state}: ${where}`);
   if (waitsBecause !== undefined) terminal.say(`not yet ready: ${waitsBecause}`);
 }
@@ -93,7 +93,7 @@ export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string
 /** Prints where the console is, and how to append and read a first record, unless the options that curl needs are unknown. */
 export function suggest(
   terminal: Terminal,
-  { httpAddress, rpcAddress, kafkaAddress, consoleUrl }: Agent,
+  { httpAddress, rpcAddress, advertisedKafka: broker, consoleUrl }: Agent,
   config: AgentConfig,
   curlOptions: string | undefined,
 ): void {
@@ -105,8 +105,7 @@ export function suggest(
   terminal.say(`try: curl -X POST ${target}/v1/records -d '{"value":"hello"}'`);
   terminal.say(`then: curl ${target}/v1/records`);
   if (config.kafkaPort === 0) terminal.say("for Kafka clients, start with --kafka-port 9092");
-  if (kafkaAddress === undefined || !isOpen || config.kafkaUsersFile !== "") return;
-  const broker = local(kafkaAddress);
+  if (broker === undefined || !isOpen || config.kafkaUsersFile !== "") return;
   terminal.say(`or: kcat -b ${broker} -t default -C`);
   terminal.say(`or, with kafkajs: new Kafka({ brokers: ["${broker}"] })`);
   terminal.say(`schema registry: http://${address}`);

@@ -27,6 +27,8 @@ export interface Agent extends AsyncDisposable {
   readonly externalAddress: string | undefined;
   /** The address of the port for Kafka's clients, if any. */
   readonly kafkaAddress: string | undefined;
+  /** The address by which clients reach that port. */
+  readonly advertisedKafka: string | undefined;
   /** The address of the port that `registryListener` has opened. */
   readonly registryAddress?: string | undefined;
   /** The URL of the console, if it is on. */
@@ -108,6 +110,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     httpAddress,
     externalAddress,
     kafkaAddress,
+    advertisedKafka: listeners.advertisedKafka,
     registryAddress: listeners.registryAddress,
     consoleUrl,
     gossipAddress: gossip.address,

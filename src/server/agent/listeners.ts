@@ -165,7 +165,7 @@ export class Listeners {
     return `${scheme}://${formatAddress(host, address.port)}${CONSOLE_PATH}/`;
   }
 
-  /** The address of that port for clients. */
+  /** The address by which Kafka's clients reach this server. */
   get advertisedKafka(): string | undefined {
     const { advertiseKafkaAddr, advertiseRpcAddr } = this.#config;
     const own = parseAddress(this.kafkaAddress ?? "");
