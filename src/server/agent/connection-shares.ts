@@ -8,6 +8,8 @@ export class ConnectionShares {
   readonly #quota: Quota;
   readonly #observer: Observer;
   readonly #releases = new WeakMap<Duplex, () => void>();
+  /** The oldest is the first. */
+  readonly #awaitingLogin = new Set<Duplex>();
 
   constructor(connectionsMax: number, observer: Observer) {
     this.#quota = new Quota(connectionsMax, limits.clientShareOfFree);
@@ -26,9 +28,26 @@ export class ConnectionShares {
     this.#quota.add(subject, 1);
     const release = (): void => {
       this.#releases.delete(socket.off("close", release));
+      this.#awaitingLogin.delete(socket);
       this.#quota.add(subject, -1);
     };
     this.#releases.set(socket.on("close", release), release);
     return true;
+  }
+
+  /**
+   * The same for a connection that has yet to send its password. All of those have one share, so the oldest are
+   * closed to make room: otherwise idle connections would keep out every user.
+   */
+  admitUntilLogin(socket: Duplex, subject: string): boolean {
+    for (const oldest of this.#awaitingLogin) {
+      if (this.#quota.admits(subject, 1)) break;
+      reportLimit(this.#observer, "connections", subject);
+      this.#releases.get(oldest)?.();
+      oldest.destroy();
+    }
+    const isAdmitted = this.admit(socket, subject);
+    if (this.#releases.has(socket)) this.#awaitingLogin.add(socket);
+    return isAdmitted;
   }
 }

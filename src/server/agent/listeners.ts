@@ -205,9 +205,13 @@ export class Listeners {
     const { gate, logins } = this.#security;
     if (gate === undefined) return protocol;
     const accept: Protocol["accept"] = (socket) => {
-      const admit = (subject: string): boolean => this.#shares.admit(socket, subject);
-      logins?.accept(socket, admit);
-      if (admit(gate.callerOf(socket).subject)) protocol.accept(socket);
+      const { subject } = gate.callerOf(socket);
+      const needsLogin = logins?.accept(socket, (user) => this.#shares.admit(socket, user));
+      const isAdmitted =
+        needsLogin === true
+          ? this.#shares.admitUntilLogin(socket, subject)
+          : this.#shares.admit(socket, subject);
+      if (isAdmitted) protocol.accept(socket);
       else socket.destroy();
     };
     return { ...protocol, accept };

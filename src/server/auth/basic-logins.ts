@@ -50,20 +50,21 @@ export class BasicLogins {
   }
 
   /**
-   * Registers a new connection. Without a client's certificate, it counts for its first user, and is closed
-   * if it has none in time, or if `admit` refuses that user.
+   * Registers a new connection, and returns true if it has no client certificate. It then counts for its first
+   * user, and is closed if no user logs in within the time limit, or if `admit` refuses that user.
    */
-  accept(socket: Duplex, admit: (subject: string) => boolean): void {
+  accept(socket: Duplex, admit: (subject: string) => boolean): boolean {
     const { authorizer, clock } = this.#options;
     const connection: Connection = { socket, attempts: new Map(), admit: undefined };
     this.#connections.set(socket, connection);
-    if (authorizer.callerOf(socket).identity.kind === "client") return;
+    if (authorizer.callerOf(socket).identity.kind === "client") return false;
     const cancel = clock.after(limits.loginTimeoutMs, () => socket.destroy());
     socket.once("close", cancel);
     connection.admit = (subject) => {
       cancel();
       return admit(subject);
     };
+    return true;
   }
 
   /** The caller of a request. After a wrong password, it has no permission. Never rejects. */
