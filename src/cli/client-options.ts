@@ -289,7 +289,7 @@ function tlsOf({ env }: Context, options: ConnectionOptions): ClientTls | undefi
 }
 
 /** A pipe can be read only once, and a command may open several clients. */
-const passwords = new WeakMap<Context, string>();
+const passwords = new WeakMap<Context, Map<string, string>>();
 
 /** No flag takes the password itself, because all users of a machine can read the arguments of a process. */
 function passwordOf(context: Context, options: ConnectionOptions): PasswordOptions {
@@ -301,8 +301,9 @@ function passwordOf(context: Context, options: ConnectionOptions): PasswordOptio
     if (password) return { username, password };
     throw misconfigured("the user has no password: set PROGLOG_PASSWORD or --password-file");
   }
-  const password = passwords.get(context) ?? readPassword(passwordFile);
-  passwords.set(context, password);
+  const byFile = passwords.get(context) ?? new Map<string, string>();
+  const password = byFile.get(passwordFile) ?? readPassword(passwordFile);
+  passwords.set(context, byFile.set(passwordFile, password));
   return { username, password };
 }
 
@@ -310,6 +311,9 @@ function readPassword(file: string): string {
   try {
     return decodeText(readFileSync(typedPath(file)), file, "CONFIGURATION").replace(/\r?\n$/, "");
   } catch (cause) {
-    throw misconfigured(`--password-file: ${ProglogError.from(cause).message}`, cause);
+    throw misconfigured(
+      `the password file cannot be read: ${ProglogError.from(cause).message}`,
+      cause,
+    );
   }
 }

@@ -106,6 +106,22 @@ test("passwords beside certificates and an access list", async (t) => {
     assert.match((await runCli(args)).stderr, /set PROGLOG_PASSWORD/);
   });
 
+  await t.test("a mirror can have another user than its original", async (sub) => {
+    const target = await secured(sub);
+    const fileOf = ({ password }: typeof ROOT, folder: string): string => {
+      writeFileSync(join(folder, "password"), password);
+      return join(folder, "password");
+    };
+    const args = ["mirror", "--from", rpcAddress, "--to", target.rpcAddress, "--until-end"];
+    args.push("--tls-ca-file", server.settings.serverTlsCaFile, "--timeout", "60");
+    args.push("--username", READER.username, "--password-file", fileOf(READER, server.folder));
+    args.push("--to-username", ROOT.username);
+    assert.match((await runCli(args)).stderr, /needs both/);
+    args.push("--to-password-file", fileOf(ROOT, target.folder));
+    const { code, stderr } = await runCli(args);
+    assert.equal(code, 0, stderr);
+  });
+
   await t.test("calls that wait for the check keep their messages and their end", async () => {
     const session = connectHttp2(`https://${rpcAddress}`, { ca });
     const call = async (path: string, body: Buffer) => {

@@ -28,6 +28,8 @@ import {
 interface MirrorOptions extends ConnectionOptions, PartitionsChoice {
   readonly from: string;
   readonly to: string;
+  readonly toUsername?: string;
+  readonly toPasswordFile?: string;
   readonly untilEnd?: boolean;
   readonly shift?: readonly number[];
   readonly name?: string;
@@ -53,6 +55,11 @@ export function define(command: Command, run: Run): void {
       "RPC addresses of one or more servers of the mirror",
       serverAddress,
     )
+    .option(
+      "--to-username <name>",
+      "user at the mirror (default: --username, with the same password)",
+    )
+    .option("--to-password-file <file>", "file with the password of --to-username")
     .option("--until-end", "stop at the current end of the log instead of waiting for new records")
     .option(
       "--shift <offsets>",
@@ -81,8 +88,9 @@ export function define(command: Command, run: Run): void {
 
 async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   const { topic = DEFAULT_TOPIC, partition } = options;
+  const atMirror = withUserOfMirror(options);
   await using original = await connectToFollow(context, options, options.from);
-  await using mirrored = await connectToFollow(context, options, options.to);
+  await using mirrored = await connectToFollow(context, atMirror, options.to);
   const clusters = { original, mirrored };
   if (options.topic === undefined) {
     await noticeOfOtherTopics(context, original, "run one mirror for each topic");
@@ -96,6 +104,13 @@ async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   summarize(context, topic, partitions);
   // After a signal the mirror lacks records, so the exit code must not be 0.
   if (options.untilEnd === true) context.signal.throwIfAborted();
+}
+
+function withUserOfMirror(options: MirrorOptions): ConnectionOptions {
+  const { toUsername: username, toPasswordFile: passwordFile } = options;
+  if (username === undefined && passwordFile === undefined) return options;
+  if (username && passwordFile) return { ...options, username, passwordFile };
+  throw invalid("the user at the mirror needs both --to-username and --to-password-file");
 }
 
 async function mirrorPartition(
