@@ -113,5 +113,14 @@ test("an import keeps ids, references, deleted versions and levels, and can be r
     (await run("schema import", taken, other)).stderr,
     /version 1 of new: .*another schema/,
   );
+  const lax = '{"config":{"compatibilityLevel":"NONE"}}';
+  const levelAt = async (path: string) => (await fetch(other.schemaRegistry + path)).text();
+  await output("schema import", `${exported}${lax}`, other);
+  assert.match(await levelAt("/config"), /NONE/);
+
   await output("schema register new - --type avro", '"int"', other);
+  assert.match((await run("schema import", exported, other)).stderr, /has other subjects/);
+  assert.match(await levelAt("/config"), /NONE/, "the subject `new` keeps its rules");
+  assert.match(await levelAt("/config/z%2Fmoney"), /BACKWARD/);
+  assert.match(await levelAt("/config/bill"), /FULL/);
 });

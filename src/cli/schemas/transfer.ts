@@ -1,6 +1,8 @@
 /** Copies the subjects of a registry with their ids, which stored records contain. */
+import { isDeepStrictEqual } from "node:util";
 import { ifUnregistered, invalid, ProglogError, type SchemaVersion, versionsPath } from "#base";
 import type { OperatorContext } from "../operator.ts";
+import { notice } from "../output/notice.ts";
 import { about, ownRegistry, type Registry } from "./registry.ts";
 
 type VersionLine = SchemaVersion & { readonly deleted?: boolean };
@@ -75,8 +77,10 @@ export async function importLines(
       if (deleted === true)
         await registry(`${versionsPath(subject)}/${version}`, "DELETE").catch(unlessDeleted);
     }
-    for (const line of lines) {
-      if ("config" in line) await registry(pathOf("config", line.subject), "PUT", line.config);
+    for (const [subject, config] of await configsFor(context, lines)) {
+      await registry(pathOf("config", subject), "PUT", config).catch((caught: unknown) => {
+        throw about(`the configuration of ${subject ?? "the registry"}`, caught);
+      });
     }
   } finally {
     // Also after Ctrl-C: producers cannot register in this mode.
@@ -86,6 +90,32 @@ export async function importLines(
     }
   }
   return versions.length;
+}
+
+/**
+ * The configurations to set, by subject. If the registry has other subjects, their rules must not change, so the
+ * global configuration of the source goes to each imported subject instead.
+ */
+async function configsFor(
+  context: OperatorContext,
+  lines: readonly ExportLine[],
+): Promise<Map<string | undefined, object>> {
+  const registry = ownRegistry(context);
+  const configs = new Map(
+    lines.filter((line) => "config" in line).map(({ subject, config }) => [subject, config]),
+  );
+  const imported = new Set(lines.flatMap(({ subject }) => subject ?? []));
+  if ((await registry<string[]>("/subjects")).every((each) => imported.has(each))) return configs;
+  const global = configs.get(undefined);
+  configs.delete(undefined);
+  const inForce = await registry<object>("/config");
+  if (isDeepStrictEqual({ ...inForce, ...global }, inForce)) return configs;
+  notice(
+    context,
+    "this registry has other subjects, so the global compatibility level of the source is set only for the imported ones",
+  );
+  for (const subject of imported) configs.set(subject, { ...global, ...configs.get(subject) });
+  return configs;
 }
 
 function unlessDeleted(caught: unknown): void {
