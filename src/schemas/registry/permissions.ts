@@ -1,10 +1,11 @@
-import { isTopicName, ProglogError, validatedParts } from "#base";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { isTopicName, limits, ProglogError, validatedParts } from "#base";
 import type { TopicLookup } from "#base";
 import { OPERATIONS } from "#server/service";
 import type { CallAccess } from "#server/service";
 import type { Table } from "./table.ts";
 
-/** The operation for each need: with the subject `T-key` or `T-value` for the topic `T`, and with any other. */
+/** The operations for each need: the first for the subjects `T-key` and `T-value`, the second for all others. */
 const NEEDS = {
   read: ["describeTopic", "list"],
   produce: ["produce", "createProducer"],
@@ -36,6 +37,17 @@ export class SubjectAccess {
     return topic === undefined ? access.allowsSomething : access.allows(topic);
   }
 
+  /** Those that the client may read. A registry can have 100,000, so other calls run in between. */
+  async readable(subjects: readonly string[]): Promise<readonly string[]> {
+    if (this.#access === undefined) return subjects;
+    const allowed: string[] = [];
+    for (const [at, subject] of subjects.entries()) {
+      if (this.allows("read", subject)) allowed.push(subject);
+      if ((at + 1) % limits.policyDecisionsPerTurn === 0) await nextTurn();
+    }
+    return allowed;
+  }
+
   /** Throws `PERMISSION_DENIED`, and logs that. An administrator needs no permission to produce. */
   check(need: Need, subject?: string): void {
     if (need === "produce" && this.allows("administer", subject)) return;
@@ -45,7 +57,7 @@ export class SubjectAccess {
     if (error !== undefined) throw error;
   }
 
-  /** If its topic validates, a producer could otherwise register `{}`, which accepts every record. */
+  /** A topic that validates needs its administrator: a producer could register `{}`, which accepts every record. */
   checkNewVersion(subject: string): void {
     const settings = this.#topics.named(topicOf(subject) ?? "")?.settings;
     this.check(validatedParts(settings) === undefined ? "produce" : "administer", subject);

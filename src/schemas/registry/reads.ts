@@ -1,6 +1,7 @@
 /** The routes that read schemas, subjects and versions. */
 import { noSchema, noSubject, refusal } from "./errors.ts";
 import * as limits from "./limits.ts";
+import type { SubjectAccess } from "./permissions.ts";
 import { flag, paged, versionNumber } from "./request.ts";
 import type { Call } from "./request.ts";
 import { keyOf } from "./rows.ts";
@@ -45,49 +46,39 @@ export async function tableFor(call: Call, subject: string | undefined): Promise
   return table;
 }
 
-type Reader = Pick<Call, "store" | "access">;
-
 export function readableSchemas(
-  { access }: Reader,
+  access: SubjectAccess,
   table: Table,
   name: number | string,
 ): SchemaRow[] {
   return table.schemasNamed(name).filter(({ id }) => access.allowsId(table, id));
 }
 
-/** A table that has the schema if it exists. An id keeps its schema, so a known one needs no leader. */
-export async function tableWith(
-  reader: Reader,
-  name: number | string,
-  signal?: AbortSignal,
-): Promise<Table> {
-  const table = await reader.store.local();
-  return readableSchemas(reader, table, name).length > 0 ? table : reader.store.current(signal);
-}
-
 function requireSchema(call: Call, table: Table, name: number | string): SchemaRow {
-  const [row] = readableSchemas(call, table, name);
+  const [row] = readableSchemas(call.access, table, name);
   if (row !== undefined) return row;
   throw table.schemasNamed(name).length === 0 ? noSchema() : call.access.denialOf(name);
 }
 
+/** An id keeps its schema, so a known one needs no leader. */
 export async function getSchema(call: Call, name: number | string): Promise<SchemaAnswer> {
-  const table = await tableWith(call, name, call.signal);
+  const local = await call.store.local();
+  const isKnown = readableSchemas(call.access, local, name).length > 0;
+  const table = isKnown ? local : await call.store.current(call.signal);
   return formatted(call, table, requireSchema(call, table, name));
 }
 
 export async function idsOfGuid(call: Call, guid: string): Promise<object[]> {
   const table = await call.store.current(call.signal);
   requireSchema(call, table, guid);
-  return readableSchemas(call, table, guid).map(({ id }) => ({ context: ".", id }));
+  return readableSchemas(call.access, table, guid).map(({ id }) => ({ context: ".", id }));
 }
 
 export async function usesOfId(call: Call, id: number): Promise<{ subject: string }[]> {
   const table = await call.store.current(call.signal);
   requireSchema(call, table, id);
-  return table
-    .usesOf(id, flag(call, "deleted"))
-    .filter(({ subject }) => call.access.allows("read", subject));
+  const readable = new Set(await call.access.readable(table.subjectsById.of(id)));
+  return table.usesOf(id, flag(call, "deleted")).filter(({ subject }) => readable.has(subject));
 }
 
 function listedVersions(call: Call, table: Table, subject: string): readonly Version[] {
@@ -95,18 +86,18 @@ function listedVersions(call: Call, table: Table, subject: string): readonly Ver
   return table.versions(subject, true).filter(({ deleted }) => deleted);
 }
 
-function listedSubjects(call: Call, table: Table): string[] {
+function listedSubjects(call: Call, table: Table): Promise<readonly string[]> {
   // These two prefixes mean all contexts and the default one, which is the only one here.
   const prefix = (call.query.get("subjectPrefix") ?? "").replace(/^:[*.]:/, "");
-  return [...table.subjects.keys()]
-    .filter((name) => name.startsWith(prefix) && listedVersions(call, table, name).length > 0)
-    .filter((name) => call.access.allows("read", name))
-    .sort();
+  const names = [...table.subjects.keys()].filter(
+    (name) => name.startsWith(prefix) && listedVersions(call, table, name).length > 0,
+  );
+  return call.access.readable(names.sort());
 }
 
 export async function listSubjects(call: Call): Promise<string[]> {
   const table = await call.store.current(call.signal);
-  const names = listedSubjects(call, table);
+  const names = await listedSubjects(call, table);
   const isDeleted = (name: string): boolean => table.versions(name).length === 0;
   return paged(call, flag(call, "deletedOnly") ? names.filter(isDeleted) : names);
 }
@@ -114,7 +105,7 @@ export async function listSubjects(call: Call): Promise<string[]> {
 export async function listSchemas(call: Call): Promise<object[]> {
   const table = await call.store.current(call.signal);
   const first = flag(call, "latestOnly") ? -1 : 0;
-  const all = listedSubjects(call, table).flatMap((subject) =>
+  const all = (await listedSubjects(call, table)).flatMap((subject) =>
     listedVersions(call, table, subject)
       .slice(first)
       .map((version) => ({ subject, version })),

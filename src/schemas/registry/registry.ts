@@ -17,7 +17,7 @@ import type { ValidatorDeps } from "./validator.ts";
 
 /** The registry of one server. It reads nothing and starts no thread before its first use. */
 export class SchemaRegistry implements RegistryControl, AsyncDisposable {
-  readonly formats: SchemaFormats;
+  readonly #formats: SchemaFormats;
   readonly validator: RecordValidator;
   readonly #topics: Topics;
   readonly #store: Store;
@@ -26,9 +26,9 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new Store(deps);
-    this.formats = new SchemaFormats(deps.observer);
-    this.#decoding = new Decoding(this.formats);
-    this.validator = new Validator(deps, this.#store, this.formats);
+    this.#formats = new SchemaFormats(deps.observer);
+    this.#decoding = new Decoding(this.#formats);
+    this.validator = new Validator(deps, this.#store, this.#formats);
   }
 
   async call(
@@ -39,7 +39,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
     const [path = ""] = target.split("?", 1);
     const call: Call = {
       store: this.#store,
-      formats: this.formats,
+      formats: this.#formats,
       access: new SubjectAccess(access, this.#topics),
       client: access?.caller.subject ?? "",
       title: `${method} ${target.slice(0, limits.subjectCharsMax)}`,
@@ -60,7 +60,7 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
 
   /** A view that decodes records with every schema that the client may read, whatever its subject. */
   decoded(log: PartitionReader, access: CallAccess | undefined): PartitionReader {
-    const reader = { store: this.#store, access: new SubjectAccess(access, this.#topics) };
+    const reader = new SubjectAccess(access, this.#topics);
     const find: FindSchema = async (_part, name) => {
       if (name === undefined) return "the record names no schema";
       // A schema precedes its records in the log, so this needs no leader.
@@ -73,6 +73,6 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#store.close();
-    await this.formats[Symbol.asyncDispose]();
+    await this.#formats[Symbol.asyncDispose]();
   }
 }

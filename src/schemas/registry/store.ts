@@ -45,7 +45,7 @@ const PARTITION = { topic: SCHEMAS_TOPIC, partition: 0 };
 /** Keeps the table up to date with its topic, and appends changes. */
 export class Store {
   readonly #deps: StoreDeps;
-  /** Changes of one server would only refuse each other. */
+  /** One change at a time, because concurrent ones would expect the same offset. */
   readonly #turn = new Semaphore(1);
   readonly #closed = new AbortController();
   #table = new Table();
@@ -57,7 +57,7 @@ export class Store {
 
   /** The table with all that this server knows to be committed. It can change at each later `await`. */
   async local(): Promise<Table> {
-    // A reading that began earlier can end too early, or be that of a deleted topic.
+    // A scan that began before this call can miss later rows, or be of a topic that was deleted since.
     if (this.#reading !== undefined) await this.#reading;
     const { topics } = this.#deps;
     const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
@@ -144,7 +144,7 @@ export class Store {
         const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${limits.recordBytesMax} are allowed`;
         throw refusal("tooLarge", message);
       }
-      // Settings and soft deletions take a few bytes too, and a full registry needs them to make room.
+      // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.
       if (former === undefined || addsSchema(row, table))
         grownBytes += bytes - (former?.bytes ?? 0);
       return record;
