@@ -40,7 +40,7 @@ export * from "./records/batch-read.ts";
 export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./records/batch-time.ts";
 export * from "./records/batch-write.ts";
 export * from "./records/batch.ts";
-export { CopyBatchBuilder, gapBatches } from "./records/copy-batch.ts";
+export { CopyBatchBuilder, gapBatches, storedCrcOf } from "./records/copy-batch.ts";
 export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
 export { encodeTexts, headerList } from "./records/texts.ts";

@@ -8,7 +8,7 @@ import { cleanEnvironment } from "../support/program.ts";
 import { until } from "../support/until.ts";
 import { AgentProcess } from "../system/support/agent.ts";
 import { startReleased } from "../system/upgrade/upgrade-run.ts";
-import { assertSchemasRefused } from "../system/upgrade/upgrade-schemas.ts";
+import { assertNothingDecoded, assertSchemasRefused } from "../system/upgrade/upgrade-schemas.ts";
 import { installRelease, PRESENT, replaceAll } from "../system/upgrade/upgrade.ts";
 import { Ledger } from "./ledger.ts";
 import { RegistryApi } from "./registry-api.ts";
@@ -26,6 +26,7 @@ export const proof: Proof = {
     const folder = mkdtempSync(join(tmpdir(), "proglog-schemas-"));
     using _ = { [Symbol.dispose]: () => rmSync(folder, { recursive: true }) };
     await using cluster = await startReleased(folder, installRelease(folder, "0.3.0"));
+    await assertNothingDecoded(cluster.addresses[0] ?? "");
     await replaceAll(
       cluster,
       PRESENT,

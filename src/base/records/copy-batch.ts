@@ -7,7 +7,13 @@ import { assert } from "../assert.ts";
 import { batchRecordsMax } from "../limits.ts";
 import type { RecordCursor } from "./batch-read.ts";
 import { setInt64 } from "./batch-write.ts";
-import { BATCH_CRC_START, BATCH_OVERHEAD_BYTES, BATCH_PREFIX_BYTES } from "./batch.ts";
+import type { BatchHeader } from "./batch.ts";
+import {
+  BATCH_ATTRIBUTES,
+  BATCH_CRC_START,
+  BATCH_OVERHEAD_BYTES,
+  BATCH_PREFIX_BYTES,
+} from "./batch.ts";
 import { crc32c } from "./crc32c.ts";
 import { gapBatch } from "./gap-batch.ts";
 import { putVarint, varintSize } from "./varint.ts";
@@ -15,6 +21,8 @@ import { putVarint, varintSize } from "./varint.ts";
 /** Recovery takes a batch with more offsets for damaged. */
 const OFFSETS_MAX = 2 ** 24;
 const CAPACITY_BYTES_MIN = 1024;
+/** Marks a decoded copy. No producer has this epoch. */
+const DECODED_EPOCH = -2;
 
 /** Gap batches for the offsets from `from` to before `to`; none if there are no such offsets. */
 export function gapBatches(from: number, to: number, leaderEpoch: number): Uint8Array[] {
@@ -23,6 +31,18 @@ export function gapBatches(from: number, to: number, leaderEpoch: number): Uint8
     batches.push(gapBatch(start, Math.min(to, start + OFFSETS_MAX), leaderEpoch));
   }
   return batches;
+}
+
+/**
+ * The checksum with which the records of a batch were appended, or undefined if some were removed since.
+ * A decoded copy has no producer, and carries that checksum in place of a sequence.
+ */
+export function storedCrcOf(header: BatchHeader): number | undefined {
+  const { attributes, producerEpoch, baseSequence, recordCount, lastOffsetDelta } = header;
+  if ((attributes & BATCH_ATTRIBUTES.erased) === 0) {
+    return recordCount === lastOffsetDelta + 1 ? header.crc : undefined;
+  }
+  return producerEpoch === DECODED_EPOCH ? baseSequence >>> 0 : undefined;
 }
 
 /** Packs records of other batches into batches of a copy. The buffer is reused. */
@@ -83,9 +103,10 @@ export class CopyBatchBuilder {
 
   /**
    * Batches without compression from `nextOffset` to the offset after the last record. The last one
-   * has the records, and any others are gap batches. There must be a record.
+   * has the records, and any others are gap batches. There must be a record. Only a copy that is never
+   * stored may have a `storedCrc`: see `storedCrcOf`.
    */
-  finish(leaderEpoch: number): Uint8Array[] {
+  finish(leaderEpoch: number, storedCrc?: number): Uint8Array[] {
     assert(this.#count > 0, "a batch has at least one record");
     const to = this.#lastOffset + 1;
     const batch = this.#bytes.slice(0, this.#at);
@@ -94,6 +115,10 @@ export class CopyBatchBuilder {
     view.setInt32(8, batch.length - BATCH_PREFIX_BYTES);
     setInt64(view, 27, this.#baseTimestamp);
     setInt64(view, 35, this.#maxTimestamp);
+    if (storedCrc !== undefined) {
+      view.setInt16(51, DECODED_EPOCH);
+      view.setUint32(53, storedCrc);
+    }
     view.setInt32(57, this.#count);
     view.setUint32(17, crc32c(batch, BATCH_CRC_START));
     const gaps = gapBatches(this.#nextOffset, this.#baseOffset, leaderEpoch);

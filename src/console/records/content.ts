@@ -74,7 +74,7 @@ export function matchesIn(text: string, filter: Filter | undefined, field: Searc
   return ranges;
 }
 
-/** Whether the server has replaced the key or the value by JSON. */
+/** Whether the server has replaced the key or the value by JSON, or has added why it could not. */
 export function isDecoded({ headers }: Pick<HttpRecord, "headers">): boolean {
-  return headers.some(({ key }) => /^proglog-(key|value)-schema$/.test(key));
+  return headers.some(({ key }) => /^proglog-(key|value)-(schema|undecoded)$/.test(key));
 }

@@ -61,6 +61,14 @@ export function checkDepth(depth: number, depthMax: number = limits.schemaDepthM
   if (depth > depthMax) refuse(`it has more than ${depthMax} levels of nesting`);
 }
 
+export function checkValueCount(count: number): void {
+  if (count > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+}
+
+export function checkDecodedLength(chars: number): void {
+  if (chars > limits.decodedCharsMax) refuse("its JSON is too long");
+}
+
 export function checkUnique(what: string, names: readonly (string | number)[]): void {
   const seen = new Set<string | number>();
   for (const name of names) {

@@ -8,5 +8,5 @@
 export type { Schema, SchemaType } from "./format.ts";
 export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
-export type { DecodedPart, FindSchema, InvalidRecord } from "./schema-formats.ts";
+export type { FindSchema, InvalidRecord, Outcome } from "./schema-formats.ts";
 export type { Turn } from "./thread/threads.ts";

@@ -1,6 +1,6 @@
 /** The text of schemas that are written in JSON. */
 import { randomUUID } from "node:crypto";
-import { checkDepth, refuse } from "./format.ts";
+import { checkDepth, checkValueCount, refuse } from "./format.ts";
 import * as limits from "./limits.ts";
 
 export type JsonObject = Record<string, unknown>;
@@ -31,7 +31,7 @@ export function checkJsonSize(text: string, depthMax: number): void {
     } else if (char === "]" || char === "}") depth--;
     else if (char === "[" || char === "{" || char === ",") {
       if (char !== ",") checkDepth(++depth, depthMax);
-      if (++values > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+      checkValueCount(++values);
     }
   }
 }

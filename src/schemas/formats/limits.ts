@@ -8,16 +8,15 @@ export const schemaDepthMax = 64;
 export const valueDepthMax = 100;
 /** The values in a record. In Avro, they can take no bytes at all. */
 export const valuesMax = 1_000_000;
-/** The JSON text of one key or value. A slice also ends when it has made this much. */
-export const decodedCharsMax: number = 1 * MiB;
+/** The JSON text of one key or value: as much as the largest record. */
+export const decodedCharsMax: number = 16 * MiB;
 /** The reasons in the result of a comparison, and the length of a reason or of a field's path. */
 export const reasonsMax = 20;
 export const reasonCharsMax = 400;
 
-/** A client with a name uses one thread at a time, so the other is free while its schema is slow. */
-export const threadsMax = 2;
+export const threadsMax = 3;
 export const threadHeapMiBMax = 256;
-/** The schemas that a thread keeps parsed, and their text. */
+/** A thread keeps its schemas parsed. With more of them, or more text, a new thread replaces it. */
 export const threadSchemasMax = 512;
 export const threadSchemaBytesMax: number = 4 * MiB;
 export const threadIdleMs = 60_000;
@@ -30,7 +29,7 @@ export const deadlineMs = 2_000;
 export const batchDeadlineMs = 10_000;
 /** After this time, a thread begins no further record before other clients have had their turns. */
 export const sliceMs = 20;
-/** What a thread gets at once. */
+/** What a thread gets at once. It also stops when it has made this much JSON. */
 export const sliceBytesMax: number = 1 * MiB;
 export const sliceRecordsMax = 8_192;
 export const sliceSchemasMax = 16;

@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, describe, test } from "node:test";
-import { encodeBatch } from "#base";
-import { compressBatch } from "#storage/compression";
+import { until } from "../../../test/support/until.ts";
+import { BatchBuilder, encodeBatch, silentObserver } from "#base";
+import { compressBatch, cursorIn } from "#storage/compression";
 import { SchemaFormats } from "./index.ts";
 import type { FindSchema } from "./index.ts";
 import { schemaOf } from "./testing/direct.ts";
+import { Threads } from "./thread/threads.ts";
 
 describe("SchemaFormats", () => {
   const formats = new SchemaFormats();
@@ -61,7 +64,7 @@ describe("SchemaFormats", () => {
 
   test("a record beyond the deadline is refused alone, while another client is served", async () => {
     const slow = schemaOf("JSON", { pattern: "^(a+)+$" });
-    await Promise.all([formats.parse(avro), formats.parse(avro)]);
+    await Promise.all([formats.parse(avro), formats.parse(avro, { client: "other" })]);
     const records = ["b", "a", `${"a".repeat(60)}!`, "a"].map((text) => ({
       value: Buffer.from(`"${text}"`),
     }));
@@ -76,6 +79,59 @@ describe("SchemaFormats", () => {
       [0, 2],
     );
     assert.match(found[1]?.message ?? "", /more than 2000 ms/);
+  });
+
+  test("clients without names leave a thread to another topic, and one to named clients", async () => {
+    await using threads = new Threads(silentObserver);
+    const began: string[] = [];
+    const done = new AbortController();
+    const ended = once(done.signal, "abort");
+    const held = ["a", "a", "b", "c"].map((topic) =>
+      threads.use({ topic }, () => {
+        began.push(topic);
+        return ended;
+      }),
+    );
+    await until(() => began.length >= 2);
+    assert.deepEqual(began.toSorted(), ["a", "b"]);
+    await threads.use({ client: "named" }, (thread) => thread.run("parse", avro));
+    assert.equal(began.length, 2);
+    done.abort();
+    await Promise.all(held);
+  });
+
+  test("a schema beyond the heap is refused, and the next one gets a new thread", async (t) => {
+    // On a busy machine, the deadline would come first.
+    t.mock.method(globalThis, "setInterval", () => setTimeout(() => undefined, 600_000));
+    const type = Array.from({ length: 20_000 }, (_, at) => ({
+      type: "fixed",
+      size: 1,
+      name: `f${at}`,
+    }));
+    // Each full name has a copy of the namespace.
+    const source = {
+      type: "record",
+      name: "R",
+      namespace: "ā".repeat(15_000),
+      fields: [{ name: "a", type }],
+    };
+    await assert.rejects(formats.parse(schemaOf("AVRO", source)), /more than 256 MiB/);
+    await formats.parse(avro);
+  });
+
+  test("does not decode Protobuf that would become a huge list or text", async () => {
+    const text = `syntax = "proto3"; message A { repeated A a = 1; repeated bool ${"b".repeat(9_000)} = 2; }`;
+    const schema = schemaOf("PROTOBUF", text);
+    for (const [parts, reason] of [
+      [[Buffer.alloc(4_000, Buffer.of(10, 0))], /too long/],
+      [[Buffer.of(18, 128, 128, 64), Buffer.alloc(2 ** 20)], /1000000 values/],
+    ] as const) {
+      const builder = new BatchBuilder();
+      builder.addChecked({ value: Buffer.concat([framed(1, 0), ...parts]) }, 0);
+      const cursor = cursorIn(builder.finish(), undefined);
+      const { outcomes } = await formats.decode(cursor, 1, () => schema, {});
+      assert.match(outcomes[0]?.message ?? "", reason);
+    }
   });
 
   test("refuses large and unusable schemas, and loads those again that it has dropped", async () => {

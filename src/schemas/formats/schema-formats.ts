@@ -15,8 +15,8 @@ import type { Schema } from "./format.ts";
 import * as limits from "./limits.ts";
 import { Payloads, SCHEMA_HEADERS } from "./payloads.ts";
 import type { RecordPart, SchemaName } from "./payloads.ts";
-import type { Problem, ReadJob, ReadResult } from "./thread/jobs.ts";
-import { checkedBytes, problemText, Threads } from "./thread/threads.ts";
+import type { LoadedName, ReadJob, ReadResult } from "./thread/jobs.ts";
+import { checkedBytes, partyOf, problemText, Threads } from "./thread/threads.ts";
 import type { Thread, Turn } from "./thread/threads.ts";
 
 /**
@@ -37,10 +37,14 @@ export interface InvalidRecord {
   readonly message: string;
 }
 
-export interface DecodedPart extends SchemaName {
-  readonly position: number;
-  readonly json: string;
+/** What reading a key or value has found. A valid one that is only checked has no outcome. */
+export interface Outcome extends InvalidRecord, SchemaName {
+  /** If this is defined, `field` and `message` are empty. */
+  readonly json?: string;
 }
+
+/** A text says why there is no schema. With null, that is no problem. */
+type Found = Schema | string | null;
 
 interface Reading extends Turn {
   readonly goal: ReadJob["goal"];
@@ -52,7 +56,7 @@ interface Reading extends Turn {
 /** The result of one turn in a thread. The records before `end` are finished. */
 interface Slice {
   readonly end: number;
-  readonly outcomes: readonly { position: number; of: SchemaName; outcome: Problem | string }[];
+  readonly outcomes: readonly Outcome[];
 }
 
 /** Methods reject with `INVALID_ARGUMENT` if a schema is invalid or beyond a limit. */
@@ -84,14 +88,10 @@ export class SchemaFormats implements AsyncDisposable {
     options: Turn & { readonly isLenient?: boolean | undefined } = {},
   ): Promise<string[]> {
     if (reader.type !== writer.type) return [`${writer.type} cannot be read as ${reader.type}`];
-    const reasons = await this.#threads.use(options, async (thread) =>
-      thread.run(
-        "compare",
-        await thread.keyOf(reader),
-        await thread.keyOf(writer),
-        options.isLenient === true,
-      ),
-    );
+    const reasons = await this.#threads.use(options, async (thread) => {
+      const keys = [await thread.keyOf(reader), await thread.keyOf(writer)] as const;
+      return thread.run("compare", ...keys, options.isLenient === true);
+    });
     return reasons.map(printable);
   }
 
@@ -104,12 +104,7 @@ export class SchemaFormats implements AsyncDisposable {
   ): Promise<InvalidRecord | undefined> {
     const [codec, block] = [batchCodec(batch), batch.subarray(BATCH_OVERHEAD_BYTES)];
     const check = async (records?: Uint8Array): Promise<InvalidRecord | undefined> => {
-      const slices = this.#read(cursorIn(batch, records), {
-        goal: "first problem",
-        parts,
-        find,
-        ...turn,
-      });
+      const slices = this.#read(cursorIn(batch, records), { goal: "check", parts, find, ...turn });
       for await (const { outcomes } of slices)
         if (outcomes[0]) return invalidRecord(outcomes[0], 0, ` of record ${outcomes[0].position}`);
       return undefined;
@@ -117,7 +112,7 @@ export class SchemaFormats implements AsyncDisposable {
     if (codec === BATCH_CODEC.none) return check();
     const inflate = (): Promise<Uint8Array> =>
       inflateWhole(block, baseLimits.largeBatchBytesMax, codec, turn.client);
-    return this.#inflated.run(() => inflate().then(check), turn.client);
+    return this.#inflated.run(() => inflate().then(check), partyOf(turn));
   }
 
   /** All invalid records, each once. They are separate appends, so messages have no position. */
@@ -134,7 +129,7 @@ export class SchemaFormats implements AsyncDisposable {
         next += 1;
       const cursor = cursorIn(builder.finish(), undefined);
       for await (const { outcomes } of this.#read(cursor, {
-        goal: "all problems",
+        goal: "check",
         parts,
         find,
         ...turn,
@@ -145,30 +140,15 @@ export class SchemaFormats implements AsyncDisposable {
     return found.filter(({ position }, at) => position !== found[at - 1]?.position);
   }
 
-  /**
-   * Decodes the next records of a cursor, as many as fit into one turn and at most `count`. Returns their
-   * number, and those of their keys and values that can be decoded.
-   */
-  async decode(
-    cursor: RecordCursor,
-    count: number,
-    find: FindSchema,
-    turn: Turn = {},
-  ): Promise<{ count: number; parts: DecodedPart[] }> {
-    const parts: DecodedPart[] = [];
-    for await (const { end, outcomes } of this.#read(cursor, {
-      goal: "json",
-      parts: ["key", "value"],
-      find,
-      count,
-      ...turn,
-    })) {
-      for (const { position, of, outcome: json } of outcomes) {
-        if (typeof json === "string") parts.push({ position, json, ...of });
-      }
-      if (end > 0) return { count: end, parts: parts.filter(({ position }) => position < end) };
+  /** Decodes the next records of a cursor: at least one, and up to `count` if they fit into a turn. */
+  async decode(cursor: RecordCursor, count: number, find: FindSchema, turn: Turn): Promise<Slice> {
+    const reading: Reading = { goal: "decode", parts: ["key", "value"], find, count, ...turn };
+    const outcomes: Outcome[] = [];
+    for await (const slice of this.#read(cursor, reading)) {
+      outcomes.push(...slice.outcomes);
+      if (slice.end > 0) return { end: slice.end, outcomes };
     }
-    return { count: 0, parts };
+    return { end: 0, outcomes };
   }
 
   async *#read(cursor: RecordCursor, reading: Reading): AsyncGenerator<Slice> {
@@ -179,33 +159,29 @@ export class SchemaFormats implements AsyncDisposable {
       const { names, positions, end } = payloads;
       if (end === first) return;
       first = end;
-      const schemas = await Promise.all(names.map((name) => schemaFor(name, find)));
-      if (
-        names.length === 0 ||
-        (goal === "json" && schemas.every((each) => typeof each === "string"))
-      ) {
+      const found = await Promise.all(names.map((name) => schemaFor(name, find)));
+      // Other binary data can look as if it named a schema.
+      const schemas = found.map((each) =>
+        goal === "decode" && typeof each === "string" ? null : each,
+      );
+      if (schemas.every((each) => each === null)) {
         yield { end, outcomes: [] };
         continue;
       }
-      const job = {
-        goal,
-        bytes: payloads.copyBytes(),
-        spans: new Int32Array(payloads.spans),
-        from: 0,
-      };
+      const spans = new Int32Array(payloads.spans);
+      const job = { goal, bytes: payloads.copyBytes(), spans, from: 0 };
       while (job.from < positions.length) {
         if (spentMs > limits.batchDeadlineMs)
           schemas.fill("checking its batch takes too long; send fewer records at once");
-        const result = await this.#threads.use(reading, (thread) => {
-          spentMs -= thread.spentMs;
-          return readIn(thread, job, schemas, names).finally(() => (spentMs += thread.spentMs));
-        });
+        const result = await this.#threads.use(reading, (thread) =>
+          readIn(thread, job, schemas, names).finally(() => (spentMs += thread.spentMs)),
+        );
         job.from = result.next;
-        const outcomes = result.outcomes.map(([at, outcome]) => ({
-          position: positions[at] as number,
-          of: payloads.nameOf(at),
-          outcome,
-        }));
+        const outcomes = result.outcomes.map(([at, read]): Outcome => {
+          const place = { position: positions[at] as number, ...payloads.nameOf(at) };
+          if (typeof read === "string") return { json: read, field: "", message: "", ...place };
+          return { field: printable(read.field), message: problemText(read), ...place };
+        });
         yield { end: positions[job.from] ?? end, outcomes };
       }
     }
@@ -230,17 +206,14 @@ async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<
 async function readIn(
   thread: Thread,
   job: Omit<ReadJob, "schemas">,
-  schemas: (Schema | string)[],
+  schemas: Found[],
   names: readonly SchemaName[],
 ): Promise<ReadResult> {
-  const loaded: ReadJob["schemas"][number][] = [];
+  const loaded: (LoadedName | string | null)[] = [];
   try {
     for (const [at, schema] of schemas.entries()) {
-      loaded.push(
-        typeof schema === "string"
-          ? schema
-          : { key: await thread.keyOf(schema), indexes: names[at]?.indexes },
-      );
+      if (schema === null || typeof schema === "string") loaded.push(schema);
+      else loaded.push({ key: await thread.keyOf(schema), indexes: names[at]?.indexes });
     }
     thread.progress[0] = job.from;
     return await thread.run("read", { schemas: loaded, ...job });
@@ -254,12 +227,8 @@ async function readIn(
   }
 }
 
-function invalidRecord(
-  { position, of: { part }, outcome }: Slice["outcomes"][number],
-  first: number,
-  ofRecord = "",
-): InvalidRecord {
-  const problem = outcome as Problem;
-  const message = `the ${part}${ofRecord} does not fit the schema: ${problemText(problem)}`;
-  return { position: first + position, part, field: printable(problem.field), message };
+function invalidRecord(outcome: Outcome, first: number, ofRecord = ""): InvalidRecord {
+  const { position, part, field } = outcome;
+  const message = `the ${part}${ofRecord} does not fit the schema: ${outcome.message}`;
+  return { position: first + position, part, field, message };
 }

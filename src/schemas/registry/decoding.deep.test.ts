@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type AddressInfo, createConnection, createServer, type Socket } from "node:net";
+import { pipeline } from "node:stream";
 import { after, before, describe, test } from "node:test";
 import kafkajs from "kafkajs";
+import { until } from "../../../test/support/until.ts";
 import { HttpLog } from "#clients/browser";
 import { connect } from "#clients/node";
 import { startTestServer } from "#clients/test-server";
@@ -19,6 +23,16 @@ async function textsOf(records: AsyncIterable<{ text(): string | null }>): Promi
   return texts;
 }
 
+async function register(url: string): Promise<void> {
+  const schema = { type: "record", name: "R", fields: [{ name: FIELD, type: "string" }] };
+  const answer = await fetch(`${url}/subjects/many-value/versions`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ schema: JSON.stringify(schema) }),
+  });
+  assert.match(await answer.text(), /"id":1\b/);
+}
+
 describe("reads with decode", () => {
   let server: Awaited<ReturnType<typeof startTestServer>>;
   let client: ReturnType<typeof connect>;
@@ -27,20 +41,9 @@ describe("reads with decode", () => {
 
   before(async () => {
     server = await startTestServer();
-    client = connect(server.address);
+    client = connect(server.address, { recordBytesMax: 2 ** 24 });
     kafka = new kafkajs.Kafka({ brokers: [server.kafka], logLevel: kafkajs.logLevel.NOTHING });
-    const schema = JSON.stringify({
-      type: "record",
-      name: "R",
-      fields: [{ name: FIELD, type: "string" }],
-    });
-    const headers = { "content-type": "application/json" };
-    const answer = await fetch(`${server.httpUrl}/subjects/many-value/versions`, {
-      method: "POST",
-      headers,
-      body: JSON.stringify({ schema }),
-    });
-    assert.match(await answer.text(), /"id":1\b/);
+    await register(server.httpUrl);
     await client.createTopic("many", { partitions: 40 });
     const producer = kafka.producer({
       transactionalId: "t",
@@ -114,7 +117,11 @@ describe("reads with decode", () => {
       );
       assert.deepEqual(
         [record.offset, record.timestampMs, record.headers.map(({ key }) => key)],
-        [offset, 7, ["proglog-key-schema"]],
+        [
+          offset,
+          7,
+          ["proglog-key-schema", ...(value === others[1] ? ["proglog-value-undecoded"] : [])],
+        ],
       );
       assert.equal((await client.read(offset)).headers.length, 0);
     }
@@ -130,6 +137,76 @@ describe("reads with decode", () => {
       (await textsOf(topic.records({ decode }))).filter(Boolean),
       [0, 2].map(jsonOf),
     );
+  });
+
+  test("decode large records between small ones, also compressed", async () => {
+    await client.createTopic("large", { settings: { "max.message.bytes": String(2 ** 24) } });
+    const text = "x".repeat(2 ** 21);
+    const large = Buffer.concat([Buffer.of(0, 0, 0, 0, 1, 128, 128, 128, 2), Buffer.from(text)]);
+    const producer = kafka.producer();
+    await producer.connect();
+    const messages = [framed(0), large, framed(2)].map((value) => ({ value }));
+    for (const compression of [0, 1])
+      await producer.send({ topic: "large", compression, messages });
+    await producer.disconnect();
+    const expected = [jsonOf(0), JSON.stringify({ [FIELD]: text }), jsonOf(2)];
+    for (const from of [client, new HttpLog(server.httpUrl, {})]) {
+      const topic = from.topic("large", { partition: 0 });
+      const texts = await textsOf(topic.records({ decode }));
+      assert.deepEqual(
+        texts.map((each) => expected.indexOf(each as string)),
+        [0, 1, 2, 0, 1, 2],
+      );
+      assert.ok((await topic.read(4, { decode })).text() === expected[1]);
+      const found = [];
+      for await (const page of topic.search({ text: 'x"}', decode })) found.push(...page.records);
+      assert.deepEqual(new Set(found.map(({ offset }) => offset)), new Set([1, 4]));
+    }
+  });
+
+  test("return what compaction and the deletion of old records have left", async () => {
+    const settings = { "cleanup.policy": "compact,delete", "max.compaction.lag.ms": "1" };
+    await client.createTopic("state", { settings });
+    const topic = client.topic("state", { partition: 0 });
+    const keys = ["a", "b", "a", "c", "c", "d"];
+    await Promise.all(keys.map((key, n) => topic.produce({ key, value: framed(n) })));
+    await until(async () => (await textsOf(topic.records())).length === 4);
+    assert.deepEqual(await textsOf(topic.records({ decode })), [1, 2, 4, 5].map(jsonOf));
+    assert.deepEqual(await textsOf(topic.records({ decode, from: 3 })), [4, 5].map(jsonOf));
+    const admin = kafka.admin();
+    await admin.fetchTopicOffsets("state");
+    await admin.deleteTopicRecords({ topic: "state", partitions: [{ partition: 0, offset: "2" }] });
+    await admin.disconnect();
+    assert.deepEqual(await textsOf(topic.records({ decode })), [2, 4, 5].map(jsonOf));
+    await assert.rejects(topic.read(1, { decode }), { code: "OFFSET_OUT_OF_RANGE" });
+  });
+
+  test("continue after a broken connection, but not in a log with other records", async (t) => {
+    await using restored = await startTestServer();
+    await register(restored.httpUrl);
+    for (let n = 0; n < 9; n++) await restored.client().produce({ value: framed(n) });
+    let target = server;
+    const sockets: Socket[] = [];
+    const proxy = createServer((socket) => {
+      sockets.push(socket);
+      const port = Number(target.address.split(":").at(-1));
+      pipeline(socket, createConnection(port, "127.0.0.1"), socket, () => undefined);
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    t.after(() => proxy.close());
+    await using reader = connect(`ipv4:127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+    const { next: from } = await client.offsets();
+    const stream = reader.records({ decode, from, follow: true });
+    for (const pair of [
+      [10, 11],
+      [12, 13],
+    ]) {
+      await Promise.all(pair.map((n) => client.produce({ value: framed(n) })));
+      for (const n of pair) assert.equal((await stream.next()).value?.text(), jsonOf(n));
+      for (const socket of sockets) socket.destroy();
+    }
+    target = restored;
+    await assert.rejects(stream.next(), { code: "DATA_LOSS", message: /restored/ });
   });
 
   test("follow a partition that is added later", async () => {

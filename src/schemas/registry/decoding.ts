@@ -5,13 +5,14 @@ import {
   CopyBatchBuilder,
   gapBatches,
   isCompressed,
+  ProglogError,
   readBatchHeader,
-  recordSize,
   Semaphore,
+  storedCrcOf,
 } from "#base";
 import type { RecordCursor } from "#base";
 import { namesSchema } from "#schemas/formats";
-import type { DecodedPart, FindSchema, SchemaFormats, Turn } from "#schemas/formats";
+import type { FindSchema, Outcome, SchemaFormats, Turn } from "#schemas/formats";
 import type { PartitionReader } from "#server/service";
 import { cursorIn, inflateBatch, isUnreadable } from "#storage/compression";
 import * as limits from "./limits.ts";
@@ -42,7 +43,8 @@ export class Decoding {
       viewOf: (other) => this.viewOf(other, find, client),
       readCached: () => undefined,
       read: async (offset, leftBytes, signal, isolation) => {
-        const read: Read = { find, client, signal, batches: [], offset, leftBytes };
+        const { topic } = log;
+        const read: Read = { find, client, topic, signal, batches: [], offset, leftBytes };
         const stored = await log.read(offset, leftBytes, signal, isolation);
         const endsAtMs = performance.now() + limits.decodedReadMs;
         for (const batch of stored) {
@@ -65,7 +67,7 @@ export class Decoding {
   async #add(batch: Uint8Array, read: Read): Promise<void> {
     const open = await openerOf(batch, read.client);
     if (open === undefined) {
-      if (read.batches.length === 0 || batch.length <= read.leftBytes) push(read, [batch]);
+      push(read, [batch]);
       return;
     }
     const [ahead, cursor] = [open(), open()];
@@ -73,60 +75,61 @@ export class Decoding {
     const countMax = Math.max(1, Math.ceil(read.leftBytes / RECORD_BYTES));
     // A slice without a known schema waits for no thread, and would not let other calls run.
     await nextTurn();
-    const { count, parts } = await this.#formats.decode(ahead, countMax, read.find, read);
-    const { leaderEpoch } = readBatchHeader(batch);
-    const copy = new CopyBatchBuilder(read.offset, read.leftBytes);
+    const { end, outcomes } = await this.#formats.decode(ahead, countMax, read.find, read);
+    const header = readBatchHeader(batch);
+    const copy = new CopyBatchBuilder(read.offset, Math.min(read.leftBytes, limits.batchBytesMax));
     const builder = new BatchBuilder();
     let isWhole = true;
     for (let position = 0, next = 0; isWhole && cursor.next(); position++) {
       const first = next;
-      while (parts[next]?.position === position) next += 1;
-      isWhole = position < count && copy.add(replaced(cursor, parts.slice(first, next), builder));
+      while (outcomes[next]?.position === position) next += 1;
+      isWhole = position < end && copy.add(replaced(cursor, outcomes.slice(first, next), builder));
     }
-    if (copy.count > 0) push(read, copy.finish(leaderEpoch));
-    if (isWhole) push(read, gapBatches(read.offset, batchEndOffset(batch), leaderEpoch));
+    const { leaderEpoch } = header;
+    const batches = copy.count > 0 ? copy.finish(leaderEpoch, storedCrcOf(header)) : [];
+    if (isWhole) batches.push(...gapBatches(copy.nextOffset, batchEndOffset(batch), leaderEpoch));
+    push(read, batches);
   }
 }
 
+/** Only the first batch of a read may exceed its size. */
 function push(read: Read, batches: readonly Uint8Array[]): void {
   for (const batch of batches) {
+    if (read.batches.length > 0 && batch.length > read.leftBytes) return;
     read.batches.push(batch);
     read.offset = batchEndOffset(batch);
     read.leftBytes -= batch.length;
   }
 }
 
-/** Undefined if the batch stays as it is: it names no schema, or is too large or damaged. */
+/** Undefined if the batch stays as it is: it names no schema, or its reader will report it as unreadable. */
 async function openerOf(
   batch: Uint8Array,
   client: string | undefined,
 ): Promise<(() => RecordCursor) | undefined> {
-  if (batch.length > limits.batchBytesMax) return undefined;
   try {
-    const inflated = isCompressed(batch)
-      ? await inflateBatch(batch, limits.inflatedBatchBytesMax, client)
-      : undefined;
+    const inflated = isCompressed(batch) ? await inflateBatch(batch, undefined, client) : undefined;
     const open = (): RecordCursor => cursorIn(batch, inflated?.records);
-    return inflated?.hasOversizedRecord !== true && namesSchema(open()) ? open : undefined;
+    return namesSchema(open()) ? open : undefined;
   } catch (caught) {
     if (isUnreadable(caught)) return undefined;
     throw caught;
   }
 }
 
-/** A cursor at the decoded record, or the same cursor if that would be too large. */
-function replaced(
-  cursor: RecordCursor,
-  parts: readonly DecodedPart[],
-  builder: BatchBuilder,
-): RecordCursor {
-  if (parts.length === 0) return cursor;
-  const record = { key: cursor.key(), value: cursor.value(), headers: [...cursor.headers()] };
-  for (const { part, name, json } of parts) {
-    record[part] = Buffer.from(json);
-    record.headers.push({ key: `proglog-${part}-schema`, value: Buffer.from(String(name)) });
+/** A cursor at the record with its JSON, or with the reason why there is none. */
+function replaced(cursor: RecordCursor, outcomes: Outcome[], builder: BatchBuilder): RecordCursor {
+  if (outcomes.length === 0) return cursor;
+  if (cursor.headerCount > limits.recordHeadersMax) {
+    const message = `offset ${cursor.offset} has too many headers: read it without decoding`;
+    throw new ProglogError("RECORD_TOO_LARGE", message);
   }
-  if (recordSize(record) > limits.recordBytesMax) return cursor;
+  const record = { key: cursor.key(), value: cursor.value(), headers: [...cursor.headers()] };
+  for (const { part, name, json, message } of outcomes) {
+    if (json !== undefined) record[part] = Buffer.from(json);
+    const [kind, text] = json === undefined ? ["undecoded", message] : ["schema", String(name)];
+    record.headers.push({ key: `proglog-${part}-${kind}`, value: Buffer.from(text) });
+  }
   builder.addChecked(record, cursor.timestampMs);
   const decoded = cursorIn(builder.finish({ baseOffset: cursor.offset }), undefined);
   decoded.next();

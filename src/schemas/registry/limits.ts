@@ -1,4 +1,4 @@
-export { batchBytesMax, inflatedBatchBytesMax, recordBytesMax } from "../../base/limits.ts";
+export { batchBytesMax, recordBytesMax, recordHeadersMax } from "../../base/limits.ts";
 
 const MiB = 1024 * 1024;
 
@@ -21,7 +21,7 @@ export const waitingChangesMax = 1_000;
 /** How often a change is decided, if other changes come first each time. */
 export const attemptsMax = 200;
 
-/** Compressed batches that are being decoded. Each can take `inflatedBatchBytesMax`. */
+/** Compressed batches that are being decoded. Each can take `readableBatchBytesMax`. */
 export const decodedInflationsMax = 2;
 /** After this time, a read decodes no further batch. */
 export const decodedReadMs = 100;

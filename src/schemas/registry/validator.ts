@@ -27,7 +27,7 @@ export class Validator implements RecordValidator {
 
   async checkBatch(topic: string, batch: Uint8Array, client: string): Promise<void> {
     const [invalid] = await this.#check(topic, async (parts, find) => {
-      const first = await this.#formats.checkBatch(batch, parts, find, { client });
+      const first = await this.#formats.checkBatch(batch, parts, find, { client, topic });
       return first === undefined ? [] : [first];
     });
     if (invalid !== undefined) throw errorOf(topic, invalid, invalid.position);
@@ -39,7 +39,7 @@ export class Validator implements RecordValidator {
     client: string,
   ): Promise<ReadonlyMap<number, ProglogError>> {
     const invalid = await this.#check(topic, (parts, find) =>
-      this.#formats.checkRecords(records, parts, find, { client }),
+      this.#formats.checkRecords(records, parts, find, { client, topic }),
     );
     return new Map(invalid.map((each) => [each.position, errorOf(topic, each, 0)]));
   }

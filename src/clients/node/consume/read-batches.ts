@@ -13,6 +13,7 @@ import {
   ProglogError,
   readBatchHeader,
   splitBatches,
+  storedCrcOf,
   withFields,
 } from "#base";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
@@ -115,9 +116,10 @@ export async function* readBatches(
         if (known !== undefined) {
           const again = batches.shift();
           if (again === undefined) continue;
-          // Another server may decode other records of the batch, or none.
-          const mayDiffer = range.decode === true || isIncompleteBatch(again);
-          const isSame = mayDiffer || isSameBatch(readBatchHeader(again), known);
+          const isSame =
+            range.decode === true
+              ? mayHaveSameSource(readBatchHeader(again), known)
+              : isIncompleteBatch(again) || isSameBatch(readBatchHeader(again), known);
           known = undefined;
           if (!isSame) throw wasSetBack(next - 1);
           // Batches without records may have been merged.
@@ -211,6 +213,13 @@ export function countRecords(batches: readonly Uint8Array[], from: number): numb
 function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
   const { baseOffset, leaderEpoch, crc } = other;
   return one.baseOffset === baseOffset && one.leaderEpoch === leaderEpoch && one.crc === crc;
+}
+
+/** Each read cuts decoded batches differently, so their stored batches are compared. */
+function mayHaveSameSource(one: BatchHeader, other: BatchHeader): boolean {
+  const [crc, otherCrc] = [storedCrcOf(one), storedCrcOf(other)];
+  if (crc === undefined || otherCrc === undefined) return true;
+  return crc === otherCrc && one.leaderEpoch === other.leaderEpoch;
 }
 
 function wasSetBack(offset: number): ProglogError {

@@ -1,6 +1,6 @@
 /** Avro's binary encoding. One walk validates and decodes, so that both accept the same records. */
 import { readZigzag, skip, skipText } from "../binary.ts";
-import { checkDepth, refuse, within } from "../format.ts";
+import { checkDecodedLength, checkDepth, checkValueCount, refuse, within } from "../format.ts";
 import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { AvroSchema, AvroType } from "./schema.ts";
@@ -23,7 +23,7 @@ class Output {
 
   add(text: string): void {
     this.text += text;
-    if (this.text.length > limits.decodedCharsMax) refuse("its JSON is too long");
+    checkDecodedLength(this.text.length);
   }
 }
 
@@ -50,7 +50,7 @@ class Reader {
     const input = this.#input;
     const output = this.#output;
     const { bytes, at } = input;
-    if (++this.#values > limits.valuesMax) refuse(`it has more than ${limits.valuesMax} values`);
+    checkValueCount(++this.#values);
     switch (type.kind) {
       case "string":
         this.#readString();

@@ -195,7 +195,7 @@ function both(a: Rules, b: Rules): Rules {
   const joined: Rules = { ...Object.fromEntries(added), ...a };
   delete joined.unevaluatedItems;
   delete joined.unevaluatedProperties;
-  if (a.required && b.required) joined.required = [...a.required, ...b.required];
+  if (a.required && b.required) joined.required = [...new Set(a.required.concat(b.required))];
   if (a.type && b.type && b.type.length < a.type.length) joined.type = b.type;
   if (a.$ref ?? a.allOf)
     joined.allOf = [a.allOf ?? [], b.allOf ?? [], (a.$ref && b.$ref) ?? []].flat();

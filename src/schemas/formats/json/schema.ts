@@ -73,6 +73,16 @@ interface Place {
 const ROOT_URL = "schema://registry/";
 const SINCE_2019 = /^(dependent|unevaluated|prefixItems|m..Contains)/;
 
+// The keywords, by the kind of their value.
+const TAKES_SCHEMA =
+  /^(not|if|then|else|items|contains|propertyNames|(additional|unevaluated)(Items|Properties))$/;
+const TAKES_SCHEMA_LIST = /^((all|any|one)Of|prefixItems)$/;
+const TAKES_SCHEMA_MAP =
+  /^(properties|patternProperties|dependen(cies|tSchemas|tRequired)|definitions|\$defs)$/;
+const TAKES_COUNT = /^(min|max)(Length|Items|Properties|Contains)$/;
+const TAKES_NUMBER = /^(m|exclusiveM)(in|ax)imum$/;
+const TAKES_STRING = /^(\$ref|\$id|\$schema|\$anchor|title|description|format|pattern)$/;
+
 export function parseJsonSchema(schema: Schema): JsonSchema {
   const parser = new Parser();
   const { json, place } = parser.load(schema, ROOT_URL);
@@ -198,38 +208,24 @@ class Parser {
       }
     };
     if (key === "items" && isList(value)) return value.map(child);
-    if (
-      /^(not|if|then|else|items|contains|propertyNames|(additional|unevaluated)(Items|Properties))$/.test(
-        key,
-      )
-    ) {
-      return this.parse(value, place);
-    }
-    if (/^((all|any|one)Of|prefixItems)$/.test(key)) {
+    if (TAKES_SCHEMA.test(key)) return this.parse(value, place);
+    if (TAKES_SCHEMA_LIST.test(key))
       return (must(isList(value) && value.length > 0, "a list of schemas") as unknown[]).map(child);
-    }
-    if (
-      /^(properties|patternProperties|dependen(cies|tSchemas|tRequired)|definitions|\$defs)$/.test(
-        key,
-      )
-    ) {
+    if (TAKES_SCHEMA_MAP.test(key)) {
       const entries = Object.entries(must(isObject(value), "an object") as JsonObject);
       const children = new Map(entries.map(([name, json]) => [name, child(json, name)]));
       return key === "definitions" || key === "$defs" ? undefined : children;
     }
-    if (/^(min|max)(Length|Items|Properties|Contains)$/.test(key)) {
+    if (TAKES_COUNT.test(key))
       return must(Number.isInteger(value) && (value as number) >= 0, "a whole number from 0");
-    }
-    if (/^(m|exclusiveM)(in|ax)imum$/.test(key)) {
+    if (TAKES_NUMBER.test(key)) {
       const mayBeFlag = key.startsWith("exclusive") && (place.draft ?? 4) === 4;
       return must(
         typeof value === "number" || (mayBeFlag && typeof value === "boolean"),
         "a number",
       );
     }
-    if (/^(\$ref|\$id|\$schema|\$anchor|title|description|format|pattern)$/.test(key)) {
-      must(typeof value === "string", "a string");
-    }
+    if (TAKES_STRING.test(key)) must(typeof value === "string", "a string");
     switch (key) {
       case "type": {
         const types = [value].flat() as string[];

@@ -228,12 +228,9 @@ class Parser {
     if (type === "string") return this.#string().toString();
     if (type === "bytes") return escapeBytes(this.#string());
     const sign = this.#tokens.skip("-") ? "-" : "";
-    const pattern =
-      type === "bool"
-        ? /^(true|false)$/
-        : /^(float|double)$/.test(type)
-          ? /^(\.?\d|inf$|nan$)/
-          : /^\w+$/;
+    let pattern = /^\w+$/;
+    if (type === "bool") pattern = /^(true|false)$/;
+    if (type === "float" || type === "double") pattern = /^(\.?\d|inf$|nan$)/;
     const text = this.#tokens.take(pattern, `a value of ${type}`);
     if (!/^([su]?int|s?fixed)(32|64)$/.test(type))
       return sign + (/^[\d.]/.test(text) ? String(Number(text)) : text);

@@ -154,12 +154,9 @@ export function printProtobuf(
   }
 
   const imports = file.dependency.map((path, at) => {
-    const kind = file.publicDependency.includes(at)
-      ? "public "
-      : file.weakDependency.includes(at)
-        ? "weak "
-        : "";
-    return `import ${kind}${quote(path)};`;
+    if (file.publicDependency.includes(at)) return `import public ${quote(path)};`;
+    if (file.weakDependency.includes(at)) return `import weak ${quote(path)};`;
+    return `import ${quote(path)};`;
   });
   const lines = paragraphs(
     [`syntax = "${file.syntax || "proto2"}";`, ...(top === "" ? [] : [`package ${file.package};`])],

@@ -1,14 +1,22 @@
 /** Checks Protobuf's binary encoding, which the library reads without looking at wire types. */
-import { fromBinary, ScalarType, toJsonString } from "@bufbuild/protobuf";
+import { fromBinary, ScalarType, toJson } from "@bufbuild/protobuf";
 import type { DescField, DescMessage } from "@bufbuild/protobuf";
 import { FieldDescriptorProto_Label as Label } from "@bufbuild/protobuf/wkt";
 import { readVarint, readZigzag, skip, skipText } from "../binary.ts";
-import { checkDepth, Refusal, refuse, within } from "../format.ts";
+import {
+  checkDecodedLength,
+  checkDepth,
+  checkValueCount,
+  Refusal,
+  refuse,
+  within,
+} from "../format.ts";
 import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { ProtoSchema } from "./link.ts";
 
 const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
+const ANY = "google.protobuf.Any";
 
 /** A message, or the entry of a map. */
 interface Layout {
@@ -22,12 +30,15 @@ interface Field {
   readonly wireType: number;
   readonly isList: boolean;
   readonly isText: boolean;
+  readonly isAny: boolean;
   readonly layout: Layout | undefined;
   /** The values of an enum of proto2. Those of proto3 allow all numbers. */
   readonly values: ReadonlySet<number> | undefined;
 }
 
 const layouts = new WeakMap<DescMessage, Layout>();
+/** The values that were checked. Each byte of an extension or an `Any` may be one. */
+let valueCount = 0;
 
 export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
   checkMessage(layoutOf(messageOf(schema, payload)), payload, 1);
@@ -36,9 +47,17 @@ export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
 export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
   const type = messageOf(schema, payload);
   const bytes = payload.bytes.subarray(payload.at, payload.end);
+  valueCount = 0;
   checkMessage(layoutOf(type), payload, 1);
+  // The limit of the heap cannot stop a single huge list or string.
+  checkValueCount(valueCount);
   const options = { registry: schema.registry, useProtoFieldName: true, alwaysEmitImplicit: true };
-  return toJsonString(type, fromBinary(type, bytes), options);
+  let chars = 0;
+  return JSON.stringify(toJson(type, fromBinary(type, bytes), options), (key, value: unknown) => {
+    chars += key.length + (typeof value === "string" ? value.length : 0);
+    checkDecodedLength(chars);
+    return value;
+  });
 }
 
 /** Reads the message indexes. kafkajs writes none, so invalid ones are the start of the first message. */
@@ -97,22 +116,23 @@ function fieldOf(
   layout = of.message && layoutOf(of.message),
 ): Field {
   const type = of.scalar === undefined ? "" : ScalarType[of.scalar];
-  const isDelimited = layout !== undefined || type === "STRING" || type === "BYTES";
-  const width = /FIXED64|DOUBLE/.test(type)
-    ? FIXED64
-    : /FIXED32|FLOAT/.test(type)
-      ? FIXED32
-      : VARINT;
   const values =
     of.enum?.open === false ? new Set(of.enum.values.map(({ number }) => number)) : undefined;
   return {
     name,
-    wireType: isDelimited ? DELIMITED : width,
+    wireType: layout === undefined ? wireTypeOf(type) : DELIMITED,
     isList: of.fieldKind === "list",
     isText: type === "STRING",
+    isAny: of.message?.typeName === ANY,
     layout,
     values,
   };
+}
+
+function wireTypeOf(scalar: string): number {
+  if (/STRING|BYTES/.test(scalar)) return DELIMITED;
+  if (/FIXED64|DOUBLE/.test(scalar)) return FIXED64;
+  return /FIXED32|FLOAT/.test(scalar) ? FIXED32 : VARINT;
 }
 
 function checkMessage(
@@ -131,7 +151,9 @@ function checkMessage(
       // A record names the schema with which it was written. Without this, almost any message would pass.
       if (!isInRanges(extensions, number))
         refuse(`the schema has no field with the number ${number}`);
+      const start = input.at;
       skipValue(wireType, input);
+      valueCount += input.at - start;
       continue;
     }
     missing?.delete(field);
@@ -152,7 +174,7 @@ function isInRanges(ranges: Layout["extensions"], number: number): boolean {
 }
 
 function checkValue(
-  { wireType, isText, layout, values }: Field,
+  { wireType, isText, isAny, layout, values }: Field,
   input: Payload,
   depth: number,
 ): void {
@@ -160,6 +182,7 @@ function checkValue(
   if (isText) skipText(input, readVarint(input));
   else if (layout !== undefined) checkMessage(layout, delimited(input), depth + 1);
   else skipValue(wireType, input);
+  valueCount += isAny ? input.at - start : 1;
   if (values === undefined) return;
   const int32 = input.bytes
     .subarray(start, input.at)

@@ -18,13 +18,11 @@ export class Tokens {
   }
 
   #advance(): void {
-    for (
-      this.next = "";
-      this.next === "" && this.#at < this.#text.length;
-      this.#at = TOKEN.lastIndex
-    ) {
+    this.next = "";
+    while (this.next === "" && this.#at < this.#text.length) {
       TOKEN.lastIndex = this.#at;
       this.next = TOKEN.exec(this.#text)?.[1] ?? "";
+      this.#at = TOKEN.lastIndex;
     }
   }
 

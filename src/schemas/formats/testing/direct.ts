@@ -14,7 +14,8 @@ export function schemaOf(
 }
 
 export function reasons(reader: Schema, writer: Schema, isLenient = false): string {
-  return jobs.compare(jobs.load(reader), jobs.load(writer), isLenient).join("\n");
+  const own = new Jobs(new Int32Array(1));
+  return own.compare(own.load(reader), own.load(writer), isLenient).join("\n");
 }
 
 type Bytes = Uint8Array | readonly number[] | string;

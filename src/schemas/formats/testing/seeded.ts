@@ -18,7 +18,6 @@ export function agreeWithAvsc(seed: number): AvroCase {
   assert.deepEqual(JSON.parse(readerOf(given).decode(bytes)), json, `seed ${seed}`);
   assert.deepEqual(avscType(canonical).schema(), avscType(schema).schema(), `seed ${seed}`);
   assert.equal(reasons(given, schemaOf("AVRO", canonical)), "");
-  jobs.unloadAll();
   return { schema: canonical, bytes, json };
 }
 

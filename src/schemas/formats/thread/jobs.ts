@@ -2,8 +2,8 @@
 import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
-import { pathText, Refusal, refuse } from "../format.ts";
-import type { Format, Schema, SchemaType } from "../format.ts";
+import { checkDecodedLength, pathText, Refusal, refuse } from "../format.ts";
+import type { Format, Payload, Schema, SchemaType } from "../format.ts";
 import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
 import { compareJson } from "../json/compare.ts";
 import { parseJsonSchema } from "../json/schema.ts";
@@ -45,16 +45,16 @@ export interface Problem {
 }
 
 export interface ReadJob {
-  readonly goal: "first problem" | "all problems" | "json";
+  readonly goal: "check" | "decode";
   readonly bytes: Uint8Array;
   /** For each payload: its start, its end, and its index in `schemas`. */
   readonly spans: Int32Array;
   readonly from: number;
-  /** A text is the problem of all payloads that name this schema. */
-  readonly schemas: readonly (
-    { readonly key: number; readonly indexes: Uint8Array | undefined } | string
-  )[];
+  /** A text is the problem of all payloads that name this schema. Those with null are skipped. */
+  readonly schemas: readonly (LoadedName | string | null)[];
 }
+
+export type LoadedName = { readonly key: number } & Pick<Payload, "indexes">;
 
 export interface ReadResult {
   /** The first payload that was not read. */
@@ -92,10 +92,6 @@ export class Jobs {
     return this.#loaded.push({ format, parsed: format.parse(schema) }) - 1;
   }
 
-  unloadAll(): void {
-    this.#loaded.length = 0;
-  }
-
   parse(schema: Schema): { canonical: string; normalized: string } {
     const format = FORMATS[schema.type];
     const text = format.print(format.parse(schema), false);
@@ -119,28 +115,26 @@ export class Jobs {
     const outcomes: [number, Problem | string][] = [];
     const endsAtMs = performance.now() + limits.sliceMs;
     let next = from;
-    for (let chars = 0; 3 * next < spans.length && chars < limits.decodedCharsMax;) {
+    for (let chars = 0; 3 * next < spans.length && chars < limits.sliceBytesMax;) {
       const index = (this.#progress[0] = next++);
       const schema = schemas[spans[3 * index + 2] as number] as ReadJob["schemas"][number];
-      if (typeof schema === "string" && goal === "json") continue;
+      if (schema === null) continue;
       try {
         if (typeof schema === "string") refuse(schema);
         const { format, parsed } = this.#loaded[schema.key] as Loaded;
-        const payload = {
-          bytes,
-          at: spans[3 * index] as number,
-          end: spans[3 * index + 1] as number,
-          indexes: schema.indexes,
-        };
-        if (goal !== "json") format.check(parsed, payload);
-        else if (payload.end - payload.at <= limits.decodedCharsMax) {
+        const at = spans[3 * index] as number;
+        const end = spans[3 * index + 1] as number;
+        const payload = { bytes, at, end, indexes: schema.indexes };
+        if (goal === "check") format.check(parsed, payload);
+        else {
+          checkDecodedLength(end - at);
           const json = format.decode(parsed, payload);
-          if (json.length <= limits.decodedCharsMax) outcomes.push([index, json]);
+          checkDecodedLength(json.length);
+          outcomes.push([index, json]);
           chars += json.length;
         }
       } catch (caught) {
         outcomes.push([index, problemOf(caught)]);
-        if (goal === "first problem") break;
       }
       if (performance.now() >= endsAtMs) break;
     }

@@ -18,7 +18,14 @@ import { threadProgram } from "./program.ts";
 export interface Turn {
   /** The authenticated subject. */
   readonly client?: string | undefined;
+  /** The topic of the records. */
+  readonly topic?: string | undefined;
   readonly signal?: AbortSignal | undefined;
+}
+
+/** The one whose turn it is. */
+export function partyOf({ client, topic = "" }: Turn): string {
+  return client ? `client ${client}` : `topic ${topic}`;
 }
 
 /** A deadline is counted in ticks, so that a pause of the whole process does not refuse valid input. */
@@ -27,9 +34,9 @@ const TICK_MS = 100;
 /** The threads of a server. They start at first use, and clients take turns. */
 export class Threads implements AsyncDisposable {
   readonly #turns = new Semaphore(limits.threadsMax, { perSubjectMax: 1 });
+  /** Clients without names cannot be told apart, so their topics take turns, and leave a thread free. */
+  readonly #unnamedTurns = new Semaphore(limits.threadsMax - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
-  /** With the timers that end them. */
-  readonly #idle: { thread: Thread; timer: NodeJS.Timeout }[] = [];
   readonly #observer: Observer;
   #isClosed = false;
 
@@ -37,32 +44,23 @@ export class Threads implements AsyncDisposable {
     this.#observer = observer;
   }
 
-  async use<T>({ client = "", signal }: Turn, work: (thread: Thread) => Promise<T>): Promise<T> {
-    if (!this.#turns.mayWait(client, limits.waitingJobsMax)) {
-      const message = "too many schemas and records are waiting to be checked; retry later";
-      throw reported(this.#observer, limitError("schema_checks", message), client);
-    }
-    return this.#turns.run(async () => {
+  use<T>(turn: Turn, work: (thread: Thread) => Promise<T>): Promise<T> {
+    const { client = "", signal } = turn;
+    const run = async (): Promise<T> => {
       throwIfAborted(signal);
-      const thread = this.#take(await threadProgram());
-      try {
-        await thread.prepare();
-        return await work(thread);
-      } finally {
-        if (!thread.hasEnded) {
-          const timer = setTimeout(() => void thread.end(), limits.threadIdleMs).unref();
-          this.#idle.push({ thread, timer });
-        }
-      }
-    }, client);
+      return this.#idleThread(await threadProgram()).use(work);
+    };
+    const [queue, party] = [client === "" ? this.#unnamedTurns : this.#turns, partyOf(turn)];
+    if (!queue.mayWait(party, limits.waitingJobsMax)) {
+      const message = "too many schemas and records are waiting to be checked; retry later";
+      return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
+    }
+    return queue.run(client === "" ? () => this.#turns.run(run) : run, party);
   }
 
-  #take(program: string): Thread {
+  #idleThread(program: string): Thread {
     if (this.#isClosed) throw stopped();
-    for (let idle = this.#idle.pop(); idle !== undefined; idle = this.#idle.pop()) {
-      clearTimeout(idle.timer);
-      if (!idle.thread.hasEnded) return idle.thread;
-    }
+    for (const thread of this.#all) if (thread.isIdle) return thread;
     const thread: Thread = new Thread(program, () => this.#all.delete(thread));
     this.#all.add(thread);
     return thread;
@@ -70,7 +68,6 @@ export class Threads implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true;
-    for (const { timer } of this.#idle) clearTimeout(timer);
     await Promise.all([...this.#all].map((thread) => thread.end()));
   }
 }
@@ -83,64 +80,58 @@ function stopped(cause?: unknown): ProglogError {
 
 /** Runs one job at a time. It ends if a job needs too much time or memory. */
 export class Thread {
-  /** The time of all its jobs. */
+  /** The time of the jobs of this turn. */
   spentMs = 0;
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
   readonly #ready: Promise<unknown>;
-  #keys = new WeakMap<Schema, number>();
+  readonly #keys = new WeakMap<Schema, number>();
   #loadedBytes = 0;
+  #idleTimer: NodeJS.Timeout | undefined;
   #caller: { resolve(result: unknown): void; reject(error: Error): void } | undefined;
   #failure: ProglogError | undefined;
 
   constructor(program: string, onExit: () => void) {
     const resourceLimits = { maxOldGenerationSizeMb: limits.threadHeapMiBMax };
     // The options of the process, such as loaders and preloaded modules, are not for this thread.
-    const options = {
-      eval: true,
-      execArgv: [],
-      env: {},
-      workerData: this.progress,
-      resourceLimits,
-    };
-    this.#worker = new Worker(program, options)
+    const options = { eval: true, execArgv: [], env: {}, resourceLimits };
+    this.#worker = new Worker(program, { workerData: this.progress, ...options })
       .on("message", ({ result, problem }: { result: unknown; problem?: Problem }) => {
         if (problem === undefined) this.#caller?.resolve(result);
         else this.#caller?.reject(invalid(problemText(problem)));
       })
       .on("error", (error: NodeJS.ErrnoException) => {
         const isFull = error.code === "ERR_WORKER_OUT_OF_MEMORY";
-        void this.end(
-          isFull
-            ? invalid(`checking it needs more than ${limits.threadHeapMiBMax} MiB`)
-            : stopped(error),
-        );
+        const reason = `checking it needs more than ${limits.threadHeapMiBMax} MiB`;
+        void this.end(isFull ? invalid(reason) : stopped(error));
       })
       .on("exit", () => void this.end().then(onExit));
     this.#ready = this.#answer().then(() => this.#worker.unref());
   }
 
-  get hasEnded(): boolean {
-    return this.#failure !== undefined;
+  get isIdle(): boolean {
+    return this.#idleTimer !== undefined && this.#failure === undefined;
   }
 
-  /** Begins a turn. The keys of earlier turns become invalid. */
-  async prepare(): Promise<void> {
-    await this.#ready;
-    if (this.#loadedBytes <= limits.threadSchemaBytesMax) return;
-    this.#keys = new WeakMap();
-    this.#loadedBytes = 0;
-    await this.run("unloadAll");
+  async use<T>(work: (thread: Thread) => Promise<T>): Promise<T> {
+    clearTimeout(this.#idleTimer);
+    this.#idleTimer = undefined;
+    this.spentMs = 0;
+    try {
+      await this.#ready;
+      return await work(this);
+    } finally {
+      if (this.#failure || this.#loadedBytes > limits.threadSchemaBytesMax) void this.end();
+      else this.#idleTimer = setTimeout(() => void this.end(), limits.threadIdleMs).unref();
+    }
   }
 
   async keyOf(schema: Schema): Promise<number> {
     let key = this.#keys.get(schema);
     if (key === undefined) {
-      this.#loadedBytes += Math.max(
-        checkedBytes(schema),
-        limits.threadSchemaBytesMax / limits.threadSchemasMax,
-      );
+      const bytesMin = limits.threadSchemaBytesMax / limits.threadSchemasMax;
+      this.#loadedBytes += Math.max(checkedBytes(schema), bytesMin);
       key = await this.run("load", schema);
       this.#keys.set(schema, key);
     }
@@ -173,6 +164,7 @@ export class Thread {
   }
 
   async end(failure: ProglogError = stopped()): Promise<void> {
+    clearTimeout(this.#idleTimer);
     this.#failure ??= failure;
     this.#caller?.reject(this.#failure);
     await this.#worker.terminate();
