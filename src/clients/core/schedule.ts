@@ -33,13 +33,13 @@ export interface ScheduleAnswer {
   readonly duplicate: boolean;
 }
 
+/** The options that `isScheduled` looks for. The others have no effect without one of these. */
+export const SCHEDULING_OPTIONS = { delayMs: true, at: true, cron: true, dedupeId: true } as const;
+
 const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
-  delayMs: true,
-  at: true,
+  ...SCHEDULING_OPTIONS,
   id: true,
-  cron: true,
   timeZone: true,
-  dedupeId: true,
   dedupeMs: true,
   signal: true,
 };

@@ -17,6 +17,7 @@ import {
   isScheduled,
   type ScheduleAnswer,
   type ScheduleOptions,
+  SCHEDULING_OPTIONS,
   streamOf,
   type Table,
   type TableOptions,
@@ -48,7 +49,11 @@ import { withTrace } from "./produce/trace-headers.ts";
 type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
 export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
-const PRODUCE_OPTIONS: OptionNames<ProduceOptions> = { signal: true, expectedOffset: true };
+const PRODUCE_OPTIONS: OptionNames<ProduceOptions> = {
+  signal: true,
+  expectedOffset: true,
+  ...SCHEDULING_OPTIONS,
+};
 const READ_OPTIONS: OptionNames<ReadOptions> = {
   signal: true,
   consistency: true,

@@ -15,6 +15,7 @@ import {
   isScheduled,
   type ScheduleAnswer,
   type ScheduleOptions,
+  SCHEDULING_OPTIONS,
   type Table,
   type TableOptions,
   unshared,
@@ -39,6 +40,8 @@ import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../
 import { type Codec, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
+
+const PRODUCE_OPTIONS = { signal: true, ...SCHEDULING_OPTIONS } as const;
 
 export interface PartitionOffsets extends Offsets {
   readonly partition: number;
@@ -77,7 +80,7 @@ export class WholeTopic {
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
-    warnings.ofOptions("produce() of a whole topic", options, CALL_OPTIONS);
+    warnings.ofOptions("produce() of a whole topic", options, PRODUCE_OPTIONS);
     const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
