@@ -191,7 +191,14 @@ async function schemaIn(context: Context, options: SchemaOptions, file: string):
   const { type = TYPES[extname(file)], reference: references } = options;
   if (type === undefined)
     throw invalid(`the name ${file} does not show the kind of schema: give --type`);
-  return { schemaType: type.toUpperCase(), schema: await textOf(context, file), references };
+  const schema = await textOf(context, file);
+  if (type === "json" && /"type"\s*:\s*"record"/.test(schema)) {
+    notice(
+      context,
+      `${file} is read as JSON Schema, but looks like Avro: if it is, give --type avro`,
+    );
+  }
+  return { schemaType: type.toUpperCase(), schema, references };
 }
 
 async function textOf(context: Context, file: string): Promise<string> {
