@@ -270,8 +270,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
-  [CONTROLS_LEVEL]:
-    "batches, limits of groups, delays, schemas, group.protocol=consumer, pause, retry and chosen dead letters",
+  [CONTROLS_LEVEL]: "the features of release 0.4.0",
 };
 
 function featureOf(level: number): string {
