@@ -1,7 +1,7 @@
 /** Kafka's clients in a cluster, where the leader coordinates all groups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LIST_GROUPS } from "../../src/protocols/kafka/messages/index.ts";
+import { LIST_GROUPS, METADATA } from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
@@ -22,4 +22,26 @@ test("tools can ask each server for its groups, and only the leader has some", a
   // Without a leader, an empty list would be wrong.
   await leader.close();
   await until(async () => (await ask(follower))[0] === 15, "the follower still has a leader");
+});
+
+test("Metadata leaves out a server that is down, unless there is no leader", async (t) => {
+  const servers = await startCluster(t, 3, { settings: { kafkaPort: "auto" } });
+  const leader = await servers.untilLed();
+  const [second, third] = servers.agents.filter((agent) => agent !== leader);
+  assert.ok(second !== undefined && third !== undefined);
+  const all = [leader, second, third].map(({ kafkaAddress = "" }) => kafkaAddress);
+  const untilListed = (expected: readonly string[], version = 13): Promise<void> =>
+    until(async () => {
+      using client = await KafkaClient.open(third.kafkaAddress ?? "");
+      // A new leader closes its connections.
+      const answer = await client.ask(METADATA, version, { topics: [] }).catch(() => undefined);
+      const listed = answer?.brokers.map(({ host, port }) => `${host}:${port}`);
+      return listed?.toSorted().join() === expected.toSorted().join();
+    }, `the brokers are not ${expected.join()}`);
+  await untilListed(all);
+  await leader.close();
+  await untilListed(all.slice(1));
+  await untilListed(all, 12);
+  await second.close();
+  await untilListed(all);
 });

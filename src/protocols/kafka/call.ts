@@ -30,6 +30,8 @@ export interface KafkaServices {
   readonly name: string;
   /** Where Kafka's clients reach a server; undefined if it has no Kafka port. */
   readonly addressOf: (name: string) => HostPort | undefined;
+  /** Whether this server has no connection to another one. */
+  readonly isDown?: ((name: string) => boolean) | undefined;
   /** Changes topics. */
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */

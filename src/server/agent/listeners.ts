@@ -52,6 +52,8 @@ interface ListenersOptions extends Pick<
   readonly externalOf: ExternalPort["addressOf"];
   /** The same for Kafka's clients; undefined if that server has no port for them. */
   readonly kafkaOf: (name: string) => string | undefined;
+  /** Whether this server is connected to another one. */
+  readonly reaches: (name: string) => boolean;
   readonly kafkaListener?: KafkaListener | undefined;
   readonly registryListener?: KafkaListener | undefined;
   /** Coordinates while there is a port for the members of consumer groups. */
@@ -134,6 +136,7 @@ export class Listeners {
       name,
       addressOf: (each) =>
         parseAddress((each === name ? this.advertisedKafka : kafkaOf(each)) ?? ""),
+      isDown: (each) => each !== name && !options.reaches(each),
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },

@@ -272,6 +272,7 @@ export async function openListeners(
     peers: cluster.links.protocol,
     externalOf: cluster.addresses.externalOf,
     kafkaOf: cluster.addresses.kafkaOf,
+    reaches: (server) => cluster.links.reaches(server),
     kafkaListener: options.kafkaListener,
     registryListener: options.registryListener,
     registry,

@@ -27,7 +27,7 @@ export interface Membership {
   /** Keep partitions during a rebalance, with the assignor "cooperative-sticky". The same clients. */
   readonly isCooperative: boolean;
   readonly sessionTimeoutMs: number;
-  /** `group.protocol=consumer`, in place of the two above. For `java`, `confluent`, `confluent-js` and `platformatic`. */
+  /** `group.protocol=consumer`, in place of the two above. For `java`, `confluent`, `confluent-js`, `franz-go` and `platformatic`. */
   readonly isModern?: boolean;
 }
 

@@ -30,7 +30,7 @@ export const proof: Proof = {
   name: "kafka-modern-groups",
   title:
     "five Kafka clients with `group.protocol=consumer`, and `kill -9` of the leader of three servers",
-  parts: CLIENTS.length + FRANZ_TESTS.length,
+  parts: CLIENTS.length + FRANZ_TESTS.length + 1,
   async run(part) {
     const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-prove-")));
     try {
@@ -39,7 +39,8 @@ export const proof: Proof = {
       const flags = name === "platformatic" ? ["--kafka-session-timeout-max", "10s"] : [];
       await using cluster = await ClusterProcesses.start({ folder, flags, hasKafka: true });
       if (name !== undefined) return await runMembers(cluster, name);
-      return await runFranz(cluster, FRANZ_TESTS[part - CLIENTS.length] ?? assert.fail());
+      const test = FRANZ_TESTS[part - CLIENTS.length];
+      return await (test === undefined ? runLostLeader(cluster) : runFranz(cluster, test));
     } finally {
       rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
     }
@@ -87,6 +88,21 @@ async function runMembers(
   // The other two programs do not wait for a commit before they give a partition back.
   if (name === "java" || name === "confluent") run.assertOnce();
   return { kills: 2, records, repeated: run.repeated.length };
+}
+
+/** The leader does not return. A member of franz-go that commits nothing learns that only from Metadata. */
+async function runLostLeader(cluster: ClusterProcesses): Promise<Figures> {
+  await using client = connect(cluster.addresses.join(","));
+  const [servers, name] = [cluster.kafkaAddresses, "franz-go"] as const;
+  await using run = await GroupRun.start({ client, servers, name, partitions: PARTITIONS });
+  const first = await run.join(name, { isModern: true });
+  await run.untilShared(first);
+  await untilModernGroups(cluster, 1, ["Stable"]);
+  await cluster.end(await cluster.leader(), "SIGKILL");
+  await run.untilShared(first, await run.join(name, { isModern: true }));
+  const records = await run.complete();
+  run.assertOnce();
+  return { kills: 1, records, repeated: 0 };
 }
 
 /** Chains of groups copy records, while their members come and go. */

@@ -4,7 +4,7 @@ import { findPartition, NO_TOPIC_ID } from "#server/service";
 import type { Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
-import type { Brokers } from "../brokers.ts";
+import type { Broker, Brokers } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -17,6 +17,12 @@ import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
+
+/**
+ * Clients of this version return to their first addresses if no listed server answers (KIP-1102). Of the
+ * older ones, `@platformatic/kafka` throws a TypeError if its former coordinator is not listed.
+ */
+const LIVE_BROKERS_SINCE = 13;
 
 /** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
 export async function metadata(
@@ -38,7 +44,7 @@ export async function metadata(
   // Clients report a denial only if they have a server to send their requests to.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
   return {
-    brokers: brokers.list.filter(({ nodeId }) => own === undefined || nodeId === own),
+    brokers: liveBrokers(call, brokers).filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
     controllerId: own ?? brokers.leaderId,
     topics: [...described, ...(asked?.refused ?? [])],
@@ -46,6 +52,19 @@ export async function metadata(
       ? clusterOperations(call)
       : undefined,
   };
+}
+
+/**
+ * Leaves out the servers that are down, as Kafka does: franz-go sends ConsumerGroupHeartbeat to its
+ * former coordinator for as long as that is listed. A server without a leader may be cut off itself, so
+ * it lists all.
+ */
+function liveBrokers(call: KafkaCall, { list, leaderId }: Brokers): readonly Broker[] {
+  const { isDown } = call.services;
+  if (call.version < LIVE_BROKERS_SINCE || leaderId === -1 || isDown === undefined) return list;
+  const { servers } = call.topics.servers();
+  const down = new Set(servers.filter(({ id }) => isDown(id)).map(({ id }) => brokerId(id)));
+  return list.filter(({ nodeId }) => nodeId === leaderId || !down.has(nodeId));
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {

@@ -120,6 +120,13 @@ export class Links {
       .map(({ name, replicaId }) => ({ name, hasAnswered: this.#levels.has(replicaId) }));
   }
 
+  /** Whether this server's connections to the named member are open. */
+  reaches(name: string): boolean {
+    return membersOf(this.#replica?.status.configuration ?? NO_MEMBERS).some(
+      (member) => member.name === name && this.links.isOpen(member.replicaId),
+    );
+  }
+
   /** Closes the connections that a replica has opened to this server. */
   cut(replicaId: number): void {
     this.#listener.cut(({ from }) => from.replicaId === replicaId);

@@ -13,7 +13,7 @@ func runFranz(ctx context.Context, asked membership) error {
 	lost := func(_ context.Context, _ *kgo.Client, lost partitions) {
 		report("revoked", "partitions", append([]int32{}, lost[asked.Topic]...))
 	}
-	client, err := kgo.NewClient(
+	options := []kgo.Opt{
 		kgo.SeedBrokers(strings.Split(asked.Servers, ",")...),
 		kgo.ConsumerGroup(asked.Group),
 		kgo.ConsumeTopics(asked.Topic),
@@ -32,7 +32,11 @@ func runFranz(ctx context.Context, asked membership) error {
 			lost(ctx, client, revoked)
 		}),
 		kgo.OnPartitionsLost(lost),
-	)
+	}
+	if asked.IsModern {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	client, err := kgo.NewClient(options...)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ type membership struct {
 	Topic            string `json:"topic"`
 	Group            string `json:"group"`
 	SessionTimeoutMs int    `json:"sessionTimeoutMs"`
+	IsModern         bool   `json:"isModern"`
 }
 
 func (asked membership) session() time.Duration {
