@@ -263,15 +263,16 @@ async function buildCommonJs(options) {
     const replaced = text.replace(/(?<![\w$.])require\("([^"]+)"\)/g, (call, name) =>
       isBuiltin(name) ? `(globalThis.process.getBuiltinModule?.("${name}") ?? ${call})` : call,
     );
-    write(file, await withoutWhitespace(replaced));
+    write(file, await shortened(replaced));
   }
   return result;
 }
 
 /** Names stay, for stack traces, and so do the comments that name the file behind each part. */
-async function withoutWhitespace(text) {
+async function shortened(text) {
   const marked = text.replace(/^\/\/ (\S+\.[cm]?[jt]s)$/gm, "//! $1");
-  return (await transform(marked, { minifyWhitespace: true, lineLimit: 200 })).code;
+  return (await transform(marked, { minifyWhitespace: true, minifySyntax: true, lineLimit: 200 }))
+    .code;
 }
 
 /** Leaves one import in the output, with the path that it has there. */

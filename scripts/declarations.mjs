@@ -140,6 +140,19 @@ function neededPart(file) {
   return `${texts.join("").trim() || "export {};"}\n`;
 }
 
+/** Without its extension. All but the entry points share a folder, because each folder takes a block of the disk. */
+function shippedPath(file) {
+  const parts = path.relative(source, file).replace(/\.ts$/, "").split(path.sep);
+  const isEntry = parts.at(-1) === "index" && Object.hasOwn(ENTRIES, parts.slice(0, -1).join("/"));
+  return isEntry ? parts.join("/") : `types/${parts.join("_")}`;
+}
+
+function shippedImport(file, from) {
+  const target = shippedPath(path.resolve(path.dirname(file), from));
+  const relative = path.posix.relative(path.posix.dirname(shippedPath(file)), target);
+  return `${relative.startsWith(".") ? "" : "./"}${relative}.js`;
+}
+
 const cache = readCache();
 for (const folder of Object.keys(ENTRIES)) want(path.join(source, folder, "index.ts"), ALL);
 const declarations = new Map();
@@ -154,8 +167,8 @@ for (const [file, text] of declarations) {
   used[keyOf(file)] = cache[keyOf(file)];
   const shipped = text
     .replace(PACKAGE_IMPORT, `${OPTIONAL}\n$&`)
-    .replace(RELATIVE_IMPORT, '$1"$2.js"');
-  write(path.join(dist, "bundle", path.relative(source, file).replace(/\.ts$/, ".d.ts")), shipped);
+    .replace(RELATIVE_IMPORT, (_, start, from) => `${start}"${shippedImport(file, from)}"`);
+  write(path.join(dist, "bundle", `${shippedPath(file)}.d.ts`), shipped);
 }
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   write(path.join(dist, entry, "index.d.ts"), `export * from "../bundle/${folder}/index.js";\n`);
