@@ -1,4 +1,4 @@
-import { assert, type Configuration, ENTRY_TYPE, seededRandom } from "#base";
+import { assert, type Configuration, ENTRY_TYPE, seededRandom, crc32c } from "#base";
 import {
   type ConfigurationOperation,
   decodeConfigurationEntry,
@@ -34,6 +34,11 @@ export function operations(...words: readonly string[]): ConfigurationOperation[
     kind: kinds[word.charAt(0) as keyof typeof kinds],
     member: member(Number(word.slice(1))),
   }));
+}
+
+/** As JSON, a payload would have a property for each byte. */
+function comparable(entry: Entry): string {
+  return JSON.stringify({ ...entry, payload: crc32c(entry.payload) });
 }
 
 /** A short form of a log: term and payload of each entry, as in `["1:a", "2:"]`. */
@@ -221,7 +226,7 @@ export class Cluster {
   #noteApplied(entry: Entry): void {
     const known = this.#committed.get(entry.index) ?? entry;
     assert(
-      JSON.stringify(known) === JSON.stringify(entry),
+      comparable(known) === comparable(entry),
       `two different entries were applied at index ${entry.index}`,
     );
     this.#committed.set(entry.index, entry);
