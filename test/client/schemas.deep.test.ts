@@ -72,6 +72,10 @@ test("the command line registers, checks, shows and decodes", async () => {
     await output("schema register counts-value - --type avro --json", avro("long")),
   ) as { id: number };
   await output(check, avro("double"));
+  await assert.rejects(
+    output("schema check counts - --type avro", avro("int")),
+    /check counts-value/,
+  );
   assert.match((await run("schema check a - --type json", avro("int"))).stderr, /looks like Avro/);
   for (const kind of ["int", "unknown"]) assert.equal((await run(check, avro(kind))).code, 1);
   assert.deepEqual(

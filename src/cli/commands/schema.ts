@@ -156,6 +156,9 @@ async function check(
     throw invalid(`${file} is not compatible with ${subject}: ${messages.join("; ")}`);
   // The name may be mistyped.
   if ((await registry(path).catch(ifUnregistered)) === undefined) {
+    const meant = `${subject}-value`;
+    if ((await registry(versionsPath(meant)).catch(() => undefined)) !== undefined)
+      throw invalid(`${subject} has no versions. For the values of that topic, check ${meant}`);
     notice(context, `${subject} has no versions, so every valid schema is compatible`);
   }
   context.print({ subject, compatible }, printable(`${file} is compatible with ${subject}`));
