@@ -37,7 +37,7 @@ type Need =
 
 /** The permission that each method and route needs. */
 const NEEDS: readonly (readonly [RegExp, Need])[] = [
-  [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer)$/, "produce"],
+  [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer|Schedule)$/, "produce"],
   [/^\/log\.v1\.Log\/(Consume\w*|Work\w*|Search)$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
@@ -47,11 +47,11 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
     "change groups",
   ],
   [/^\/grpc\.reflection\./, "administer"],
-  [/^POST \/(v1\/records)?$/, "produce"],
+  [/^POST \/(v1\/records|v1\/schedule)?$/, "produce"],
   [/^POST \/v1\/(work|search)$/, "consume"],
   [/^POST \/v1\/topics/, "administer"],
   [/^POST \/v1\/groups\//, "change groups"],
-  [/^(GET|HEAD) (\/|\/v1\/records)$/, "consume"],
+  [/^(GET|HEAD) (\/|\/v1\/records|\/v1\/topics\/delayed)$/, "consume"],
   [
     /^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics(\/describe|\/totals)?|openapi\.json)$/,
     "use",
