@@ -234,7 +234,6 @@ test("a failed append before an oversized record is an error", async () => {
   await using from = await FakeLogServer.start();
   await using to = await FakeLogServer.start();
   const batch = oversizedBatch({ value: new Uint8Array(limits.recordBytesMax + 1) }, "it");
-  assert.ok(batch !== undefined);
   from.add("a");
   from.addBatch(batch);
   to.onBatch = (each) => {

@@ -9,7 +9,10 @@ import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
 import { inPairs } from "../../support/statistics.ts";
 
-const NAMED = { row: "Kafka's client, commits of offsets on one connection, against Kafka without fsync", unit: "commits/s" };
+const NAMED = {
+  row: "Kafka's client, commits of offsets on one connection, against Kafka without fsync",
+  unit: "commits/s",
+};
 const RATIO_MIN = 1.5;
 const TOPIC = "committed";
 const TIMES_MS = { warmUp: 15_000, round: 2_000 };

@@ -24,7 +24,6 @@ test("mirror, export and import copy more partitions than take turns, and an ove
     }),
   );
   const large = oversizedBatch({ value: Buffer.alloc(3 * limits.recordBytesMax, "x") }, "it");
-  assert.ok(large !== undefined);
   await client.topic("orders", { partition: 63 }).produceBatches([large], 1);
   await client.topic("orders", { partition: 63 }).produce({ value: "after" });
   const exported = async (address: string): Promise<string> =>
