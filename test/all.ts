@@ -35,6 +35,8 @@ interface Tier {
   readonly filesPerProcess: number;
   /** The slowest files, which start first so that they do not delay the end. */
   readonly first: readonly string[];
+  /** Files that need all processors. They run one at a time, after the others. */
+  readonly alone?: RegExp;
   readonly silentMsMax: number;
   /** Whether tests run the files in `dist/`. */
   readonly needsBuild: boolean;
@@ -75,7 +77,6 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/fresh-clone.",
       "/memory",
       "/fsync.",
-      "/chaos.",
       "/kafka-groups.",
       "/partitions.",
       "/attacks.",
@@ -83,6 +84,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/cluster.system",
       "/disk-full-cluster.",
     ],
+    alone: /\/chaos\./,
     // Building the image can take ten minutes beside other tests.
     silentMsMax: 1_200_000,
     needsBuild: true,
@@ -130,15 +132,19 @@ function byDepth(a: string, b: string): number {
 
 async function runAll(
   files: readonly string[],
+  { alone }: Tier,
   workers: number,
   options: RunOptions,
 ): Promise<Tally> {
   const tally = emptyTally();
-  const queue = [...files];
+  const last = files.filter((name) => alone?.test(name) === true);
+  const queue = files.filter((name) => !last.includes(name));
   const work = async (): Promise<void> => {
     while (queue.length > 0) await runFiles(queue, tally, options);
   };
   await Promise.all(Array.from({ length: Math.min(workers, files.length) }, work));
+  queue.push(...last);
+  await work();
   return tally;
 }
 
@@ -271,7 +277,7 @@ async function main(): Promise<number> {
   const options = { namePattern, silentMsMax, root, filesPerProcess, signal, progress, isVerbose };
   let tally: Tally;
   try {
-    tally = await runAll(files, workers, options);
+    tally = await runAll(files, tier, workers, options);
   } catch (error) {
     if (signal.aborted) return INTERRUPTED;
     throw error;
