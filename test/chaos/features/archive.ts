@@ -5,7 +5,7 @@
  */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { promisify } from "node:util";
+import { isDeepStrictEqual, promisify } from "node:util";
 import { cleanEnvironment } from "../../support/program.ts";
 import { assertSame, contentsWithGapsOf } from "../../system/archive/contents.ts";
 import type { Contents } from "../../system/archive/contents.ts";
@@ -24,17 +24,28 @@ export function archive({ lab, journal }: Scene): Part {
       env: cleanEnvironment(),
       timeout: COMMAND_MS_MAX,
     });
+  const ofCluster = (): Promise<Contents> =>
+    patiently(() => contentsWithGapsOf(lab.addresses[0] ?? ""));
+  const restore = async (dataDir: string): Promise<Contents> => {
+    await untilArchived(lab.addresses.join(","));
+    await Promise.all([
+      proglog("archive", "verify", lab.archive),
+      proglog("restore", lab.archive, "--data-dir", dataDir),
+    ]);
+    await using server = new AgentProcess({ main, dataDir, flags: ["--node-name", "restored"] });
+    return await server.explain(async () => contentsWithGapsOf(await server.ready));
+  };
   return {
     async judge() {
-      const original = await patiently(() => contentsWithGapsOf(lab.addresses[0] ?? ""));
-      await untilArchived(lab.addresses.join(","));
-      const dataDir = join(lab.folder, "restored");
-      await Promise.all([
-        proglog("archive", "verify", lab.archive),
-        proglog("restore", lab.archive, "--data-dir", dataDir),
-      ]);
-      await using server = new AgentProcess({ main, dataDir, flags: ["--node-name", "restored"] });
-      const restored = await server.explain(async () => contentsWithGapsOf(await server.ready));
+      let original = await ofCluster();
+      let restored = await restore(join(lab.folder, "restored"));
+      // An erasure goes on after its caller has given up, so the cluster itself may have changed.
+      const later = isDeepStrictEqual(restored, original) ? original : await ofCluster();
+      if (!isDeepStrictEqual(later, original)) {
+        journal.count("restores repeated because the cluster changed");
+        original = later;
+        restored = await restore(join(lab.folder, "restored-again"));
+      }
       checkRestored(journal, restored, original);
     },
   };
