@@ -71,6 +71,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "archiveCredentials",
     "archiveEncryption",
     "archiveKmsKey",
+    "localBytes",
   ],
   "Certificates and permissions": [
     "insecure",

@@ -54,6 +54,8 @@ export const appendDrainMsMax = 10_000;
 
 /** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
 export const retentionTotalSegmentsMin = 4;
+/** The least `local-bytes`, in segments: the open one, those that wait for their upload, and fetched ones. */
+export const localSegmentsMin = 8;
 
 /** Calls of workers that a follower has at the leader, which accepts 64. */
 export const forwardedWorkCallsMax = 32;

@@ -151,6 +151,16 @@ function* archiveProblems(config: AgentConfig): Generator<string> {
       "them. To restore a cluster, use proglog restore --take-over"
     );
   }
+  if (config.localBytes > 0 && archive === "") {
+    yield "--local-bytes is given without --archive: set both";
+  }
+  const localBytesMin = limits.localSegmentsMin * config.segmentBytes;
+  if (config.localBytes > 0 && config.localBytes < localBytesMin) {
+    yield (
+      `--local-bytes is ${config.localBytes} bytes, less than ${limits.localSegmentsMin} segments: ` +
+      `set at least ${localBytesMin} bytes, or lower --segment-bytes`
+    );
+  }
   if (archiveCredentials !== "env" && archive === "") {
     yield "--archive-credentials is given without --archive: set both";
   }

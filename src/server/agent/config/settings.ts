@@ -119,6 +119,8 @@ export interface AgentConfig {
   /** `default`: as the bucket is set. */
   readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
   readonly archiveKmsKey: string;
+  /** 0: the whole log stays on the disk. */
+  readonly localBytes: number;
   readonly logLevel: LogLevel;
   /** `auto`: text on a terminal, JSON elsewhere. */
   readonly logFormat: "auto" | "json" | "text";
@@ -505,6 +507,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.optionalText("the id or ARN of a key"),
     fallback: () => "",
     fallbackText: "the store's own key",
+  },
+  localBytes: {
+    argument: "<size>",
+    description:
+      "keep about this much of the log on the disk, and fetch the rest from the archive when it is read; " +
+      "the archive is then the only copy of older records; 0: keep everything",
+    schema: values.bytes(0),
+    fallback: () => 0,
   },
   logLevel: choice(
     "lowest level of the events that are logged, on standard error",
