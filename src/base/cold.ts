@@ -1,5 +1,5 @@
 /**
- * How readers get records that are only in the archive. A download takes seconds, and most reads run in
+ * How readers get records that are only in the archive. A download can take seconds, and most reads run in
  * a slot or with reserved memory. So the read fails at once, and its caller waits outside of these.
  */
 import { ProglogError } from "./errors.ts";
@@ -16,24 +16,29 @@ export class ColdRead extends ProglogError {
   readonly fetch: (subject: string, signal?: AbortSignal) => Promise<void>;
 
   constructor(sizeBytes: number, fetch: ColdRead["fetch"]) {
-    super("UNAVAILABLE", "the records are in the archive, and not on this disk yet: try again");
+    super("UNAVAILABLE", "the records are in the archive, and were not fetched yet: try again");
     this.sizeBytes = sizeBytes;
     this.fetch = fetch;
   }
+}
+
+/** Whether a reader should fetch and try again, if it has fetched so often without progress. */
+export function needsFetch(error: unknown, fetches: number): error is ColdRead {
+  return error instanceof ColdRead && fetches < fetchesPerReadMax;
 }
 
 /** Repeats `attempt` after each fetch that it needs, in the subject's turn. */
 export async function withFetches<T>(
   attempt: () => Promise<T>,
   subject = "",
-  signal?: AbortSignal | (() => AbortSignal),
+  signal?: AbortSignal,
 ): Promise<T> {
   for (let fetches = 0; ; fetches++) {
     try {
       return await attempt();
     } catch (error) {
-      if (!(error instanceof ColdRead) || fetches === fetchesPerReadMax) throw error;
-      await error.fetch(subject, typeof signal === "function" ? signal() : signal);
+      if (!needsFetch(error, fetches)) throw error;
+      await error.fetch(subject, signal);
     }
   }
 }

@@ -314,5 +314,5 @@ assert(groupLagSeriesMax <= metricSeriesMax, "the lag of no consumer group is ca
 export const loginTimeoutMs = 30_000;
 /** The delay after a wrong password, as in Kafka. */
 export const loginFailedMs = 100;
-/** After so many fetches, a read gives up: the segments that it needs together do not stay on the disk. */
-export const fetchesPerReadMax = 32;
+/** After so many fetches, a read gives up: the entries that it needs together do not stay in memory. */
+export const fetchesPerReadMax = 64;

@@ -223,7 +223,9 @@ export class LogService {
     const { timestampMs, linearizable } = request;
     const topicEpoch = topicEpochOf(log.topicId);
     const offsets =
-      timestampMs === undefined ? offsetsOf(log) : await offsetsSince(log, timestampMs, signal());
+      timestampMs === undefined
+        ? offsetsOf(log)
+        : await offsetsSince(log, timestampMs, { subject: subjectOf(call), signal: signal() });
     const { visibleEnd } = partitionEnds(log);
     const more = { topicEpoch, visibleEnd, lastErasure: log.lastErasure };
     return encodeGetOffsetsResponse(withFields(offsets, more), linearizable);

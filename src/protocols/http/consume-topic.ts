@@ -52,11 +52,11 @@ export async function consumeTopic(
   }
   const endOf = (log: PartitionReader): number =>
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
-  const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange.signal);
+  const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange);
   let maxRecords = limit;
   // For a client that resumes, the end of the log at its first request is unknown.
   if (limit > 0 && resumeAt !== undefined && start !== "end") {
-    const first = await offsetsAt(partitions, start, endOf, exchange.signal);
+    const first = await offsetsAt(partitions, start, endOf, exchange);
     for (const [at, offset] of offsets.entries()) {
       maxRecords -= Math.max(0, offset - (first[at] as number));
     }
@@ -157,10 +157,10 @@ async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,
   endOf: (log: PartitionReader) => number,
-  signal: AbortSignal,
+  exchange: Exchange,
 ): Promise<number[]> {
   if (isOffsets(start)) return partitions.map((log) => start[log.partition] ?? log.lowestOffset);
   const offsets: number[] = [];
-  for (const log of partitions) offsets.push(await offsetAt(log, start, endOf(log), signal));
+  for (const log of partitions) offsets.push(await offsetAt(log, start, endOf(log), exchange));
   return offsets;
 }

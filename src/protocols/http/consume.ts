@@ -118,7 +118,7 @@ async function readStart(
 ): Promise<number> {
   const { name, text } = startIn(query);
   if (name === "offset") return asWholeNumber(text, name);
-  return offsetAt(log, readPosition(text, name), end, exchange.signal);
+  return offsetAt(log, readPosition(text, name), end, exchange);
 }
 
 /** Catches up if there is nothing to read: this server may be behind. */

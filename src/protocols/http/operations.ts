@@ -42,11 +42,7 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
         last_erasure: log.lastErasure,
       });
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
-    const { lowest, next, stable, atTimestamp } = await offsetsSince(
-      log,
-      timestampMs,
-      exchange.signal,
-    );
+    const { lowest, next, stable, atTimestamp } = await offsetsSince(log, timestampMs, exchange);
     return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };
   };
   if (!namesAllPartitions(query)) {

@@ -1,7 +1,7 @@
 import { asWholeNumber, describe } from "#protocols/api";
 import { invalid, parseMoment } from "#base";
 import { offsetsSince } from "#server/service";
-import type { PartitionReader } from "#server/service";
+import type { PartitionReader, ReadCaller } from "#server/service";
 import type { Query } from "./exchange.ts";
 
 export type Position = "start" | "end" | number | Date;
@@ -38,11 +38,11 @@ export async function offsetAt(
   log: PartitionReader,
   position: Position,
   end: number,
-  signal: AbortSignal,
+  caller: ReadCaller,
 ): Promise<number> {
   if (position === "start") return log.lowestOffset;
   if (position === "end") return end;
   if (typeof position === "number") return position;
-  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), signal);
+  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), caller);
   return atTimestamp ?? next;
 }

@@ -1,5 +1,5 @@
 /** `agent.commitLog`: the topics in the shape that released programs use. The server uses `Topics`. */
-import { DEFAULT_TARGET, topicEpochOf } from "#base";
+import { DEFAULT_TARGET, topicEpochOf, withFetches } from "#base";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -100,7 +100,7 @@ class PartitionLog implements CommitLog {
   }
 
   read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]> {
-    return this.#reader.read(offset, maxBytes, signal);
+    return withFetches(() => this.#reader.read(offset, maxBytes, signal), "", signal);
   }
 
   readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined {
@@ -112,7 +112,7 @@ class PartitionLog implements CommitLog {
   }
 
   offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    return this.#reader.offsetAtTime(timestampMs, signal);
+    return withFetches(() => this.#reader.offsetAtTime(timestampMs, signal), "", signal);
   }
 
   onCommit(listener: () => void): () => void {

@@ -5,6 +5,7 @@ import {
   batchBaseOffset,
   batchEndOffset,
   isGapBatch,
+  needsFetch,
   offsetOutOfRange,
   ProglogError,
   readBatchHeader,
@@ -66,12 +67,18 @@ export async function readRecord<T>(
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
   const end = log.highWatermark;
   if (offset >= end) throw offsetOutOfRange(offset, log);
-  for (let from = offset; from < end;) {
-    if (from >= log.stableOffset) await tails.waitFor(from, signal(), subject, "stableOffset");
+  for (const at = { offset, fetches: 0 }; at.offset < end;) {
+    if (at.offset >= log.stableOffset)
+      await tails.waitFor(at.offset, signal(), subject, "stableOffset");
     const { stableOffset } = log;
-    const record = await turn(() => readStable(tails, from, signal, encode, reader));
-    if (record !== undefined) return record;
-    from = stableOffset;
+    try {
+      const record = await turn(() => readStable(tails, at, signal, encode, reader));
+      if (record !== undefined) return record;
+      at.offset = stableOffset;
+    } catch (error) {
+      if (!needsFetch(error, at.fetches++)) throw error;
+      await error.fetch(subject ?? "", signal());
+    }
   }
   // With the detail `offset`, clients would get the sentence for an offset outside of the log.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
@@ -79,20 +86,21 @@ export async function readRecord<T>(
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
-/** Resolves with undefined if there is no record before the stable offset. */
+/** Resolves with undefined if there is no record before the stable offset. Moves `at` past gaps. */
 async function readStable<T>(
   source: PartitionTails,
-  offset: number,
+  at: { offset: number; fetches: number },
   signal: () => AbortSignal,
   encode: Encode<T>,
   { subject, span }: RecordReader<T>,
 ): Promise<T | undefined> {
   const { log, all } = source;
+  const { offset } = at;
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   const cached = log.readCached(offset, 1);
   const plain = cached === undefined ? undefined : asPlainRun(cached);
   const encoded = plain && recordOf(plain, offset, encode);
-  source.countRead(1);
+  if (at.fetches === 0) source.countRead(1);
   if (encoded !== undefined) return encoded;
   for (let next = offset; next < log.stableOffset;) {
     // A gap can have many batches.
@@ -113,7 +121,8 @@ async function readStable<T>(
       ? await readLargeRecord(source, range, encode, signal(), subject)
       : { chunk: found, nextOffset: endOffset };
     if (record !== undefined) return record;
-    next = nextOffset;
+    at.offset = next = nextOffset;
+    at.fetches = 0;
   }
   return undefined;
 }

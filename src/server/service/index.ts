@@ -73,6 +73,7 @@ export {
   offsetsSince,
   isOutdated,
   type PartitionReader,
+  type ReadCaller,
   type Topics,
 } from "./topics.ts";
 export type { TransactionCall, Transactions } from "./transactions.ts";

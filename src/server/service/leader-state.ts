@@ -3,7 +3,7 @@
  * groups, and consumers. Each new leader reads it. A leader also reads it again after a failure, because
  * its memory may then have changes that are not committed.
  */
-import { batchEndOffset, onAbort, ProglogError, sleep } from "#base";
+import { batchEndOffset, onAbort, ProglogError, sleep, withFetches } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
@@ -169,8 +169,9 @@ export async function scanTopic(
   from = 0,
 ): Promise<number> {
   let next = Math.max(from, log.lowestOffset);
+  const read = (): Promise<readonly Uint8Array[]> => log.read(next, limits.stateReadBytes, signal);
   while (next < log.highWatermark) {
-    for (const batch of await log.read(next, limits.stateReadBytes, signal)) {
+    for (const batch of await withFetches(read, "", signal)) {
       onBatch(batch, next);
       next = batchEndOffset(batch);
     }

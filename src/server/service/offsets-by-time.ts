@@ -16,6 +16,7 @@ import {
   reported,
   Semaphore,
   silentObserver,
+  withFetches,
 } from "#base";
 import type { Isolation, Observer } from "#base";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
@@ -106,8 +107,8 @@ async function firstBefore(
     next = indexOf(log, search).candidate(Math.max(next, log.lowestOffset), timestampMs);
     return next < end;
   };
-  while (mustRead()) {
-    const found = await turns.run(
+  const stepInTurn = (): Promise<TimedOffset | undefined> =>
+    turns.run(
       search.subject,
       async () => {
         // Other searches may have read these records during the wait.
@@ -124,6 +125,8 @@ async function firstBefore(
       },
       search.observer,
     );
+  while (mustRead()) {
+    const found = await withFetches(stepInTurn, search.subject, search.signal);
     if (found !== undefined) return found;
   }
   return undefined;

@@ -1,5 +1,5 @@
 import type { Offsets } from "#protocols/api";
-import { batchBaseOffset, batchEndOffset, withFields } from "#base";
+import { batchBaseOffset, batchEndOffset, withFetches, withFields } from "#base";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -177,7 +177,7 @@ export interface PartitionReader extends TopicPartition {
    * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
    * The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
    * `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS`
-   * if the stored records are damaged.
+   * if the stored records are damaged. For records in the archive, it rejects at once: see `withFetches`.
    *
    * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
    * aborted batch and marker. Those count towards `maxBytes` with their stored size.
@@ -230,6 +230,12 @@ export interface PartitionReader extends TopicPartition {
   viewOf?(other: PartitionReader): PartitionReader;
 }
 
+/** The call for which records are read. Subjects take turns in fetches from the archive. */
+export interface ReadCaller {
+  readonly subject: string;
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** The lowest and the next offset, and the stable one if it is below the next. */
 export function offsetsOf(log: PartitionReader, next: number = log.highWatermark): Offsets {
   const { lowestOffset: lowest, stableOffset: stable } = log;
@@ -245,10 +251,14 @@ export function offsetsOf(log: PartitionReader, next: number = log.highWatermark
 export async function offsetsSince(
   log: PartitionReader,
   timestampMs: number,
-  signal?: AbortSignal,
+  { subject, signal }: ReadCaller,
 ): Promise<Offsets> {
   const end = log.highWatermark;
-  const atTimestamp = await log.offsetAtTime(timestampMs, signal);
+  const atTimestamp = await withFetches(
+    () => log.offsetAtTime(timestampMs, signal),
+    subject,
+    signal,
+  );
   const next = atTimestamp === undefined ? end : log.highWatermark;
   return withFields(offsetsOf(log, next), { atTimestamp });
 }

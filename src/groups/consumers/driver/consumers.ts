@@ -134,12 +134,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     try {
       const { topics, isKafkaGroup } = this.#deps;
       // First, so that "end" is the end at the arrival of the call.
-      const cursors = await cursorsOf(
-        topics,
-        topic,
-        request.settings.from ?? "start",
-        caller.signal,
-      );
+      const cursors = await cursorsOf(topics, topic, request.settings.from ?? "start", caller);
       if (!table.isStored(request.group) && (await isKafkaGroup(request.group))) {
         throw takenByKafka(request.group);
       }

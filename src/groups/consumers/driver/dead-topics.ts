@@ -16,6 +16,7 @@ import {
   settingsForCopies,
   settingsOfExpiry,
   sourcesOf,
+  withFetches,
   withoutExpiry,
   withPlannedExpiry,
 } from "#base";
@@ -79,7 +80,11 @@ export class DeadTopics {
     if (this.#mayProduce(group)) return;
     // Only its records show whether 0.3.0 has created it for an earlier group with this name.
     const log = findPartition(this.#deps.topics, { topic: topic.name, partition: 0 });
-    const batches = await log.read(log.lowestOffset, limits.chunkBytesMax, signal);
+    const batches = await withFetches(
+      () => log.read(log.lowestOffset, limits.chunkBytesMax, signal),
+      group.owner,
+      signal,
+    );
     const records = batches.flatMap((batch) => (isCompressed(batch) ? [] : decodeBatch(batch)));
     if (!records.some((record) => isLetterOf(group, record))) throw notOwn(group);
   }

@@ -1,10 +1,12 @@
 import {
   batchEndOffset,
+  ColdRead,
   firstIndexWhere,
   isCompressed,
   ProglogError,
   Semaphore,
   sleep,
+  withFetches,
 } from "#base";
 import { isUnreadable } from "#storage/compression";
 import { isOutdated } from "#server/service";
@@ -69,11 +71,18 @@ export class RecordCache {
 
   /** Reads the chunk with an offset, in the subject's turn. Rejects like `read` of the log, and like `inflateBatch`. */
   load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
+    return withFetches(() => this.#load(log, offset, readBytes, subject), subject);
+  }
+
+  #load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
     return this.#reads.run(async () => {
       if (this.#isClosed || this.#known(log, offset) !== undefined) return;
       const { erasures } = log;
       // A damaged batch must not keep the ones before it from being read.
-      const batches = await log.read(offset, readBytes).catch(() => log.read(offset, 1));
+      const batches = await log.read(offset, readBytes).catch((error: unknown) => {
+        if (error instanceof ColdRead) throw error;
+        return log.read(offset, 1);
+      });
       const [first] = batches;
       if (first === undefined || batchEndOffset(first) <= offset) {
         throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);

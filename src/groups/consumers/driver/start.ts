@@ -2,14 +2,14 @@
 import { offsetOutOfRange, rejected } from "#base";
 import type { ConsumerStart, TopicState } from "#base";
 import { inPartition, offsetsSince, partitionsFrom } from "#server/service";
-import type { Topics } from "#server/service";
+import type { ReadCaller, Topics } from "#server/service";
 
 /** An offset for each partition. */
 export async function cursorsOf(
   topics: Topics,
   { name: topic, id: topicId, partitionCount: length }: TopicState,
   from: ConsumerStart,
-  signal: AbortSignal | undefined,
+  caller: ReadCaller,
 ): Promise<number[]> {
   const logs = partitionsFrom(topics, { topic, topicId }, 0);
   if (from === "start") return logs.map(({ lowestOffset }) => lowestOffset);
@@ -17,7 +17,7 @@ export async function cursorsOf(
   if ("getTime" in from) {
     const cursors: number[] = [];
     for (const log of logs) {
-      const { atTimestamp, next } = await offsetsSince(log, from.getTime(), signal);
+      const { atTimestamp, next } = await offsetsSince(log, from.getTime(), caller);
       cursors.push(atTimestamp ?? next);
     }
     return cursors;

@@ -1,5 +1,12 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchEndOffset, concatBytes, GROUPS_TOPIC, ProglogError, RecordCursor } from "#base";
+import {
+  batchEndOffset,
+  concatBytes,
+  GROUPS_TOPIC,
+  ProglogError,
+  RecordCursor,
+  withFetches,
+} from "#base";
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "#base";
 import { encodeEmptyEntry, GroupTable } from "#groups/kafka/core";
 import type { AppliedEntry } from "#groups/kafka/core";
@@ -128,7 +135,11 @@ export class GroupLog {
     while (partition !== undefined && this.#next < end) {
       const batches =
         partition.readCached(this.#next, stepBytes) ??
-        (await partition.read(this.#next, stepBytes, this.#over));
+        (await withFetches(
+          () => partition.read(this.#next, stepBytes, this.#over),
+          "",
+          this.#over,
+        ));
       // With the offset after the records of another coordinator, this one could overwrite them.
       if (this.#over.aborted || !topics.isLeading) throw notCoordinating();
       for (const { key, ...entry } of recordsOf(batches)) {

@@ -1,6 +1,15 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchBaseOffset, batchEndOffset, isGapBatch, onAbort, ProglogError } from "#base";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  ColdRead,
+  isGapBatch,
+  needsFetch,
+  onAbort,
+  ProglogError,
+} from "#base";
 import type { Isolation } from "#base";
+import { failureOf } from "#server/service";
 import type { CallAccess, PartitionReader } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
@@ -31,6 +40,8 @@ const TOPIC_IDS_SINCE = 13;
  * batch of the answer may exceed the limits of the request (KIP-74).
  *
  * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
+ *
+ * A partition with cold records counts as empty until they are fetched, so that it delays no other one.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   // This server has no sessions (KIP-227). The client had one with another server at this address, and
@@ -84,6 +95,8 @@ class Reads {
   #isDue = false;
   #subscriptions: readonly (() => void)[] | undefined;
   #wake: (() => void) | undefined;
+  /** Ends the waits for the archive. The downloads continue, for the client's next request. */
+  #fetching: AbortController | undefined;
 
   private constructor(
     { minBytes, maxBytes }: Request,
@@ -156,6 +169,10 @@ class Reads {
       this.#ending,
     );
     this.#droppedBytes += read.skippedBytes;
+    if (read.cold !== undefined) {
+      this.#fetching ??= new AbortController();
+      void read.fetchCold(this.#subject, this.#fetching.signal).then(() => this.#wake?.());
+    }
     const [first] = batches;
     if (first === undefined) return 0;
     const isFirst = this.#bytes === 0;
@@ -209,10 +226,13 @@ class Reads {
 
   unsubscribe(): void {
     this.#room.giveWay = undefined;
+    this.#fetching?.abort();
     for (const unsubscribe of this.#subscriptions ?? []) unsubscribe();
   }
 
   answer(): Response {
+    // For an error in one partition, kafkajs drops the records of all.
+    if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
     for (const { topic, partitions } of this.#topics) {
       // The access list may have changed while the request waited for records.
       const wasAllowed = partitions.some(({ errorCode }) => errorCode !== KAFKA_ERROR.topicDenied);
@@ -261,6 +281,11 @@ class Read {
   errorCode: number;
   /** About how much aborted data the last call of `next` has read from the disk. */
   skippedBytes = 0;
+  /** The next batches must be fetched first. */
+  cold: ColdRead | undefined;
+  #fetches = 0;
+  /** Unlike `errorCode`, it does not end the wait, because the client would ask again at once. */
+  archiveErrorCode: number = KAFKA_ERROR.none;
 
   constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number, view: View) {
     this.#ahead = view.ahead;
@@ -291,7 +316,7 @@ class Read {
 
   /** Whether there are records that the request has room for. */
   get hasMore(): boolean {
-    if (this.#log === undefined || this.#isOver) return false;
+    if (this.#log === undefined || this.#isOver || this.cold !== undefined) return false;
     const hasRoom = this.#bytes === 0 || this.#bytes < this.#bytesMax;
     if (!hasRoom) return false;
     const ends = this.#ends;
@@ -347,11 +372,28 @@ class Read {
       }
       return batches;
     } catch (error) {
+      if (error instanceof ColdRead) {
+        this.cold = error;
+        return [];
+      }
       this.#isOver = true;
       // What was read before is sent, and the client gets the error when it continues there.
       const isShown = this.#bytes === 0 && !signal.aborted;
       if (isShown) this.errorCode = dataErrorOf(ProglogError.from(error));
       return [];
+    }
+  }
+
+  /** Waits for the batches in the archive. Never rejects. */
+  async fetchCold(subject: string, signal: AbortSignal): Promise<void> {
+    if (!needsFetch(this.cold, this.#fetches++)) return;
+    try {
+      await this.cold.fetch(subject, signal);
+      this.cold = undefined;
+    } catch (caught) {
+      const error = failureOf(caught);
+      // Consumers repeat a Fetch after this code.
+      this.archiveErrorCode = error.retryable ? KAFKA_ERROR.storageError : dataErrorOf(error);
     }
   }
 

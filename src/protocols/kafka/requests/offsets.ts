@@ -26,7 +26,7 @@ const end: Find = (log, { isolation }) => ({
   timestamp: NO_TIME,
 });
 
-/** What negative times ask for, and the first version with each. There is no remote storage. */
+/** What negative times ask for, and the first version with each. Cold records count as local. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
     [-1, { since: 1, find: end }],

@@ -1,6 +1,6 @@
 /** Reads and opens batches for erasures, without delaying the server's other work. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchEndOffset, isCompressed, ProglogError, Semaphore } from "#base";
+import { batchEndOffset, isCompressed, ProglogError, Semaphore, withFetches } from "#base";
 import type { Isolation, RecordCursor } from "#base";
 import { isUnreadable, openBatch } from "#storage/compression";
 import type { OffsetRange, PartitionRecords } from "#storage/log";
@@ -33,7 +33,11 @@ export class Batches {
     onUnreadable: (error: ProglogError) => void,
   ): AsyncGenerator<Uint8Array, void> {
     const read = (offset: number, maxBytes: number): Promise<readonly Uint8Array[]> =>
-      this.#replica.read(offset, maxBytes, this.#signal, records, isolation);
+      withFetches(
+        () => this.#replica.read(offset, maxBytes, this.#signal, records, isolation),
+        "",
+        this.#signal,
+      );
     for (let offset = Math.max(from, records.lowestOffset); offset < to;) {
       const start = offset;
       let batches: readonly Uint8Array[] = [];

@@ -1,5 +1,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchEndOffset, Deque, isCompressed, ProglogError, readBatchHeader } from "#base";
+import {
+  batchEndOffset,
+  ColdRead,
+  Deque,
+  isCompressed,
+  ProglogError,
+  readBatchHeader,
+  withFetches,
+} from "#base";
 import type { Clock, FoundRecord, RecordCursor, SearchLimit, SearchQuery } from "#base";
 import { cursorIn, inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
@@ -21,6 +29,12 @@ export interface ScanHost {
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
 }
+
+/** The memory of an answer, or of the matches of one batch. */
+export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + limits.recordBytesMax;
+/** One read, a small batch after decompression, and its matches. */
+const STEP_MEMORY_BYTES =
+  limits.readChunkBytes + limits.batchBytesMax + limits.smallInflatedBytesMax + ANSWER_MEMORY_BYTES;
 
 /** The work for a record besides its bytes, as a number of bytes. */
 const RECORD_WORK_BYTES = 64;
@@ -62,18 +76,24 @@ export class Scan {
     return this.#ranking.records;
   }
 
-  /** Returns the limit at which it has ended, if the ranges have records left. */
-  async run(): Promise<SearchLimit> {
+  /**
+   * Returns the limit at which it has ended, if the ranges have records left. Without `mayFetch`, it
+   * rejects with `ColdRead` at the first records in the archive, and a further call continues there.
+   */
+  async run(mayFetch: boolean): Promise<SearchLimit> {
+    const { subject, signal } = this.#host;
     for (let range = this.#nextRange(); range !== undefined; range = this.#nextRange()) {
       const limit = this.#reachedLimit();
       if (limit !== undefined) return limit;
+      const step = this.#stepInMemory.bind(this, range);
       try {
-        await this.#step(range);
+        await (mayFetch ? withFetches(step, subject, signal) : step());
       } catch (caught) {
-        if (!(caught instanceof ProglogError)) throw caught;
+        if (!(caught instanceof ProglogError) || (caught instanceof ColdRead && !mayFetch))
+          throw caught;
         if (caught.code === "OFFSET_OUT_OF_RANGE" && range.skipDeleted()) continue;
         // The records before a batch that cannot be read are not lost: the next page has the error.
-        if (this.records.length > 0 && !this.#host.signal.aborted) return "answer";
+        if (this.records.length > 0 && !signal.aborted) return "answer";
         throw inPartition(storedBatchError(caught) as ProglogError, range.log.partition);
       }
     }
@@ -108,6 +128,15 @@ export class Scan {
 
   #rankOf(timestampMs: number): number {
     return this.#query.newestFirst ? -timestampMs : timestampMs;
+  }
+
+  async #stepInMemory(range: SearchRange): Promise<void> {
+    this.#host.holding?.hold(STEP_MEMORY_BYTES);
+    try {
+      await this.#step(range);
+    } finally {
+      this.#host.holding?.hold(-STEP_MEMORY_BYTES);
+    }
   }
 
   async #step(range: SearchRange): Promise<void> {

@@ -1,10 +1,11 @@
 /**
  * Searches the records of one partition or of all, for HTTP and gRPC. A request is answered with one
  * page, within limits of bytes and time, and with the range that remains. The server keeps no state
- * between pages, so any server can continue. A search ends at the stable offset, and never waits.
+ * between pages, so any server can continue. A search ends at the stable offset, and never waits for new records.
  */
 import {
   ALL_PARTITIONS,
+  ColdRead,
   heldRange,
   offsetOutOfRange,
   partitionEnds,
@@ -12,17 +13,18 @@ import {
   topicEpochOf,
   withFields,
 } from "#base";
-import type { HeldRange, SearchBound, SearchPage, SearchRequest } from "#base";
+import type { HeldRange, SearchBound, SearchLimit, SearchPage, SearchRequest } from "#base";
 import type { CallAccess } from "../access/call-access.ts";
 import * as limits from "../limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { Tails } from "../tails/tails.ts";
 import { tailsOf } from "../targets.ts";
 import { offsetsSince } from "../topics.ts";
-import type { PartitionReader } from "../topics.ts";
+import type { PartitionReader, ReadCaller } from "../topics.ts";
 import { findPartitions, inPartition } from "../whole-topic.ts";
 import { SearchRange } from "./range.ts";
-import { Scan } from "./scan.ts";
+import { ANSWER_MEMORY_BYTES, Scan } from "./scan.ts";
+import type { ScanHost } from "./scan.ts";
 
 export interface SearchCaller {
   /** Empty if it is not known. */
@@ -31,13 +33,6 @@ export interface SearchCaller {
   readonly holding: Pick<Holding, "hold"> | undefined;
   readonly access?: CallAccess | undefined;
 }
-
-/** One read, a small batch after decompression, the answer, and the matches of one batch. */
-const SCAN_MEMORY_BYTES =
-  limits.readChunkBytes +
-  limits.batchBytesMax +
-  limits.smallInflatedBytesMax +
-  2 * (limits.searchAnswerBytesMax + limits.recordBytesMax);
 
 /** The caller checks the permission, and the request with `searchQueryOf`. */
 export async function searchRecords(
@@ -50,41 +45,57 @@ export async function searchRecords(
     [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.stableOffset);
   // The offsets may be from a server that has more records.
   if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
-  const search = async (): Promise<SearchPage> => {
-    signal.throwIfAborted();
-    holding?.hold(SCAN_MEMORY_BYTES);
-    try {
-      const ranges: SearchRange[] = [];
-      const held: HeldRange[] = [];
-      for (const log of partitions) {
-        const view = request.decode === true ? tails.decoded(log, access) : log;
-        const [range, heldBack] = await rangeOf(view, ranges.length, request, signal);
-        ranges.push(range);
-        held.push(...heldBack);
-      }
-      const { clock, large } = tails;
-      const page = await pageOf(
-        new Scan({ clock, large, subject, signal, holding }, request, ranges),
-        ranges,
-      );
-      return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
-    } finally {
-      holding?.hold(-SCAN_MEMORY_BYTES);
-    }
-  };
-  return tails.searches.run(subject, search, tails.observer);
+  const ranges: SearchRange[] = [];
+  const held: HeldRange[] = [];
+  for (const log of partitions) {
+    const view = request.decode === true ? tails.decoded(log, access) : log;
+    const [range, heldBack] = await rangeOf(view, ranges.length, request, { subject, signal });
+    ranges.push(range);
+    held.push(...heldBack);
+  }
+  const host = { clock: tails.clock, large: tails.large, subject, signal, holding };
+  const page = await pageOf(ranges, () => scanInTurns(tails, host, request, ranges));
+  return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
 }
 
-async function pageOf(scan: Scan, ranges: readonly SearchRange[]): Promise<SearchPage> {
+type Scanned = readonly [SearchLimit, SearchPage["records"]];
+
+async function scanInTurns(
+  { searches, coldSearches, observer }: Tails,
+  host: ScanHost,
+  request: SearchRequest,
+  ranges: readonly SearchRange[],
+): Promise<Scanned> {
+  let scan: Scan | undefined;
+  const run = async (mayFetch: boolean): Promise<Scanned> => {
+    host.signal.throwIfAborted();
+    if (scan === undefined) host.holding?.hold(ANSWER_MEMORY_BYTES);
+    scan ??= new Scan(host, request, ranges);
+    return [await scan.run(mayFetch), scan.records];
+  };
+  try {
+    return await searches.run(host.subject, () => run(false), observer);
+  } catch (error) {
+    if (!(error instanceof ColdRead)) throw error;
+    return await coldSearches.run(host.subject, () => run(true), observer);
+  } finally {
+    if (scan !== undefined) host.holding?.hold(-ANSWER_MEMORY_BYTES);
+  }
+}
+
+async function pageOf(
+  ranges: readonly SearchRange[],
+  scan: () => Promise<Scanned>,
+): Promise<SearchPage> {
   const sum = (of: (range: SearchRange) => number): number =>
     ranges.reduce((total, range) => total + of(range), 0);
   const end = ranges.map(({ to }) => to);
   const total = sum((range) => range.to - range.from + range.deleted);
-  const limit = await scan.run();
+  const [limit, records] = await scan();
   const remaining = sum(({ from, to }) => to - from);
   const deleted = sum((range) => range.deleted);
   return {
-    records: scan.records,
+    records,
     from: ranges.map(({ from }) => from),
     to: ranges.map(({ to }) => to),
     end,
@@ -118,12 +129,12 @@ async function rangeOf(
   log: PartitionReader,
   at: number,
   request: SearchRequest,
-  signal: AbortSignal,
+  caller: ReadCaller,
 ): Promise<[SearchRange, HeldRange[]]> {
   const resolve = async (bound: SearchBound): Promise<number> => {
     if (bound === "end") return log.stableOffset;
     if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
-    const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), signal);
+    const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), caller);
     return atTimestamp ?? next;
   };
   const from = await resolve(request.from);

@@ -1,5 +1,5 @@
-import { batchEndOffset, offsetOutOfRange } from "#base";
-import type { ProglogError } from "#base";
+import { batchEndOffset, needsFetch, offsetOutOfRange } from "#base";
+import type { ColdRead, ProglogError } from "#base";
 import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
@@ -90,7 +90,7 @@ export interface TailOptions {
 /**
  * One stream that follows the log: it sends the committed records from its offset on, then waits
  * for new ones. Between its turns it is in exactly one list of `Tails`: waiting (for a commit),
- * ready, or held (by a full sink or a read).
+ * ready, or held (by a full sink, a read or a fetch).
  */
 export class TailStream extends TailEntry implements TailReader {
   readonly format: TailFormat;
@@ -107,6 +107,10 @@ export class TailStream extends TailEntry implements TailReader {
   #pageKey = -1;
   #read: TailRead | undefined;
   #large: LargeRead<Buffer> | undefined;
+  /** Ends the wait for records from the archive. */
+  #fetching: AbortController | undefined;
+  /** Since the offset last advanced. */
+  #fetches = 0;
   #ended = false;
 
   constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
@@ -129,7 +133,8 @@ export class TailStream extends TailEntry implements TailReader {
 
   /** The sink has room again. */
   resume(): void {
-    if (!this.#ended && this.#read === undefined) this.#tails.ready(this);
+    if (!this.#ended && this.#read === undefined && this.#fetching === undefined)
+      this.#tails.ready(this);
   }
 
   /** The reader is closed. The sink is not called any more. */
@@ -138,6 +143,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#ended = true;
     this.#dropRead();
     this.#large?.close();
+    this.#fetching?.abort();
     this.#tails.forget(this);
   }
 
@@ -155,10 +161,26 @@ export class TailStream extends TailEntry implements TailReader {
     try {
       this.#serve();
     } catch (caught) {
-      this.fail(failureOf(caught));
+      if (needsFetch(caught, this.#fetches++)) void this.#fetch(caught);
+      else this.fail(failureOf(caught));
     }
     if (this.#sentRecords > 0) this.#tails.countRead(this.#sentRecords);
     this.#sentRecords = 0;
+  }
+
+  /** Waits without a place for a read, a large batch or an answer. */
+  async #fetch(cold: ColdRead): Promise<void> {
+    this.#fetching = new AbortController();
+    this.#tails.hold(this);
+    this.#large?.close();
+    this.#sink.releaseRoom?.();
+    try {
+      await cold.fetch(this.subject, this.#fetching.signal);
+      this.#fetching = undefined;
+      this.resume();
+    } catch (caught) {
+      this.fail(failureOf(caught));
+    }
   }
 
   #serve(): void {
@@ -185,6 +207,7 @@ export class TailStream extends TailEntry implements TailReader {
           this.#tails.hold(this);
           return;
         }
+        this.#fetches = 0;
         const { chunk, nextOffset, isPartial } = step;
         const isBeyondEnd = nextOffset > this.#endOffset && this.format.kind === "records";
         if (chunk === undefined || isBeyondEnd) {

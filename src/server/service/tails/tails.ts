@@ -43,6 +43,8 @@ export class Tails {
   readonly pages: KeptPages = new KeptPages();
   readonly large: LargeBatches;
   readonly searches: SearchTurns = new SearchTurns();
+  /** Searches continue here once they need the archive, so that the others do not wait for it. */
+  readonly coldSearches: SearchTurns = new SearchTurns();
   readonly clock: Clock;
   /** The partitions with readers. */
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
