@@ -70,7 +70,7 @@ groups:
           summary: "The archive of {{ $labels.job }} has {{ $value }} missing or damaged objects"
       # A failing upload shows in the lag.
       - alert: ProglogArchiveMaintenanceFailing
-        expr: max by (job, task) (proglog_archive_failing{task=~"maintenance|check|scrub"}) > 0
+        expr: max by (job, task) (proglog_archive_failing{task=~"maintenance|check|scrub|verify"}) > 0
         for: 25m
         labels:
           severity: warning

@@ -37,3 +37,4 @@ export type { Progress } from "./restore/reading.ts";
 export { abortOpenTransactions, appendLaterErasures } from "./restore/later-erasures.ts";
 export { checkPacksListed, verifyArchive } from "./restore/verify.ts";
 export { restoreLog } from "./restore/restore.ts";
+export { ColdPacks } from "./tiering/cold-packs.ts";

@@ -59,3 +59,12 @@ export const restoredEntryBytes = 256;
 export const repairPauseMs = 30_000;
 /** The time for which repair repeats a failed request. */
 export const repairRetriesMsMax = 5_000;
+
+// Tiering
+
+/** The offset indexes of packs in memory. Each has less than 1 % of the size of its pack. */
+export const coldIndexesMax = 16;
+/** The time for which a fetch repeats a failed request. */
+export const coldRetriesMsMax = 2_000;
+/** The time for which a server uses a `head` for evictions. */
+export const coldHeadAgeMsMax = 500;

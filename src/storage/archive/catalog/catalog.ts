@@ -1,10 +1,10 @@
-import { ProglogError, randomId, Semaphore, systemClock, systemRandom } from "#base";
+import { hasCode, ProglogError, randomId, Semaphore, systemClock, systemRandom } from "#base";
 import type { Clock, Random } from "#base";
 import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
-import { isMissingObject } from "../packs/stored.ts";
+import { isMissingObject, readObject } from "../packs/stored.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { ObjectStore, Retry } from "../stores/object-store.ts";
 import { retrying, retryingStore } from "../stores/retry.ts";
@@ -22,6 +22,8 @@ export interface CatalogPorts {
   /** Runs a step that may be repeated. A server gives up sooner than a command, and begins again. */
   readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
+  /** Whether this writer may set `isOnlyCopy`, also between an upload and its listing. */
+  readonly tiers?: boolean | undefined;
 }
 
 /** What a command needs to read or change an archive. */
@@ -58,18 +60,21 @@ export interface CatalogState {
 
 export type CatalogChange = Partial<
   Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "isFirstUpload" | "tails" | "erasures"> &
+    Pick<Head, "isOnlyCopy" | "verifiedEnd" | "lostPacks"> &
     Pick<CatalogState, "packs">
 >;
 
 /** The state of a place without an archive. */
 export function emptyState(kind: ArchiveKind, owner: string, random: Random): CatalogState {
   const numbers = { token: 0, epoch: 0, packsEnd: 0, featureLevel: 0, goalIndex: 0 };
-  const lists = { pages: [], rows: [], tails: [], erasures: [] };
+  const lists = { pages: [], rows: [], tails: [], erasures: [], lostPacks: [] };
   const head = {
     archiveId: randomId(random),
     kind,
     owner,
     isFirstUpload: false,
+    isOnlyCopy: false,
+    verifiedEnd: 0,
     ...numbers,
     ...lists,
   };
@@ -127,6 +132,11 @@ export class Catalog {
     return this.#state.pages;
   }
 
+  /** Whether packs are read back, because they are or will be the only copy. */
+  get verifies(): boolean {
+    return this.head.isOnlyCopy || this.ports.tiers === true;
+  }
+
   /** Stores a lost page again. Its bytes are the same as before. */
   async restorePage({ link, rows }: Page): Promise<void> {
     const { store, retry, signal } = this.ports;
@@ -140,6 +150,8 @@ export class Catalog {
     this.#uploads.add(key);
     try {
       await retry(() => store.put(key, body, { signal }));
+      // It replaces a pack, so `verifiedEnd` may have passed it when it is listed.
+      if (this.verifies && row.before.index < this.head.packsEnd) await this.#readBack(row);
     } catch (error) {
       this.release(row);
       throw error;
@@ -215,6 +227,16 @@ export class Catalog {
     } catch (error) {
       if (isMissingObject(error)) await this.confirm();
       throw error;
+    }
+  }
+
+  async #readBack(row: Row): Promise<void> {
+    try {
+      await this.ports.retry(() => readObject(this.ports, row, { frames: () => undefined }));
+    } catch (error) {
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      const message = `${this.ports.store.location} did not return ${keyOf(row)} as it was uploaded`;
+      throw new ProglogError("UNAVAILABLE", message, { cause: error });
     }
   }
 

@@ -21,6 +21,8 @@ import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
 import { asTail, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
+import { checkReliance, checkTakeOver } from "./only-copy.ts";
+import type { Reliance } from "./only-copy.ts";
 import type { TailChain } from "./tail.ts";
 import { noArchive, readArchive, withListing } from "./view.ts";
 import type { ArchiveView, Listing } from "./view.ts";
@@ -38,6 +40,10 @@ export interface ClaimRequest {
   readonly allowsGap: boolean;
   /** Whether the archive may have another owner. It must exist then. */
   readonly isTakeOver?: boolean;
+  /** Whether a take-over may take the only copy of the owner's records. */
+  readonly isForced?: boolean | undefined;
+  /** For a server that may have cold segments. */
+  readonly reliance?: Reliance | undefined;
   /** For a server: it begins anew in a place that an operator has emptied, despite its own late uploads. */
   readonly beginsAnew?: { readonly former: FormerArchive | undefined };
 }
@@ -118,6 +124,7 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const { kind, owner } = request;
   const first = await inspectForClaim(ports, request);
   if (first.listing === undefined && request.isTakeOver === true) throw noArchive(store);
+  if (request.reliance !== undefined) checkReliance(store, first.listing?.head, request.reliance);
   const state = first.listing ?? emptyState(kind, owner, random);
   const nextIndex = first.listing?.chain.nextIndex ?? 0;
   const isPart = nextIndex > 0 && isIncomplete(state.head, nextIndex);
@@ -178,6 +185,8 @@ export function firstUploadUnfinished(
 /** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
 export function checkOwner(place: Place, head: HeadSummary, request: ClaimRequest): void {
   const { location } = place;
+  if (request.isTakeOver === true && head.owner !== request.owner)
+    checkTakeOver(place, head, request.isForced);
   if (head.owner === NO_OWNER) return;
   if (head.kind !== request.kind) {
     const message =
@@ -242,6 +251,7 @@ export interface TakeOverOptions extends CommandOptions {
   readonly owner: string;
   /** The new owner's log, unless it will be restored from the result. */
   readonly log?: ComparedLog | undefined;
+  readonly isForced?: ClaimRequest["isForced"];
 }
 
 /**
@@ -251,10 +261,10 @@ export interface TakeOverOptions extends CommandOptions {
 export async function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
   const ports = commandPorts(options);
   const { store, signal, retry } = ports;
-  const { owner, log } = options;
+  const { owner, log, isForced } = options;
   await checkConditions(store, ports);
   const request = { kind: "continuous", owner, log, allowsGap: false, isTakeOver: true } as const;
-  const { catalog } = await claim(ports, request);
+  const { catalog } = await claim(ports, { ...request, isForced });
   const view = await retry(() => readArchive(store, { signal }));
   if (view?.head.token !== catalog.head.token) throw deposed(store);
   return view;
@@ -276,7 +286,7 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
   const found = await retry(() => readArchive(store, { signal }));
   if (found === undefined) return undefined;
   if (found.nextIndex > 0) await options.check?.(found);
-  const view = await takeOver(options);
+  const view = await takeOver({ ...options, isForced: true });
   return view.nextIndex > 0 ? view : undefined;
 }
 

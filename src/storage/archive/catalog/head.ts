@@ -45,6 +45,8 @@ export interface HeadSummary {
   readonly kind: ArchiveKind;
   /** A cluster id. */
   readonly owner: string;
+  /** Whether servers may have evicted entries. Releases without tiering reject such a `head`. */
+  readonly isOnlyCopy: boolean;
 }
 
 export interface Head extends HeadSummary {
@@ -52,6 +54,10 @@ export interface Head extends HeadSummary {
   readonly goalIndex: number;
   /** Whether the archive had reached no goal before the last claim. */
   readonly isFirstUpload: boolean;
+  /** With `isOnlyCopy`: the packs that end at or before this index were read back. Otherwise 0. */
+  readonly verifiedEnd: number;
+  /** With `isOnlyCopy`: the first index of each missing or damaged pack. No server evicts its entries. */
+  readonly lostPacks: readonly number[];
   /** The rows of all packs: first those in the pages, then these. */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
@@ -96,6 +102,8 @@ export function isIncomplete(head: Head, nextIndex: number): boolean {
 
 const MAGIC = 0x48414c50; // "PLAH"
 const VERSION = 1;
+const ONLY_COPY_VERSION = 2;
+const VERSIONS = [VERSION, ONLY_COPY_VERSION];
 const KINDS = ["backup", "continuous"] as const;
 const SUMMARY_BYTES = 96;
 const AT = {
@@ -120,7 +128,7 @@ export function encodeHead(head: Head): Uint8Array {
   assert(owner.length <= SUMMARY_BYTES - AT.owner, "a cluster id has 32 characters");
   const bytes = new Uint8Array(SUMMARY_BYTES);
   putU32(bytes, 0, MAGIC);
-  putU32(bytes, AT.version, VERSION);
+  putU32(bytes, AT.version, head.isOnlyCopy ? ONLY_COPY_VERSION : VERSION);
   putU32(bytes, AT.restChecksum, crc32(rest));
   putU64(bytes, AT.archiveId, head.archiveId);
   putU64(bytes, AT.token, head.token);
@@ -139,7 +147,8 @@ export function encodeHead(head: Head): Uint8Array {
   );
 }
 
-function encodeRest({ goalIndex, pages, rows, tails, erasures }: Head): Uint8Array {
+function encodeRest(head: Head): Uint8Array {
+  const { goalIndex, pages, rows, tails, erasures } = head;
   const fields = new FieldWriter();
   const list = <T>(items: readonly T[], write: (item: T) => void): void => {
     fields.u32(items.length);
@@ -161,6 +170,10 @@ function encodeRest({ goalIndex, pages, rows, tails, erasures }: Head): Uint8Arr
     fields.u32(partition);
     for (const number of [from, to, index]) fields.u64(number);
   });
+  if (head.isOnlyCopy) {
+    fields.u64(head.verifiedEnd);
+    list(head.lostPacks, (index) => fields.u64(index));
+  }
   return fields.finishAsView();
 }
 
@@ -179,7 +192,7 @@ function hasSummary(bytes: Uint8Array): boolean {
 
 /** Undefined if the bytes are damaged, or of another version. */
 export function epochOfHead(bytes: Uint8Array): number | undefined {
-  const isKnown = hasSummary(bytes) && getU32(bytes, AT.version) === VERSION;
+  const isKnown = hasSummary(bytes) && VERSIONS.includes(getU32(bytes, AT.version));
   return isKnown ? getU64(bytes, AT.epoch) : undefined;
 }
 
@@ -188,7 +201,7 @@ function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
   if (!hasSummary(bytes)) throw damaged(place, "has a wrong checksum");
   const version = getU32(bytes, AT.version);
   const kind = KINDS[bytes[AT.kind] as number];
-  if (version !== VERSION || kind === undefined) {
+  if (!VERSIONS.includes(version) || kind === undefined) {
     throw unsupportedFormat(
       `the archive ${place.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
     );
@@ -204,6 +217,7 @@ function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
     featureLevel,
     kind,
     owner: new TextDecoder().decode(owner),
+    isOnlyCopy: version === ONLY_COPY_VERSION,
   };
 }
 
@@ -239,9 +253,12 @@ export function decodeHead(bytes: Uint8Array, place: Place): Head {
     to: fields.u64(),
     index: fields.u64(),
   }));
+  const verifiedEnd = summary.isOnlyCopy ? fields.u64() : 0;
+  const lostPacks = summary.isOnlyCopy ? list(() => fields.u64()) : [];
   fields.end();
   const isFirstUpload = bytes[AT.isFirstUpload] === 1;
-  return { ...summary, goalIndex, isFirstUpload, pages, rows, tails, erasures };
+  const lists = { pages, rows, tails, erasures, lostPacks };
+  return { ...summary, goalIndex, isFirstUpload, verifiedEnd, ...lists };
 }
 
 /** Undefined if there is no `head`. */

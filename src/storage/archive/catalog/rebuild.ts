@@ -17,6 +17,7 @@ import { NO_OWNER, readHead } from "./head.ts";
 import type { TailEpoch } from "./head.ts";
 import { byKey, firstIndexOfPack, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
+import { readOnlyCopyId } from "./only-copy.ts";
 import { chainOf, listTail } from "./tail.ts";
 import { inParallel, noArchive } from "./view.ts";
 
@@ -65,8 +66,15 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   const lastEpoch = names.reduce((last, { epoch }) => Math.max(last, epoch), 0);
   // Without a damaged last pack, the archive must not look like a shorter one that is complete.
   const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
-  const state = emptyState(listed.length > 0 ? "continuous" : "backup", NO_OWNER, random);
-  const head = { ...state.head, epoch: lastEpoch + limits.rebuildEpochsSkipped, goalIndex };
+  const archiveId = await retry(() => readOnlyCopyId(ports));
+  const isOnlyCopy = archiveId !== undefined;
+  const state = emptyState(
+    isOnlyCopy || listed.length > 0 ? "continuous" : "backup",
+    NO_OWNER,
+    random,
+  );
+  const epoch = lastEpoch + limits.rebuildEpochsSkipped;
+  const head = { ...state.head, epoch, goalIndex, ...(isOnlyCopy && { archiveId, isOnlyCopy }) };
   const catalog = new Catalog(ports, { ...state, head }, undefined);
   await catalog.update(() => ({ packs, tails, erasures }));
   for (const key of [...damaged].sort()) options.onLeftOut?.(key);

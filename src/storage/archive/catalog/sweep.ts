@@ -5,16 +5,20 @@
  */
 import * as limits from "../limits.ts";
 import { PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
 import type { ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
-import { asTail, nameInKey, PAGE_PREFIX } from "./keys.ts";
+import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
 
-/** Returns the number of deleted objects. */
-export async function sweepAll(catalog: Catalog): Promise<number> {
+/** Returns the number of deleted objects. After an erasure, it spares no pack that `head` does not list. */
+export async function sweepAll(
+  catalog: Catalog,
+  { afterErasure = false }: { readonly afterErasure?: boolean } = {},
+): Promise<number> {
   catalog.hasGarbage = false;
   try {
-    return await sweep(catalog, [TAIL_PREFIX, PACK_PREFIX, PAGE_PREFIX]);
+    return await sweep(catalog, [TAIL_PREFIX, PACK_PREFIX, PAGE_PREFIX], afterErasure);
   } catch (error) {
     catalog.hasGarbage = true;
     throw error;
@@ -25,14 +29,19 @@ export function sweepTail(catalog: Catalog): Promise<number> {
   return sweep(catalog, [TAIL_PREFIX]);
 }
 
-async function sweep(catalog: Catalog, prefixes: readonly string[]): Promise<number> {
+async function sweep(
+  catalog: Catalog,
+  prefixes: readonly string[],
+  afterErasure = false,
+): Promise<number> {
   const { store, signal, retry } = catalog.ports;
   const { head, isUnused } = await catalog.snapshot();
   const isGarbage = (object: ListedObject): boolean => {
     const tail = asTail(object);
     if (tail !== undefined) return !isCounted(head, tail);
     const name = nameInKey(object.key);
-    return name !== undefined && isUnused(object.key, name);
+    if (name === undefined || !isUnused(object.key, name)) return false;
+    return !head.isOnlyCopy || afterErasure || !mayBeLastCopy(object.key, catalog.packs);
   };
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
@@ -53,4 +62,15 @@ async function sweep(catalog: Catalog, prefixes: readonly string[]): Promise<num
     });
   }
   return deleted;
+}
+
+/**
+ * Whether a pack begins with an entry that the log needs and no listed pack has. `head` may be an older
+ * copy, or a rebuild may have left the pack out because a part of it is damaged.
+ */
+function mayBeLastCopy(key: string, packs: readonly Row[]): boolean {
+  if (!key.startsWith(PACK_PREFIX)) return false;
+  const first = firstIndexOfPack(key);
+  const nextListed = packs.find(({ after }) => after.index > first)?.before.index ?? Infinity;
+  return nextListed > Math.max(first, packs.at(-1)?.logStartAfter ?? 0);
 }

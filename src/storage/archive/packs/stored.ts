@@ -176,24 +176,57 @@ export async function readEntries(
   row: Row,
   { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
 ): Promise<Entry[]> {
-  const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
-  const { from, to } = rangeOf(row, "log");
-  const range = { from: from + (await positionOf(access, row, fromIndex)), to };
-  const reader = await open(access, objectOf(row), range);
-  const decoder = new FrameReader(undefined, damaged);
+  const isAtStart = row.kind === "tail" || fromIndex === row.before.index;
+  const first = isAtStart ? undefined : (await readOffsetIndex(access, row)).rowForIndex(fromIndex);
+  const place = { from: first?.position ?? 0, to: row.sectionBytes.log };
   const entries: Entry[] = [];
   let bytes = 0;
+  for await (const step of entriesAt(access, row, place, { fromIndex, toIndex })) {
+    for (const entry of step) {
+      entries.push(entry);
+      bytes += entry.payload.length;
+      if (bytes >= limits.writeBytesMax) return entries;
+    }
+  }
+  return entries;
+}
+
+/**
+ * The entries that an object has of a range, in steps. `place` has their frames in the section `log`.
+ * Only the checksums of these frames are checked.
+ */
+export async function* entriesAt(
+  access: ReadAccess,
+  row: Row,
+  place: ByteRange,
+  { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
+  const { from } = rangeOf(row, "log");
+  const reader = await open(access, objectOf(row), {
+    from: from + place.from,
+    to: from + place.to,
+  });
+  const decoder = new FrameReader(place.from === 0 ? row.before : undefined, damaged);
+  const lastIndex = Math.min(toIndex, row.after.index - 1);
+  let next = fromIndex;
+  let leftBytes = place.to - place.from;
   try {
-    for await (const piece of reader.pieces(range.to - range.from)) {
+    for await (const piece of reader.pieces(leftBytes)) {
+      leftBytes -= piece.length;
       for await (const frames of inTurns(decoder.take(piece), access.signal)) {
-        for (const entry of frames.entries) {
-          if (entry.index < fromIndex) continue;
-          if (entry.index !== fromIndex + entries.length) throw damaged("its index is wrong");
-          entries.push(entry);
-          bytes += entry.payload.length;
-          const isLast = entry.index === Math.min(toIndex, row.after.index - 1);
-          if (isLast || bytes >= limits.writeBytesMax) return entries;
-        }
+        const entries = frames.entries.filter(
+          ({ index }) => index >= fromIndex && index <= lastIndex,
+        );
+        if (entries.length === 0) continue;
+        if (entries[0]?.index !== next) throw damaged("its index is wrong");
+        next += entries.length;
+        yield entries;
+        if (next <= lastIndex) continue;
+        // Reading to the end lets a store use the connection again.
+        if (leftBytes <= limits.copyStepBytes)
+          await reader.bytes(leftBytes).then(() => reader.isAtEnd());
+        return;
       }
     }
   } finally {
@@ -202,11 +235,25 @@ export async function readEntries(
   throw damaged("its entries do not end where its row says");
 }
 
-/** The position of a frame at or before an entry, in the section `log`. */
-async function positionOf(access: ReadAccess, row: Row, index: number): Promise<number> {
-  if (row.kind === "tail" || index === row.before.index) return 0;
+/** The positions of a pack's frames in its section `log`, with one request. */
+export async function readOffsetIndex(access: ReadAccess, row: Row): Promise<OffsetIndex> {
   const bytes = await readSection(access, row, "index");
   const offsets = OffsetIndex.decode(bytes, row.before.term, row.sectionBytes.log);
   if (offsets === undefined) throw damagedObject(access.store, keyOf(row), "its index is invalid");
-  return offsets.rowForIndex(index)?.position ?? 0;
+  return offsets;
+}
+
+/** The three indexes of a pack, with one request. Each has checksums, which the log checks. */
+export async function readIndexes(
+  access: ReadAccess,
+  row: Row,
+): Promise<Record<"index" | "time" | "parts", Uint8Array>> {
+  const range = { from: rangeOf(row, "index").from, to: rangeOf(row, "parts").to };
+  const bytes = await readRange(access, objectOf(row), range);
+  const { index, time } = row.sectionBytes;
+  return {
+    index: bytes.subarray(0, index),
+    time: bytes.subarray(index, index + time),
+    parts: bytes.subarray(index + time),
+  };
 }

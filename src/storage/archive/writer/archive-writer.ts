@@ -13,6 +13,7 @@ import type { CatalogPorts } from "../catalog/catalog.ts";
 import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
 import type { Claimed, ClaimRequest, FormerArchive } from "../catalog/claim.ts";
 import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
+import type { Reliance } from "../catalog/only-copy.ts";
 import { noArchive } from "../catalog/view.ts";
 import type { PackSource } from "../packs/source.ts";
 import { checkConditions } from "../stores/conditions.ts";
@@ -28,7 +29,7 @@ const byTask = labelsBy("task");
 
 /** The status shows the problem of the first task that has one. */
 const UPLOADS = ["claim", "tail", "packs"] as const;
-const TASKS = [...UPLOADS, "maintenance", "check", "scrub", "head"] as const;
+const TASKS = [...UPLOADS, "maintenance", "check", "scrub", "verify", "head"] as const;
 type TaskName = "claim" | SessionTask;
 
 export interface ArchiveWriterOptions {
@@ -48,6 +49,9 @@ export interface ArchiveWriterOptions {
    * it, and not again while that lasts. With it, an idle leader reads `head` too.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
+  readonly reliance?: Reliance | undefined;
+  /** Only for a server that evicts: whether all members can continue an archive that is the only copy. */
+  readonly beginsTiering?: (() => boolean) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;
 }
 
@@ -292,6 +296,8 @@ export class ArchiveWriter implements AsyncDisposable {
         limits: this.#limits,
         scrubBytesPerSecond: this.#options.scrubBytesPerSecond ?? 0,
         confirmsWhenIdle: this.#options.onLost !== undefined,
+        reliance: this.#options.reliance,
+        beginsTiering: this.#options.beginsTiering,
         onArchived: (index, appendedAt) => {
           if (!stop.signal.aborted) this.#archived(index, appendedAt);
         },
@@ -327,14 +333,19 @@ export class ArchiveWriter implements AsyncDisposable {
     // While the store is down, the backoff of the task is enough: each attempt sends a whole pack.
     const retry: typeof ports.retry = (step) =>
       this.#problems.has("packs") ? step() : ports.retry(step);
-    return claim({ ...ports, retry, pageRowsMax: this.#limits.pageRowsMax }, this.#request(owner));
+    const tiers = this.#options.beginsTiering !== undefined;
+    return claim(
+      { ...ports, retry, tiers, pageRowsMax: this.#limits.pageRowsMax },
+      this.#request(owner),
+    );
   }
 
   #request(owner: string): ClaimRequest {
     // A log with other entries must not pass the comparison by deleting them.
     const allowsGap = !this.#hasDiverged;
     const beginsAnew = { former: this.#former };
-    return { kind: "continuous", owner, log: this.#options.source, allowsGap, beginsAnew };
+    const { source: log, reliance } = this.#options;
+    return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance };
   }
 
   #archived(index: number, appendedAt: number): void {

@@ -81,7 +81,7 @@ export class Cleaner {
         erasures: head.erasures.filter((erasure) => !done.has(erasure)),
       }));
       // Now, because the retention can take much longer.
-      await sweepAll(catalog);
+      await sweepAll(catalog, { afterErasure: true });
       onErased?.(done.size);
     }
     throwFirst(failures);

@@ -3,10 +3,12 @@ import type { Clock, Fields, Observer, Random } from "#base";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
+import { markOnlyCopy } from "../catalog/only-copy.ts";
+import type { Reliance } from "../catalog/only-copy.ts";
 import { sweepTail } from "../catalog/sweep.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import type { NamedPack, Pack } from "../packs/pack.ts";
-import { objectBytes, TAIL_PREFIX } from "../packs/row.ts";
+import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { isMissingObject } from "../packs/stored.ts";
@@ -23,7 +25,7 @@ import { Task } from "./task.ts";
 
 const byObject = labelsBy("object");
 
-export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "head";
+export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "verify" | "head";
 
 export interface SessionOptions {
   readonly claimed: Claimed;
@@ -37,6 +39,9 @@ export interface SessionOptions {
   readonly limits: WriterLimits;
   /** Whether it reads `head` also while it uploads nothing, to notice a successor before the next append. */
   readonly confirmsWhenIdle: boolean;
+  readonly reliance: Reliance | undefined;
+  /** Whether the archive should become the only copy now. */
+  readonly beginsTiering: (() => boolean) | undefined;
   /** Ends the session. Its signal is that of the catalog. */
   readonly stop: AbortController;
   /** The archive has the entries up to this index. The last one was appended at this time. */
@@ -58,7 +63,8 @@ export class Session {
   readonly #catalog: Catalog;
   readonly #cleaner: Cleaner;
   readonly #scrubber: Scrubber;
-  readonly #tasks: Readonly<Record<Exclude<SessionTask, "scrub" | "head">, Task>>;
+  readonly #tasks: Readonly<Record<Exclude<SessionTask, "scrub" | "verify" | "head">, Task>>;
+  readonly #verifier: Task | undefined;
   /** The tail objects that count, each with the index after it. */
   #tail: (Needed & { readonly nextIndex: number })[];
   /** Packs must reach this index to replace a tail that has lost an object. */
@@ -123,6 +129,8 @@ export class Session {
     const tasks = Object.values(this.#tasks);
     if (options.scrubBytesPerSecond > 0) tasks.push(this.#start("scrub", () => this.#scrub()));
     if (options.confirmsWhenIdle) tasks.push(this.#start("head", () => this.#confirm()));
+    if (catalog.verifies)
+      tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
   }
 
@@ -143,7 +151,7 @@ export class Session {
     if (losses[0] === undefined) return undefined;
     const repairable = new Set(this.#repairs().map(({ lost }) => lost));
     const lasting = losses.filter(({ row }) => row?.kind === "pack" && !repairable.has(row));
-    return damageOf(this.#catalog.ports.store.location, losses, lasting);
+    return damageOf(this.#catalog, losses, lasting);
   }
 
   /** Compares the listings with `head` at once. */
@@ -307,6 +315,7 @@ export class Session {
     this.#listedEnd = head.packsEnd;
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
+    this.#verifier?.wake();
     if (hasPassedTail) this.#tasks.tail.wake();
     const hasForced = this.#forcedEnd > 0 && this.#forcedEnd <= head.packsEnd;
     if (hasForced) this.#forcedEnd = 0;
@@ -331,6 +340,37 @@ export class Session {
     return (await this.#scrubber.readNext()) ? 0 : this.#options.limits.checkIntervalMs;
   }
 
+  /** Reads the next packs back, and states in `head` which ones the servers can rely on. */
+  async #verify(): Promise<number> {
+    const { clock, limits, beginsTiering, observer } = this.#options;
+    const catalog = this.#catalog;
+    await catalog.settle();
+    if (!catalog.head.isOnlyCopy) {
+      if (beginsTiering?.() !== true) return limits.packIntervalMs;
+      await markOnlyCopy(catalog);
+      observer.log("info", "archive.tiering-begun");
+    }
+    const { head, packs } = catalog;
+    const lostRows = (): Row[] =>
+      this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));
+    const [known, listed] = [new Set(lostRows()), new Set(head.lostPacks)];
+    // A former leader has found these losses, or they have ended.
+    const doubted = packs.filter((row) => listed.has(row.before.index) && !known.has(row));
+    await this.#scrubber.readBack(doubted.map(keyOf));
+    const untilMs = clock.monotonic() + limits.packIntervalMs;
+    let { verifiedEnd } = head;
+    for (const row of packs.filter(({ after }) => after.index > head.verifiedEnd)) {
+      await this.#scrubber.readBack([keyOf(row)]);
+      verifiedEnd = row.after.index;
+      if (clock.monotonic() >= untilMs) break;
+    }
+    const lostPacks = lostRows().map(({ before }) => before.index);
+    const isSame = verifiedEnd === head.verifiedEnd && lostPacks.join() === head.lostPacks.join();
+    if (isSame) return limits.packIntervalMs;
+    await catalog.update(() => ({ verifiedEnd, lostPacks }));
+    return 0;
+  }
+
   #lost(losses: readonly Loss[]): void {
     const fields = { objects: losses.length, reason: this.damage?.message ?? "" };
     this.#options.observer.log("error", "archive.damaged", fields);
@@ -346,7 +386,10 @@ export class Session {
 
   #repairs(): Repair[] {
     const lost = new Set(this.losses.map(({ key }) => key));
-    return repairsOf(this.#catalog.packs, lost, this.#options.source);
+    const { source, reliance } = this.#options;
+    return repairsOf(this.#catalog.packs, lost, source).filter(
+      ({ fromIndex, end }) => reliance?.isCold(fromIndex, end.index - 1) !== true,
+    );
   }
 
   /** Returns the first failure that a repetition would not end, so that it stops no other work. */
@@ -429,17 +472,25 @@ export class Session {
   }
 }
 
-function damageOf(location: string, all: readonly Loss[], lasting: readonly Loss[]): ProglogError {
+function damageOf(
+  { ports, head }: Catalog,
+  all: readonly Loss[],
+  lasting: readonly Loss[],
+): ProglogError {
+  const { location } = ports.store;
   const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all) as [Loss, ...Loss[]];
   const others = more.length > 0 ? `, and ${more.length} more objects are lost` : "";
   const what = `${key} in the archive ${location} is ${isMissingObject(error) ? "missing" : "damaged"}${others}`;
   if (lasting.length === 0 || row === undefined)
     return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();
+  const [failing, otherwise] = head.isOnlyCopy
+    ? ["reads and restores", "make a server that still has the entries the leader"]
+    : ["restores", "use another location"];
   return new ProglogError(
     "DATA_LOSS",
-    `${what}. The leader no longer has its entries, which end at ${end}, so restores that need them fail. ` +
-      "New records are still archived. Put the object back from a copy, or use another location",
+    `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
+      `New records are still archived. Put the object back from a copy, or ${otherwise}`,
     { details: { key } },
   );
 }

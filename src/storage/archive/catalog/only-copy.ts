@@ -1,0 +1,73 @@
+/** What protects an archive from which servers read records that they have evicted. */
+import { misconfigured } from "#base";
+import type { ProglogError } from "#base";
+import type { ReadAccess } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
+import { bodyOf, bytesOf } from "../stores/body.ts";
+import type { Catalog } from "./catalog.ts";
+import type { HeadSummary } from "./head.ts";
+
+/** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
+const ID_KEY = "tiering";
+const ID_BYTES_MAX = 16;
+
+/** What a server with cold segments needs of its archive. */
+export interface Reliance {
+  /** The id of the archive that has their entries; undefined while no segment is cold. */
+  readonly archiveId: string | undefined;
+  isCold(fromIndex: number, toIndex: number): boolean;
+}
+
+/** It is never undone, because no server knows whether the others still have cold segments. */
+export async function markOnlyCopy(catalog: Catalog): Promise<void> {
+  const { store, retry, signal } = catalog.ports;
+  const body = bodyOf(Buffer.from(String(catalog.head.archiveId)));
+  await retry(() => store.put(ID_KEY, body, { signal }));
+  await catalog.update(() => ({ isOnlyCopy: true }));
+}
+
+/** Undefined unless the archive was marked. */
+export async function readOnlyCopyId({ store, signal }: ReadAccess): Promise<number | undefined> {
+  const object = await store.get(ID_KEY, { signal });
+  const id = object && Number(new TextDecoder().decode(await bytesOf(object, ID_BYTES_MAX)));
+  return Number.isSafeInteger(id) && id !== 0 ? id : undefined;
+}
+
+/** Why this is not the archive with the id; undefined if it is, or if there is no id. */
+export function wrongArchive(
+  { location }: Place,
+  head: HeadSummary | undefined,
+  archiveId: string | undefined,
+): ProglogError | undefined {
+  if (archiveId === undefined || archiveId === String(head?.archiveId)) return undefined;
+  const found = head === undefined ? "no archive" : `the archive ${head.archiveId}`;
+  return misconfigured(
+    `the older records of this server are only in the archive ${archiveId}, and ${location} has ${found}. ` +
+      "Set --archive to the former location, or copy all objects from there",
+  );
+}
+
+/** Throws `CONFIGURATION` unless a server may write to the place. It cannot upload what it has evicted. */
+export function checkReliance(
+  place: Place,
+  head: HeadSummary | undefined,
+  reliance: Reliance,
+): void {
+  const wrong = wrongArchive(place, head, reliance.archiveId);
+  if (wrong !== undefined) throw wrong;
+  if (head === undefined || !reliance.isCold(head.packsEnd, Infinity)) return;
+  throw misconfigured(
+    `the head of ${place.location} lists packs up to index ${head.packsEnd - 1}, and this server has evicted later entries. ` +
+      `If head is an older copy, ${rebuildSteps(place, { hasHead: true })}`,
+  );
+}
+
+/** Throws `CONFIGURATION` if a take-over could destroy the records of a cluster that still runs. */
+export function checkTakeOver({ location }: Place, head: HeadSummary, isForced = false): void {
+  if (!head.isOnlyCopy || isForced) return;
+  throw misconfigured(
+    `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
+      "After a take-over, its servers cannot read them any more. If they have ended for good, add --force",
+  );
+}

@@ -1,0 +1,238 @@
+import assert from "node:assert/strict";
+import { describe, test, type TestContext } from "node:test";
+import { Program, valueAt } from "../../../../test/archive/log-program.ts";
+import {
+  keysWith,
+  ORDERS,
+  orders,
+  serverOf,
+  Time,
+  viewOf,
+} from "../../../../test/archive/writer-rig.ts";
+import { getU32, seededRandom } from "#base";
+import { takeOver } from "../catalog/claim.ts";
+import { decodeHead } from "../catalog/head.ts";
+import { rebuildHead } from "../catalog/rebuild.ts";
+import { keyOf, rangeOf, type Row } from "../packs/row.ts";
+import { MemoryStore, storeDown } from "../testing/memory-store.ts";
+import { ArchiveWriter, type ArchiveWriterOptions } from "../writer/archive-writer.ts";
+import { ColdPacks } from "./cold-packs.ts";
+
+const NEVER = new AbortController().signal;
+
+/** A leader with some packs. `reliance` only claims that its log has cold segments. */
+async function tiered(t: TestContext, options: Partial<ArchiveWriterOptions> = {}) {
+  const [program, time, store] = [orders(60), new Time(), new MemoryStore()];
+  const server = await serverOf(program);
+  const source = server.source();
+  const reliance = {
+    archiveId: undefined as string | undefined,
+    coldEnd: 0,
+    isCold: (fromIndex: number): boolean => fromIndex < reliance.coldEnd,
+  };
+  const ports = { store, clock: time.clock, random: seededRandom(1), reliance };
+  const limits = { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 };
+  const timing = { intervalMs: 1_000, retentionMs: 0, limits };
+  const writer = new ArchiveWriter({
+    ...ports,
+    ...timing,
+    source,
+    beginsTiering: () => true,
+    ...options,
+  });
+  t.after(() => writer.close());
+  const coldOf = (log = source): ColdPacks =>
+    new ColdPacks({ ...ports, log, storeArchiveId: () => Promise.resolve() });
+  const cold = coldOf();
+  const settle = async (): Promise<void> => {
+    await server.follow(program);
+    for (let step = 0; step < 20; step++) await time.pass(250);
+  };
+  const lead = (): Promise<void> => {
+    writer.setLeading(false);
+    writer.setLeading(true);
+    return settle();
+  };
+  await lead();
+  const head = () => decodeHead(store.objects.get("head") as Uint8Array, store);
+  return {
+    ...{ program, time, store, writer, reliance, cold, coldOf, settle, lead, head },
+    packs: (await viewOf(store)).packs as [Row, Row, Row, ...Row[]],
+    covers: ({ before, after }: Row, of = coldOf()) => time.answer(of.covers(before, after)),
+    evictAll: (): void => {
+      reliance.archiveId = String(head().archiveId);
+      reliance.coldEnd = head().packsEnd;
+    },
+    read: async (from: number, to: number, of = cold): Promise<number[]> => {
+      const indexes: number[] = [];
+      await time.answer(
+        of.read(
+          from,
+          to,
+          (entries) => void indexes.push(...entries.map(({ index }) => index)),
+          NEVER,
+        ),
+      );
+      return indexes;
+    },
+  };
+}
+
+const range = (from: number, to: number): number[] =>
+  Array.from({ length: to - from + 1 }, (_, at) => from + at);
+
+function flip({ objects }: MemoryStore, key: string, at: number): void {
+  objects.set(
+    key,
+    (objects.get(key) as Uint8Array).map((byte, i) => (i === at ? byte ^ 1 : byte)),
+  );
+}
+
+/** The store damages the packs that it gets from now on. */
+function spoilUploads(store: MemoryStore): void {
+  store.intercept = ({ method, key }, carryOut) => {
+    const result = carryOut();
+    if (method === "put" && key.startsWith("packs/")) flip(store, key, 600);
+    return Promise.resolve(result);
+  };
+}
+
+describe("an archive that is the only copy", () => {
+  test("keeps version 1 and allows no eviction until all members support tiering", async (t) => {
+    let isSupported = false;
+    const { store, packs, covers, settle } = await tiered(t, { beginsTiering: () => isSupported });
+    const state = async () => [
+      getU32(store.objects.get("head") as Uint8Array, 8),
+      await covers(packs[1]),
+    ];
+    assert.deepEqual(await state(), [1, false]);
+    isSupported = true;
+    await settle();
+    assert.deepEqual(await state(), [2, true]);
+  });
+
+  test("relies on no pack that the store returns damaged, neither a new one nor a rewritten one", async (t) => {
+    const { store, program, packs, covers, settle, head, lead } = await tiered(t);
+    spoilUploads(store);
+    program.erase(ORDERS, 0, 1);
+    await settle();
+    const last = head().rows.at(-1) as Row;
+    assert.equal(last.after.index, program.lastIndex + 1);
+    assert.equal(await covers(last), false);
+    assert.deepEqual(head().rows[0], packs[0]);
+    store.intercept = undefined;
+    await lead();
+    assert.equal(await covers(last), true);
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 0)), []);
+  });
+
+  test("does not cover another cluster's log, nor a copy with other entries", async (t) => {
+    const { program, packs, covers, coldOf } = await tiered(t);
+    const foreign = (await serverOf(program)).source({ clusterId: () => "cd".repeat(16) });
+    assert.equal(await covers(packs[1], coldOf(foreign)), false);
+    const other = orders(1, new Program());
+    other.newTerm();
+    const copy = (await serverOf(orders(60, other))).source();
+    const after = (await copy.cursorAt(packs[1].after.index - 1)) ?? assert.fail();
+    assert.equal(await covers({ ...packs[1], after }, coldOf(copy)), false);
+  });
+
+  test("returns any range, also after a rewrite and with a damaged index", async (t) => {
+    const { store, program, packs, read, settle, coldOf } = await tiered(t);
+    for (let from = 1; from < 40; from += 3)
+      assert.deepEqual(await read(from, from + 20), range(from, from + 20));
+    program.erase(ORDERS, 0, 1);
+    await settle();
+    assert.ok(!store.objects.has(keyOf(packs[0])));
+    assert.deepEqual(await read(2, 50), range(2, 50));
+    flip(store, keyOf(packs[1]), rangeOf(packs[1], "index").from);
+    const inside = packs[1].before.index + 1;
+    assert.deepEqual(await read(inside, inside, coldOf()), [inside]);
+  });
+
+  test("reports a lost pack for its entries only, until it is back", async (t) => {
+    const { store, writer, packs, read, covers, settle, evictAll } = await tiered(t);
+    const { before, after } = packs[1];
+    const bytes = store.objects.get(keyOf(packs[1])) as Uint8Array;
+    evictAll();
+    store.objects.delete(keyOf(packs[1]));
+    assert.deepEqual([await covers(packs[1]), await covers(packs[2])], [false, true]);
+    const details = { from_index: String(before.index), to_index: String(after.index - 1) };
+    await assert.rejects(read(1, 60), { code: "DATA_LOSS", details });
+    assert.deepEqual(await read(after.index, 60), range(after.index, 60));
+    await settle();
+    assert.match(writer.status.problem ?? "", /reads and restores that need them fail/);
+    store.objects.set(keyOf(packs[1]), bytes);
+    await settle();
+    assert.deepEqual(await read(1, 60), range(1, 60));
+    assert.equal(await covers(packs[1]), true);
+  });
+
+  test("is unavailable while its store is down or empty, and is not begun anew", async (t) => {
+    const { store, writer, packs, read, covers, lead, evictAll } = await tiered(t);
+    evictAll();
+    await read(1, 2);
+    store.intercept = () => Promise.reject(storeDown());
+    await assert.rejects(read(1, 2), { code: "UNAVAILABLE", retryable: true });
+    assert.equal(await covers(packs[0]), false);
+    store.intercept = undefined;
+    store.objects.clear();
+    await assert.rejects(read(1, 2), { code: "UNAVAILABLE", retryable: true });
+    await lead();
+    assert.match(writer.status.problem ?? "", /has no archive/);
+    assert.deepEqual(store.keys(), []);
+  });
+
+  test("is not continued from an older head, and keeps its id through a rebuild", async (t) => {
+    const { store, program, writer, read, settle, lead, head, evictAll } = await tiered(t);
+    const older = store.objects.get("head") as Uint8Array;
+    orders(40, program);
+    await settle();
+    evictAll();
+    const { archiveId, packsEnd } = head();
+    store.objects.set("head", older);
+    await lead();
+    assert.match(writer.status.problem ?? "", /has evicted later entries/);
+    await assert.rejects(read(1, packsEnd - 1), { code: "UNAVAILABLE" });
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    assert.deepEqual(await read(1, packsEnd - 1), range(1, packsEnd - 1));
+    await lead();
+    assert.deepEqual(
+      [head().archiveId, head().verifiedEnd, writer.status.problem],
+      [archiveId, packsEnd, null],
+    );
+  });
+
+  test("keeps a damaged pack that a rebuild has left out", async (t) => {
+    const { store, packs, read, covers, lead, evictAll } = await tiered(t);
+    evictAll();
+    flip(store, keyOf(packs[0]), rangeOf(packs[0], "copies").to);
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    await lead();
+    assert.deepEqual([await covers(packs[0]), await covers(packs[1])], [false, true]);
+    await assert.rejects(read(1, 60), { code: "DATA_LOSS" });
+    assert.ok(store.objects.has(keyOf(packs[0])));
+  });
+
+  test("leaves out the entries of expired packs", async (t) => {
+    const { program, time, cold, read, settle, head } = await tiered(t, { retentionMs: 1 });
+    await read(1, 2);
+    program.removeAll();
+    program.moveLogStart();
+    orders(40, program);
+    await settle();
+    const firstIndex = head().rows[0]?.before.index ?? 0;
+    assert.ok(firstIndex > 1);
+    assert.deepEqual(await read(1, 70), range(firstIndex, 70));
+    assert.equal((await time.answer(cold.start(NEVER))).firstIndex, firstIndex);
+  });
+
+  test("is taken over only by force", async (t) => {
+    const { store } = await tiered(t);
+    const owner = "cd".repeat(16);
+    await assert.rejects(takeOver({ store, owner }), { code: "CONFIGURATION", message: /--force/ });
+    assert.equal((await takeOver({ store, owner, isForced: true })).head.isOnlyCopy, true);
+  });
+});

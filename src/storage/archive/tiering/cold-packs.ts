@@ -1,0 +1,206 @@
+import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
+import type { Clock, Entry } from "#base";
+import type { Cursor, PrefixMarker } from "#storage/log";
+import { commandPorts } from "../catalog/catalog.ts";
+import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
+import { NO_OWNER, readHead, readHeadSummary } from "../catalog/head.ts";
+import { pageKey } from "../catalog/keys.ts";
+import { wrongArchive } from "../catalog/only-copy.ts";
+import type { Reliance } from "../catalog/only-copy.ts";
+import { readPage } from "../catalog/pages.ts";
+import { inParallel, noArchive } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { isSameCursor, keyOf, objectOf } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import type { PackSource } from "../packs/source.ts";
+import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
+import { ListedPacks } from "./listed-packs.ts";
+import { PackIndexes } from "./pack-indexes.ts";
+
+export interface ColdPacksOptions extends CommandOptions {
+  readonly log: Pick<PackSource, "clusterId" | "cursorAt">;
+  readonly reliance: Reliance;
+  /** Stores durably which archive has the cold segments; undefined if there are none. */
+  readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
+}
+
+/**
+ * The packs of a continuous archive as the source of a log's cold segments. It sends requests only for
+ * an eviction or a fetch, and changes nothing in the store.
+ *
+ * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
+ * archive answers and lacks the entries.
+ */
+export class ColdPacks {
+  readonly #options: ColdPacksOptions;
+  readonly #clock: Clock;
+  readonly #ports: CatalogPorts;
+  readonly #indexes: PackIndexes;
+  #listed: ListedPacks | undefined;
+  #listing: Promise<ListedPacks> | undefined;
+  /** The last listing for evictions; undefined in the promise if it has failed. */
+  #forEvictions: { untilMs: number; listed: Promise<ListedPacks | undefined> } | undefined;
+  /** The archive that the last successful `covers` has checked. */
+  #coveringId: string | undefined;
+
+  constructor(options: ColdPacksOptions) {
+    const patience = { giveUpAfterMs: limits.coldRetriesMsMax, sharesProgress: false };
+    this.#options = options;
+    this.#clock = options.clock ?? systemClock;
+    this.#ports = commandPorts({ ...patience, ...options });
+    this.#indexes = new PackIndexes(this.#ports);
+  }
+
+  /** Whether the server may evict the entries between two positions. False while the store fails. */
+  async covers(from: Cursor, to: Cursor): Promise<boolean> {
+    const listed = await this.#recent();
+    const rows = listed?.verified(from.index, to.index) ?? [];
+    const end = rows.at(-1)?.after;
+    if (listed === undefined || end === undefined) return false;
+    try {
+      // A copy of a data directory has the same cluster id, and other entries from some index on.
+      const own = end.index === to.index ? to : await this.#options.log.cursorAt(end.index);
+      if (own === undefined || !isSameCursor(own, end)) return false;
+      // They may have been verified weeks ago, and the leader finds a loss only after minutes.
+      await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
+    } catch (error) {
+      // Otherwise each further segment would wait for its own failure.
+      if (worldsError(error).code !== "DATA_LOSS") this.#forEvictions = undefined;
+      return false;
+    }
+    this.#coveringId = String(listed.head.archiveId);
+    return true;
+  }
+
+  /** Binds the data directory to the archive before an eviction, or releases it. */
+  setOnlyCopy(isOnlyCopy: boolean): Promise<void> {
+    assert(!isOnlyCopy || this.#coveringId !== undefined, "an eviction follows `covers`");
+    return this.#options.storeArchiveId(isOnlyCopy ? this.#coveringId : undefined);
+  }
+
+  /**
+   * Passes the entries from `fromIndex` to `toIndex` in order, each once, without those before `start`.
+   * `DATA_LOSS` has the details `from_index` and `to_index`.
+   */
+  async read(
+    fromIndex: number,
+    toIndex: number,
+    take: (entries: readonly Entry[], needs: number) => Promise<void> | void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal))
+      await take(entries, row.needs);
+  }
+
+  /** The state before the first entry that `read` passes. */
+  async start(signal: AbortSignal): Promise<PrefixMarker> {
+    const { store } = this.#ports;
+    const [first] = (await unlessAborted(this.#list(), signal)).rows;
+    if (first === undefined) throw unavailable(noArchive(store));
+    return readSide({ store, signal }, first).catch((error: unknown) => {
+      throw unavailable(error);
+    });
+  }
+
+  /** A generator, so that an error of its consumer does not count as one of the store. */
+  async *#steps(
+    fromIndex: number,
+    toIndex: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<{ readonly entries: readonly Entry[]; readonly row: Row }> {
+    const { store } = this.#ports;
+    let listed = this.#listed ?? (await unlessAborted(this.#list(), signal));
+    /** The keys of the packs that have failed. A gap has that of the pack after it. */
+    const failures: string[] = [];
+    for (let next = fromIndex; (next = Math.max(next, listed.firstIndex)) <= toIndex;) {
+      const found = listed.from(next);
+      const row = found !== undefined && found.before.index <= next ? found : undefined;
+      try {
+        if (row === undefined)
+          throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
+        const place = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
+        const range = { fromIndex: next, toIndex };
+        for await (const entries of entriesAt({ store, signal }, row, place, range)) {
+          next += entries.length;
+          failures.length = 0;
+          yield { entries, row };
+        }
+      } catch (caught) {
+        const error = worldsError(caught);
+        const mayBeReplaced =
+          error.code === "DATA_LOSS" || (error.code === "UNAVAILABLE" && error.retryable);
+        if (!mayBeReplaced || failures.length === limits.rereadsMax) throw unavailable(error);
+        // A download can be spoilt, and the leader replaces packs. So a pack is lost only if it
+        // fails twice, and a `head` that was requested after that still lists it.
+        await unlessAborted(Promise.allSettled([this.#listing]), signal);
+        listed = await unlessAborted(this.#list(), signal);
+        const [key = "", listedKey] = [found, listed.from(next)].map((each) => each && keyOf(each));
+        if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey)
+          throw lossOf(error, found as Row, next, toIndex);
+        failures.push(key);
+      }
+    }
+  }
+
+  #recent(): Promise<ListedPacks | undefined> {
+    if (this.#forEvictions !== undefined && this.#clock.monotonic() < this.#forEvictions.untilMs)
+      return this.#forEvictions.listed;
+    const listed = this.#list()
+      .catch((error: unknown) => void worldsError(error))
+      .finally(() => (recent.untilMs = this.#clock.monotonic() + limits.coldHeadAgeMsMax));
+    const recent: { untilMs: number; listed: Promise<ListedPacks | undefined> } = {
+      untilMs: Infinity,
+      listed,
+    };
+    this.#forEvictions = recent;
+    return listed;
+  }
+
+  #list(): Promise<ListedPacks> {
+    this.#listing ??= this.#readListed()
+      .catch((error: unknown) => Promise.reject(unavailable(error)))
+      .finally(() => (this.#listing = undefined));
+    return this.#listing;
+  }
+
+  async #readListed(): Promise<ListedPacks> {
+    const ports = this.#ports;
+    const { store, signal } = ports;
+    const { log, reliance } = this.#options;
+    const former = this.#listed;
+    if (former && former.head.token === (await readHeadSummary(store, { signal }))?.token)
+      return former;
+    const head = (await readHead(store, { signal }))?.head;
+    const wrong = wrongArchive(store, head, reliance.archiveId);
+    if (wrong !== undefined || head === undefined) throw wrong ?? noArchive(store);
+    // A rebuilt `head` has no verified packs until it has an owner.
+    if (head.owner !== log.clusterId && head.owner !== NO_OWNER)
+      throw new ProglogError("CONFIGURATION", `${store.location} belongs to another cluster`);
+    const known = former?.head.archiveId === head.archiveId ? former.pages : [];
+    const pages = await inParallel(head.pages, async (link) => {
+      return known.find((page) => pageKey(page.link) === pageKey(link)) ?? readPage(ports, link);
+    });
+    return (this.#listed = new ListedPacks(head, pages));
+  }
+}
+
+/** `row` is the pack with the entry `fromIndex`, or the one after its gap. */
+function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: number): ProglogError {
+  // The rest of a damaged pack may be readable.
+  const packEnd = Math.min(row.after.index, isMissingObject(cause) ? Infinity : toIndex + 1);
+  const end = row.before.index > fromIndex ? row.before.index : packEnd;
+  const details = { from_index: String(fromIndex), to_index: String(end - 1) };
+  return new ProglogError("DATA_LOSS", cause.message, { cause, details });
+}
+
+/** Without the details of its cause, which can tell clients not to retry. */
+function unavailable(cause: unknown): ProglogError {
+  const message = `cold records cannot be fetched now: ${worldsError(cause).message}`;
+  return new ProglogError("UNAVAILABLE", message, { cause });
+}
+
+/** Throws our own mistakes. */
+function worldsError(error: unknown): ProglogError {
+  if (error instanceof ProglogError) return error;
+  throw error;
+}

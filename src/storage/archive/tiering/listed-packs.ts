@@ -1,0 +1,45 @@
+import { firstIndexWhere } from "#base";
+import type { Head } from "../catalog/head.ts";
+import type { Page } from "../catalog/pages.ts";
+import type { Row } from "../packs/row.ts";
+
+/** The packs of one `head` that a log can need, by the indexes of their entries. */
+export class ListedPacks {
+  readonly head: Head;
+  readonly pages: readonly Page[];
+  readonly rows: readonly Row[];
+  /** Earlier entries are below the log start. A later one without a pack is lost. */
+  readonly firstIndex: number;
+
+  constructor(head: Head, pages: readonly Page[]) {
+    const all = [...pages.flatMap(({ rows }) => rows), ...head.rows];
+    const logStart = all.at(-1)?.logStartAfter ?? 0;
+    const first = all.findLastIndex(
+      ({ before }, at) => before.index <= logStart && before.index !== all[at - 1]?.after.index,
+    );
+    this.head = head;
+    this.pages = pages;
+    this.rows = all.slice(Math.max(0, first));
+    this.firstIndex = all[first]?.before.index ?? 0;
+  }
+
+  /** The pack with this entry, or else the first one after it. */
+  from(index: number): Row | undefined {
+    const { rows } = this;
+    return rows[firstIndexWhere(rows.length, (at) => (rows[at] as Row).after.index > index)];
+  }
+
+  /** The packs with the entries `[fromIndex, endIndex)`; undefined unless verified ones have them all. */
+  verified(fromIndex: number, endIndex: number): Row[] | undefined {
+    if (endIndex > this.head.verifiedEnd) return undefined;
+    const rows: Row[] = [];
+    for (let next = fromIndex; next < endIndex;) {
+      const row = this.from(next);
+      if (row === undefined || row.before.index > next) return undefined;
+      if (this.head.lostPacks.includes(row.before.index)) return undefined;
+      rows.push(row);
+      next = row.after.index;
+    }
+    return rows;
+  }
+}

@@ -1,0 +1,43 @@
+import { firstIndexWhere } from "#base";
+import type { OffsetIndex } from "#storage/log";
+import * as limits from "../limits.ts";
+import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { keyOf } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readOffsetIndex } from "../packs/stored.ts";
+import type { ReadAccess } from "../packs/stored.ts";
+import type { ByteRange } from "../stores/object-store.ts";
+
+/** The offset indexes of the packs that were read last. Concurrent reads share one download. */
+export class PackIndexes {
+  readonly #access: ReadAccess;
+  /** By key, the least recently used one first. */
+  readonly #kept = new Map<string, Promise<OffsetIndex>>();
+
+  constructor(access: ReadAccess) {
+    this.#access = access;
+  }
+
+  /** Whole frames in the section `log` that have these entries. With a damaged index, all of it. */
+  async find(row: Row, fromIndex: number, toIndex: number): Promise<ByteRange> {
+    const all = { from: 0, to: row.sectionBytes.log };
+    if (fromIndex <= row.before.index && toIndex >= row.after.index - 1) return all;
+    const offsets = await this.#indexOf(row).catch(undefinedIfDamaged);
+    if (offsets === undefined) return all;
+    const later = firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.index ?? 0) > toIndex);
+    return {
+      from: offsets.rowForIndex(fromIndex)?.position ?? all.from,
+      to: offsets.row(later)?.position ?? all.to,
+    };
+  }
+
+  #indexOf(row: Row): Promise<OffsetIndex> {
+    const key = keyOf(row);
+    const index = this.#kept.get(key) ?? readOffsetIndex(this.#access, row);
+    if (!this.#kept.delete(key)) index.catch(() => this.#kept.delete(key));
+    this.#kept.set(key, index);
+    const [oldest = key] = this.#kept.keys();
+    if (this.#kept.size > limits.coldIndexesMax) this.#kept.delete(oldest);
+    return index;
+  }
+}
