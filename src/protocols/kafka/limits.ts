@@ -48,6 +48,9 @@ export const kafkaUnreadMs = 20_000;
 export const kafkaUnsentMs = 5_000;
 /** Produce requests share a timer, so one can time out this much late. */
 export const kafkaTimeoutLateMsMax = 100;
+/** FindCoordinator waits this long for a leader, which is enough for two elections, and checks at this interval. */
+export const kafkaLeaderWaitMsMax = 1_000;
+export const kafkaLeaderCheckMs = 50;
 /** The longest time that a request for new records waits. */
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */

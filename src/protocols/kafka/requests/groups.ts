@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { GroupOffsets } from "#groups/kafka/driver";
 import { GROUP_ERROR } from "#groups/kafka/core";
 import type { GroupPartition, ListedGroup } from "#groups/kafka/core";
@@ -6,6 +7,7 @@ import type { RequestOf, ResponseOf } from "../api.ts";
 import type { Broker } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
 import type {
   DELETE_GROUPS,
   DESCRIBE_GROUPS,
@@ -47,10 +49,11 @@ const NOT_FOUND_SINCE = 6;
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
 
 /** The leader of the cluster coordinates all groups and transactions. */
-export function findCoordinator(
+export async function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
-): ResponseOf<typeof FIND_COORDINATOR> {
+): Promise<ResponseOf<typeof FIND_COORDINATOR>> {
+  await untilLeaderReached(call);
   const found = coordinatorOf(keyType, call);
   if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
   return { coordinators: Array.from(new Set(coordinatorKeys), (key) => ({ key, ...found })) };
@@ -84,6 +87,19 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
     return refuse(KAFKA_ERROR.coordinatorNotAvailable, "the cluster has no leader at the moment");
   }
   return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
+}
+
+/**
+ * A follower loses its connection to a dead leader before the election begins. franz-go would keep that leader as
+ * its coordinator, and after an error it asks again without a pause. So the answer waits for the election.
+ */
+async function untilLeaderReached({ topics, services, ending }: KafkaCall): Promise<void> {
+  const endMs = performance.now() + limits.kafkaLeaderWaitMsMax;
+  while (!ending.aborted && performance.now() < endMs) {
+    const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
+    if (leader !== undefined && services.isDown?.(leader.id) !== true) return;
+    await sleep(limits.kafkaLeaderCheckMs);
+  }
 }
 
 export async function joinGroup(
