@@ -124,3 +124,16 @@ test("after the last epoch, the producer gets a new id, also if it repeats the e
   const add = { kind: "add", request: { ...last, partitions: [] } } as const;
   assert.throws(() => ask(add), { code: "PRODUCER_FENCED" });
 });
+
+test("an abort succeeds after the producer's own init, but not after that of a new producer", () => {
+  const { init, ask, of } = leaderWith({});
+  init("a");
+  const first = of("a");
+  const end = (commit: boolean) =>
+    ask({ kind: "end", request: { ...first, commit, raisesEpoch: true } });
+  const next = ask({ kind: "init", request: { ...first, timeoutMs: 1 } });
+  assert.deepEqual(end(false), next);
+  assert.throws(() => end(true), { code: "PRODUCER_FENCED" });
+  init("a");
+  assert.throws(() => end(false), { code: "PRODUCER_FENCED" });
+});

@@ -262,10 +262,12 @@ export class TransactionRules {
     const { producer, commit, raisesEpoch } = request;
     const result = commit ? "commit" : "abort";
     const known = this.#table.named(request.transactionalId);
-    const hasEnded = known?.lastResult !== undefined && known.open === undefined;
-    if (raisesEpoch && hasEnded && isSame(producer, known.previous)) {
+    const isIdle = known !== undefined && known.open === undefined;
+    if (raisesEpoch && isIdle && isSame(producer, known.previous)) {
       checkOwner(known, subject);
-      return repeatedEnd(known, result);
+      if (known.lastResult !== undefined) return repeatedEnd(known, result);
+      // The producer's own `init` has overtaken its abort, and has fenced its batches already.
+      if (!commit) return { kind: "answer", producer: known.producer };
     }
     const row = this.#current(request, subject, "transaction");
     if (row.open === undefined && !raisesEpoch) return repeatedEnd(row, result);
