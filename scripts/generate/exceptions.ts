@@ -39,6 +39,7 @@ export const FIELDS: Readonly<Record<string, Partial<Field>>> = {
   "AbortTransactionRequest.first_index": { absent: "omitted" },
   "Archive.problem": { absent: "null" },
   "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
+  "DescribeGroupResponse.group_protocol": { absent: "omitted" },
   "EraseRecordsResponse.incomplete": { absent: "omitted" },
   "EraseRecordsResponse.may_revive": { absent: "omitted" },
   "EraseRecordsResponse.tombstones": { absent: "omitted" },

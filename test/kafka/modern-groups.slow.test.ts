@@ -100,6 +100,7 @@ test("modern groups", async (t) => {
       { groupId: "g", protocolType: "consumer", groupState: "Reconciling", groupType: "consumer" },
     ]);
     const { text } = await alice.http("GET /v1/groups/describe?group=g");
+    assert.match(text, /"group_protocol":"consumer"/);
     const group = JSON.parse(text) as {
       state: string;
       members: unknown[];

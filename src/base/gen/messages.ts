@@ -570,6 +570,8 @@ export interface GroupDetails {
   readonly state: string;
   /** "consumer" for consumers. Empty for a group that has only committed offsets. */
   readonly protocolType: string;
+  /** Only for Kafka's groups with members: their `group.protocol`, "classic" or "consumer". */
+  readonly groupProtocol?: string;
   readonly lagRecords: number;
   readonly members: readonly GroupMember[];
   /** Only for consumers, by name. They have no `members`. */

@@ -18,7 +18,10 @@ export const NONE = "-";
 export function groupText(details: GroupDetails, address?: string): string {
   const { name, kind, lagRecords, members, topics, partitions, omitted } = details;
   const state = topics.some(({ paused }) => paused) ? "Paused" : details.state;
-  const parts = [`${printable(name)}: state ${state}, lag ${counted(lagRecords, "record")}`];
+  const protocol = details.groupProtocol ? `, protocol ${printable(details.groupProtocol)}` : "";
+  const parts = [
+    `${printable(name)}: state ${state}, lag ${counted(lagRecords, "record")}${protocol}`,
+  ];
   if (members.length > 0) {
     const rows = members.map(({ id, clientId, clientHost }) => [id, clientId, clientHost]);
     parts.push(table([MEMBER_HEADINGS, ...rows]));

@@ -66,8 +66,8 @@ test("describe has the members, and the lag counts the readable records that are
   const group = await cluster.ask("DescribeGroup", { group: "readers" });
   const [member] = group.members;
   assert.deepEqual(
-    [group.state, group.protocolType, group.members.length],
-    ["Stable", "consumer", 1],
+    [group.state, group.protocolType, group.groupProtocol, group.members.length],
+    ["Stable", "consumer", "classic", 1],
   );
   assert.deepEqual([member?.clientId, member?.instanceId], [CLIENT_ID, null]);
   assert.match(member?.clientHost ?? "", /127\.0\.0\.1/);

@@ -111,6 +111,7 @@ export class KafkaSource implements GroupSource {
       kind: "kafka",
       state,
       protocolType,
+      ...(group.members.length > 0 && { groupProtocol: group.isModern ? "consumer" : "classic" }),
       lagRecords,
       members,
       topics: [],

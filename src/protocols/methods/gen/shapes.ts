@@ -394,6 +394,7 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"kind","wire":"kind","json":"kind","type":"enum","words":["kafka","consumer"],"fallback":"kafka"},
     {"name":"state","wire":"state","json":"state","type":"string"},
     {"name":"protocolType","wire":"protocolType","json":"protocol_type","type":"string"},
+    {"name":"groupProtocol","wire":"groupProtocol","json":"group_protocol","type":"string","absent":"omitted"},
     {"name":"lagRecords","wire":"lagRecords","json":"lag_records","type":"uint64"},
     {"name":"members","wire":"members","json":"members","isList":true,"type":"message","message":"GroupMember"},
     {"name":"topics","wire":"topics","json":"topics","isList":true,"type":"message","message":"GroupTopic"},

@@ -155,6 +155,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "TopicReader": "A group of consumers, or a group of Kafka clients that has committed an offset in the topic.",
   "DescribeGroupRequest.group": "Required.",
   "DescribeGroupResponse.protocol_type": "\"consumer\" for consumers. Empty for a group that has only committed offsets.",
+  "DescribeGroupResponse.group_protocol": "Only for Kafka's groups with members: their `group.protocol`, \"classic\" or \"consumer\".",
   "DescribeGroupResponse.topics": "Only for consumers, by name. They have no `members`.",
   "DescribeGroupResponse.partitions": "By topic and partition: those with a committed offset, and those that a member has.",
   "DescribeGroupResponse.omitted": "The number of members, partitions, topics, workers and lanes that are missing here, because the answer would be too large.",
