@@ -70,6 +70,7 @@ function nextSettings(
     httpPort: shiftedOptional(config.httpPort),
     healthPort: shiftedOptional(config.healthPort),
     kafkaPort: kafkaPortOf(config.kafkaPort, before),
+    advertiseKafkaAddr: shiftedAddress(config.advertiseKafkaAddr),
     serfRpcAddr: shiftedAddress(config.serfRpcAddr),
     bootstrap: at === 0,
     startJoinAddrs: before.map(({ gossipAddress }) => gossipAddress),

@@ -244,8 +244,11 @@ describe("dev", () => {
       ...FREE_PORTS,
       PROGLOG_HEALTH_PORT: String(health),
       PROGLOG_SERF_RPC_ADDR: `127.0.0.1:${tools}`,
+      PROGLOG_KAFKA_PORT: "auto",
+      PROGLOG_ADVERTISE_KAFKA_ADDR: "localhost:19092",
     });
     await run.says(/ready: 3 servers/);
+    assert.match((await run.says(/Kafka clients connect to .*/))[0], /:19092.*:19102.*:19112/);
     for (const port of [health, health + 10, health + 20]) {
       assert.equal((await fetch(`http://127.0.0.1:${port}/readyz`)).status, 200);
     }
