@@ -70,6 +70,7 @@ export * from "./compaction/settings.ts";
 export * from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
+export { BYTE_UNITS, parseWithUnit } from "./input/units.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
 export { didYouMean, Warnings } from "./input/warnings.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";

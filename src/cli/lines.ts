@@ -14,14 +14,16 @@ type LineLimit = number | (() => number);
 /**
  * Splits a text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding.
  * If the first line ends with a carriage return, the file is from Windows, and that of each line is removed.
+ * `advice` ends the error about a line that is too long.
  */
 export async function* readTextLines(
   chunks: AsyncIterable<Uint8Array>,
   name: string,
   lineBytesMax: LineLimit,
+  advice = "",
 ): AsyncGenerator<Uint8Array, void, undefined> {
   let hasReturns: boolean | undefined;
-  for await (const line of readLines(textChunks(chunks, name), lineBytesMax)) {
+  for await (const line of readLines(textChunks(chunks, name), lineBytesMax, advice)) {
     const endsWithReturn = line.at(-1) === RETURN;
     hasReturns ??= endsWithReturn;
     yield hasReturns && endsWithReturn ? line.subarray(0, -1) : line;
@@ -56,13 +58,14 @@ export async function* watchLineEnds(
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,
   lineBytesMax: LineLimit,
+  advice = "",
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const beginning = new Beginning();
   let lineNumber = 1;
   const check = (more: number): void => {
     const bytesMax = typeof lineBytesMax === "number" ? lineBytesMax : lineBytesMax();
     if (beginning.length + more <= bytesMax) return;
-    const message = `line ${lineNumber} is longer than ${bytesMax} bytes`;
+    const message = `line ${lineNumber} is longer than ${bytesMax} bytes${advice}`;
     throw new ProglogError("RECORD_TOO_LARGE", message);
   };
   for await (const chunk of chunks) {

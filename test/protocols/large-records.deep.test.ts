@@ -72,7 +72,7 @@ test("large records", async (t) => {
   await t.test("pass gRPC and HTTP at a follower", async () => {
     await client.produceAll([{ topic: "ports", records: [{ value: LARGE }] }]);
     await page.topic("ports").produce({ value: TEXT });
-    const flags = ["--record-bytes-max", "4000000", "--compression", "gzip"];
+    const flags = ["--record-bytes-max", "4MB", "--compression", "gzip"];
     const { code, stderr } = await runCli(["produce", "ports", ...flags, ...address], {
       input: TEXT,
     });
@@ -106,9 +106,12 @@ test("large records", async (t) => {
     for (const log of [client, client.topic("small"), page.topic("small")]) {
       await assert.rejects(log.produce({ value: TEXT }), {
         code: /_TOO_LARGE$/,
+        message: /max\.message\.bytes of a topic other than "default"/,
         notAppended: true,
       });
     }
+    const { stderr } = await runCli(["produce", "small", ...address], { input: TEXT });
+    assert.match(stderr, /max\.message\.bytes.*--record-bytes-max/);
   });
 
   await t.test("pass Kafka's port, in transactions", async () => {

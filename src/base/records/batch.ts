@@ -133,8 +133,15 @@ export function batchLimitOf(recordBytesMax: number): number {
   return Math.max(batchBytesMax, recordBytesMax + batchSlackBytes);
 }
 
+/** The end of an error about a size. It is empty if no setting allows so many bytes. */
+export function sizeAdvice(bytes: number, clientSetting?: string): string {
+  if (bytes > largeRecordBytesMax) return "";
+  const ofClient = clientSetting === undefined ? "" : `, and ${clientSetting}`;
+  return `; for more, raise max.message.bytes of a topic other than "default"${ofClient}`;
+}
+
 export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
-  const advice = bytes > largeRecordBytesMax ? "" : ", unless the topic raises max.message.bytes";
+  const advice = sizeAdvice(bytes);
   return new ProglogError(
     "BATCH_TOO_LARGE",
     `a batch has ${bytes} bytes; at most ${bytesMax} are allowed${advice}`,
@@ -143,10 +150,7 @@ export function batchTooLarge(bytes: number, bytesMax: number): ProglogError {
 }
 
 export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogError {
-  const advice =
-    bytes > largeRecordBytesMax
-      ? ""
-      : ", unless the topic raises max.message.bytes and the client recordBytesMax";
+  const advice = sizeAdvice(bytes, "the client's recordBytesMax or --record-bytes-max");
   return new ProglogError(
     "RECORD_TOO_LARGE",
     `a record has ${bytes} bytes of key, value and headers; at most ${recordBytesMax} are allowed${advice}`,

@@ -3,7 +3,15 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "#protocols/api";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError } from "#base";
+import {
+  ALL_PARTITIONS,
+  BYTE_UNITS,
+  DEFAULT_TOPIC,
+  invalid,
+  parseWithUnit,
+  ProglogError,
+  sizeAdvice,
+} from "#base";
 import type { Ack, Client, Compression, RecordHeader, RecordInput } from "#clients/node";
 import {
   addClientOptions,
@@ -14,7 +22,6 @@ import {
   keySeparatorOption,
   partitionsOption,
   topicOf,
-  wholeNumber,
   withDefaultPartition,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
@@ -90,9 +97,9 @@ export function define(command: Command, run: Run): void {
       ).choices(["none", "gzip", "lz4"]),
     )
     .option(
-      "--record-bytes-max <bytes>",
-      "the largest record, for a topic that raises max.message.bytes (default: 1048576)",
-      wholeNumber(limits.recordBytesMax, limits.largeRecordBytesMax),
+      "--record-bytes-max <size>",
+      "the largest record, for a topic that raises max.message.bytes (default: 1MiB)",
+      recordSize,
     )
     .option("--json", "print each acknowledgement as a JSON line")
     .action(async (_topic: unknown, options: ProduceOptions) => {
@@ -102,6 +109,12 @@ export function define(command: Command, run: Run): void {
       await run(options, (context) => produce(context, withDefaultPartition(context, options)));
     });
   addDelayOptions(command);
+}
+
+function recordSize(text: string): number {
+  const bytes = parseWithUnit(text, BYTE_UNITS) ?? NaN;
+  if (bytes >= limits.recordBytesMax && bytes <= limits.largeRecordBytesMax) return bytes;
+  throw new InvalidArgumentError("Give a size from 1MiB to 16MiB, like 10MB or 10000000.");
 }
 
 function collect(text: string, before: readonly string[] = []): string[] {
@@ -213,7 +226,8 @@ async function* recordsOf(
   );
   const { format, recordBytesMax = limits.recordBytesMax } = options;
   const lineBytesMax = Math.ceil(LINE_BYTES_MAX[format] * (recordBytesMax / limits.recordBytesMax));
-  for await (const line of readTextLines(input, "standard input", lineBytesMax)) {
+  const advice = sizeAdvice(recordBytesMax + 1, "--record-bytes-max");
+  for await (const line of readTextLines(input, "standard input", lineBytesMax, advice)) {
     lineNumber += 1;
     isLastEmpty = line.length === 0;
     if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from "node:http";
-import { ProglogError, TextBytes } from "#base";
+import { ProglogError, sizeAdvice, TextBytes } from "#base";
 import * as limits from "./limits.ts";
 import type { Http2ServerRequest } from "node:http2";
 import type { ErrorCode } from "#base";
@@ -99,7 +99,9 @@ function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number):
     limits.recordBytesMax * Math.max(1, bodyBytesMax / limits.httpBodyBytesMax),
   );
   const bytesMax = isRecord ? Math.min(recordLimit, bodyBytesMax) : bodyBytesMax;
-  const hint = isRecord ? `; a record has at most ${bytesMax} of key, value and headers` : "";
+  const hint = isRecord
+    ? `; a record has at most ${bytesMax} of key, value and headers${sizeAdvice(recordLimit + 1)}`
+    : "";
   return new ProglogError(code, `the body has more than ${bodyBytesMax} bytes${hint}`, {
     details: { bytes: String(bytes), bytesMax: String(bytesMax) },
   });

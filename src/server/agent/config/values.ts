@@ -1,4 +1,4 @@
-import { asMeant, isUnlimited } from "#base";
+import { asMeant, BYTE_UNITS, isUnlimited, parseWithUnit } from "#base";
 
 /**
  * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
@@ -119,19 +119,6 @@ function wholeNumber(given: unknown): number | undefined {
     : undefined;
 }
 
-const BYTES: Readonly<Record<string, number>> = {
-  "": 1,
-  B: 1,
-  kB: 1e3,
-  MB: 1e6,
-  GB: 1e9,
-  TB: 1e12,
-  KiB: 2 ** 10,
-  MiB: 2 ** 20,
-  GiB: 2 ** 30,
-  TiB: 2 ** 40,
-};
-
 /** A size: bytes, or a number with an unambiguous unit (`64MiB`, `1.5GB`). */
 export function bytes(
   atLeast: number,
@@ -142,7 +129,7 @@ export function bytes(
       ? `of at least ${atLeast} bytes`
       : `from ${atLeast} to ${atMost} bytes`;
   return value(`a size ${range}, like 1048576, 64MiB or 1.5GB`, (given) =>
-    between(atLeast, atMost, withUnit(given, BYTES)),
+    between(atLeast, atMost, withUnit(given, BYTE_UNITS)),
   );
 }
 
@@ -169,7 +156,7 @@ export const retentionDuration: ValueSchema<number> = value(
 );
 export const retentionSize: ValueSchema<number> = value(
   "a size, like 1048576, 64MiB or 1.5GB, or unlimited",
-  (given) => (isUnlimited(given) ? 0 : withUnit(given, BYTES)),
+  (given) => (isUnlimited(given) ? 0 : withUnit(given, BYTE_UNITS)),
 );
 
 export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {
@@ -179,11 +166,7 @@ export function durationBetween(msMin: number, msMax: number): ValueSchema<numbe
 }
 
 function withUnit(given: unknown, units: Readonly<Record<string, number>>): number | undefined {
-  if (typeof given !== "string") return wholeNumber(given);
-  const match = /^(\d+(?:\.\d+)?) ?([A-Za-z]*)$/.exec(given);
-  const unit = match?.[2] ?? "";
-  if (match === null || !Object.hasOwn(units, unit)) return undefined;
-  return wholeNumber(Math.round(Number(match[1]) * (units[unit] ?? 1)));
+  return wholeNumber(typeof given === "string" ? parseWithUnit(given, units) : given);
 }
 
 function between(min: number, max: number, number: number | undefined): number | undefined {
