@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../sim/disk/index.ts";
-import { seededRandom } from "../../src/base/index.ts";
+import { largeEntries, seededRandom } from "../../src/base/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
 import { offsetsOf } from "../../src/storage/log/index.ts";
@@ -99,4 +99,22 @@ test("a segment that cannot be read ahead is read again", async () => {
   ];
   assert.deepEqual(await read(log), ALL);
   for (const { hits } of failures) assert.equal(hits, 1);
+});
+
+test("a read loads one large entry at a time, and counts it", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const options = { disk, clock: new ManualClock(), tailCacheBytesMax: 0, freeBytesMin: 0 };
+  await using log = await openLog("/data", options);
+  const bytes = limits.entryPayloadBytesMax;
+  await log.createTopic("small", { settings: { "max.message.bytes": String(bytes) } });
+  for (const size of [1, bytes, 1, bytes, bytes]) {
+    await log.topic("small").append([{ value: new Uint8Array(size) }]);
+  }
+  const before = largeEntries.bytes;
+  let most = 0;
+  disk.onCall = () => {
+    most = Math.max(most, largeEntries.bytes - before);
+  };
+  assert.deepEqual(await read(log, 4 * bytes), [0, 1, 2, 3, 4]);
+  assert.deepEqual([Math.round(most / bytes), largeEntries.bytes], [1, before]);
 });

@@ -27,6 +27,8 @@ export const raftTailBytesMax: number = 8 * MiB;
 /** Pieces read from disk for other followers, by number and by bytes. */
 export const raftChunksMax = 8;
 export const raftChunksBytesMax: number = 40 * MiB;
+/** Large entries leave the memory when none has been added for this time, because clients wait for their room. */
+export const raftLargeKeptMs = 5_000;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
 export const catchUpBytesPerSecond: number = 32 * MiB;
 /** If the commit index rests this long with entries pending, a commit may need a slow follower. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import { describe, test } from "node:test";
 import { setImmediate as afterTurn } from "node:timers/promises";
-import { ENTRY_TYPE, silentObserver } from "#base";
+import { ENTRY_TYPE, largeEntries, silentObserver } from "#base";
 import type { Entry } from "#cluster/raft";
 import * as limits from "../limits.ts";
 import { ProducerTable } from "../producers/producers.ts";
@@ -185,3 +185,25 @@ function check(tail: RaftTail, log: readonly Entry[]): void {
   assert.deepEqual(tail.slice(first, log.length + 1, 1_000), held);
   assert.deepEqual(tail.slice(first, log.length + 1, 1), held.slice(0, 1));
 }
+
+test("large entries are counted while they are kept for followers", async () => {
+  const { clock, log, storage, ask } = await behind();
+  const payload = new Uint8Array(limits.entryPayloadBytesMax + 1);
+  const first = { ...(log.entries[0] as Entry), payload };
+  const before = largeEntries.bytes;
+  const counted = (): number => Math.round((largeEntries.bytes - before) / payload.length);
+  log.entries[0] = first;
+  await ask(1);
+  assert.equal(counted(), 1);
+  storage.stable([1, 2, 3].map((n) => ({ ...first, index: ENTRIES + n })));
+  assert.equal(counted(), 3, "two fit into the tail");
+  clock.advance(limits.raftLargeKeptMs);
+  assert.equal(counted(), 0);
+  assert.equal(await ask(1), "unavailable");
+  for (const end of [() => storage.cut(ENTRIES + 1), () => storage.close()]) {
+    storage.stable([{ ...first, index: ENTRIES + 1 }]);
+    assert.equal(counted(), 1);
+    end();
+    assert.equal(largeEntries.bytes, before);
+  }
+});

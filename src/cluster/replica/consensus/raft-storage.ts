@@ -1,4 +1,4 @@
-import { assert, Deque, firstIndexWhere, ProglogError, sleep } from "#base";
+import { assert, Deque, firstIndexWhere, largeEntries, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
 import type { Log, PrefixMarker, TermRun } from "#storage/log";
 import type { Entry, InitialState, Snapshot, Storage } from "#cluster/raft";
@@ -32,6 +32,7 @@ interface Chunk {
   readonly low: number;
   readonly entries: readonly Entry[];
   readonly bytes: number;
+  readonly hasLarge: boolean;
 }
 
 /**
@@ -56,6 +57,9 @@ export class RaftStorage implements Storage {
   readonly #loading = new Set<number>();
   #marker: PrefixMarker | undefined;
   #markerLoading = false;
+  /** What this storage has added to `largeEntries`. */
+  #largeBytes = 0;
+  #cancelLargeDrop: (() => void) | undefined;
 
   private constructor(deps: RaftStorageDeps, initial: InitialState, runs: TermRun[], end: number) {
     this.#log = deps.log;
@@ -86,6 +90,7 @@ export class RaftStorage implements Storage {
     this.#initial = initial;
     this.#tail.clear();
     this.#chunks = [];
+    this.#countLarge();
     this.#runs = await this.#log.termRuns();
     this.#lastIndex = end;
     this.#cutRuns(end + 1);
@@ -105,6 +110,7 @@ export class RaftStorage implements Storage {
       this.#tail.push(entry);
       this.#pace.grew(entry.payload.length);
     }
+    this.#countLarge(entries);
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
@@ -113,6 +119,7 @@ export class RaftStorage implements Storage {
     this.#generation++;
     this.#tail.clear();
     this.#chunks = [];
+    this.#countLarge();
     this.#marker = marker;
     this.#lastIndex = marker.firstIndex - 1;
     this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
@@ -123,6 +130,7 @@ export class RaftStorage implements Storage {
     this.#generation++;
     this.#tail.cut(fromIndex);
     this.#chunks = [];
+    this.#countLarge();
     this.#lastIndex = fromIndex - 1;
     this.#cutRuns(fromIndex);
   }
@@ -140,6 +148,28 @@ export class RaftStorage implements Storage {
   /** Cancels pending reads. */
   close(): void {
     this.#generation++;
+    this.#dropLarge();
+  }
+
+  /** Call this after each change of the entries in memory. */
+  #countLarge(added: readonly Entry[] = []): void {
+    if (added.some(isLarge)) {
+      this.#cancelLargeDrop?.();
+      this.#cancelLargeDrop = this.#deps.clock.after(limits.raftLargeKeptMs, () =>
+        this.#dropLarge(),
+      );
+    } else if (this.#largeBytes === 0) return;
+    let bytes = this.#tail.largeBytes;
+    for (const chunk of this.#chunks) if (chunk.hasLarge) bytes += chunk.bytes;
+    largeEntries.bytes += bytes - this.#largeBytes;
+    this.#largeBytes = bytes;
+  }
+
+  #dropLarge(): void {
+    this.#cancelLargeDrop?.();
+    this.#tail.dropLarge();
+    this.#chunks = this.#chunks.filter(({ hasLarge }) => !hasLarge);
+    this.#countLarge();
   }
 
   /** The offset after the entry at `index`, if it is known without a disk read. */
@@ -232,10 +262,11 @@ export class RaftStorage implements Storage {
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
     const chunks = this.#chunks;
-    chunks.push({ low, entries, bytes });
+    chunks.push({ low, entries, bytes, hasLarge: entries.some(isLarge) });
     const keptBytes = (): number => chunks.reduce((sum, chunk) => sum + chunk.bytes, 0);
     while (chunks.length > limits.raftChunksMax || keptBytes() > limits.raftChunksBytesMax)
       chunks.shift();
+    this.#countLarge(entries);
     this.#pace.read(bytes);
   }
 
@@ -293,6 +324,7 @@ export class RaftTail {
   readonly #bytesMax: number;
   readonly #entries = new Deque<Entry>();
   #bytes = 0;
+  #largeBytes = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -303,11 +335,20 @@ export class RaftTail {
     return this.#entries.peek()?.index;
   }
 
+  get largeBytes(): number {
+    return this.#largeBytes;
+  }
+
+  /** Removes the large entries, and those before them. */
+  dropLarge(): void {
+    while (this.#largeBytes > 0) this.#count(this.#entries.shift() as Entry, -1);
+  }
+
   push(entry: Entry): void {
     this.#entries.push(entry);
-    this.#bytes += tailBytesOf(entry);
+    this.#count(entry, 1);
     while (this.#bytes > this.#bytesMax && this.#entries.length > 1) {
-      this.#bytes -= tailBytesOf(this.#entries.shift() as Entry);
+      this.#count(this.#entries.shift() as Entry, -1);
     }
   }
 
@@ -333,14 +374,24 @@ export class RaftTail {
     for (let last = this.#entries.peekLast(); last !== undefined; last = this.#entries.peekLast()) {
       if (last.index < fromIndex) return;
       this.#entries.pop();
-      this.#bytes -= tailBytesOf(last);
+      this.#count(last, -1);
     }
   }
 
   clear(): void {
     this.#entries.clear();
     this.#bytes = 0;
+    this.#largeBytes = 0;
   }
+
+  #count(entry: Entry, sign: 1 | -1): void {
+    this.#bytes += sign * tailBytesOf(entry);
+    if (isLarge(entry)) this.#largeBytes += sign * entry.payload.length;
+  }
+}
+
+function isLarge({ payload }: Entry): boolean {
+  return payload.length > limits.entryPayloadBytesMax;
 }
 
 /** Two large entries fit, because the next entry would otherwise displace one before it is applied. */

@@ -1,6 +1,6 @@
 import { totalmem } from "node:os";
 import { getHeapStatistics } from "node:v8";
-import { Quota, Shares } from "#base";
+import { largeEntries, Quota, Shares } from "#base";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
@@ -47,10 +47,12 @@ export class Meter {
   }
 
   /**
-   * The memory left for the growth of calls, in bytes; negative while connections are being closed.
+   * The memory left for the growth of calls, in bytes; it can be negative. The server's own large entries
+   * make calls wait, but close no connection, because no client can release them.
    */
   get free(): number {
-    return this.bytesMax - this.#bytes;
+    const ownBytes = Math.min(largeEntries.bytes, limits.largeEntriesMeterShare * this.bytesMax);
+    return this.bytesMax - this.#bytes - ownBytes;
   }
 
   /** The room that a large batch needs, because its size is not known before it is decompressed. */

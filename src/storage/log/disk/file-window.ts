@@ -1,3 +1,4 @@
+import { largeEntries } from "#base";
 import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
@@ -52,11 +53,15 @@ export class FileWindow {
     const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
     if (wanted < length) return false;
     const bytes = Buffer.allocUnsafeSlow(wanted);
+    const largeBytes = length > limits.entryPayloadBytesMax ? wanted : 0;
+    largeEntries.bytes += largeBytes;
     let read: number;
     try {
       read = await this.#file.read(bytes, position);
     } catch (error) {
       read = await this.#readAround(error, bytes, position);
+    } finally {
+      largeEntries.bytes -= largeBytes;
     }
     this.#bytes = bytes.subarray(0, read);
     this.#start = position;

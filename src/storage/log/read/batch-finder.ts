@@ -306,14 +306,15 @@ async function readSegment(segment: Segment, id: PartitionId, found: Found): Pro
     const rows = await segment.partRows(id, before, ROWS_MAX);
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
-      const reads = runs.map((run) => readRun(segment, run, id, found.onRead));
-      for (const { batches, isDamaged } of await Promise.all(reads)) {
+      const reads = runs.map((run, i) => readRun(segment, run, id, found.onRead, i > 0));
+      for (const { batches, isDamaged, isPostponed } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
+        if (isPostponed) break;
+        at += (runs.shift() as PartRow[]).length;
         if (!isDamaged) continue;
         found.hasGap = true;
         return;
       }
-      for (const run of runs) at += run.length;
     }
     if (rows.length < ROWS_MAX || found.next === before) return;
   }
@@ -336,8 +337,8 @@ async function readSparse(segment: Segment, id: PartitionId, found: Found): Prom
   let bytes = 0;
   for (const run of runsOf(rows)) {
     if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
-    const read = await readRun(segment, run, id, found.onRead);
-    if (read.isDamaged) return { batches, isComplete: false };
+    const read = await readRun(segment, run, id, found.onRead, true);
+    if (read.isDamaged || read.isPostponed) return { batches, isComplete: false };
     for (const each of read.batches) {
       batches.push(each);
       bytes += each.batch.length;
@@ -420,14 +421,20 @@ export interface RunRead {
   readonly batches: readonly FoundBatch[];
   /** Whether there are more batches behind a damaged frame. */
   readonly isDamaged: boolean;
+  /** The read has ended before a large frame. */
+  readonly isPostponed?: true;
 }
 
-/** The batches of a partition that belong to these rows, up to the first damaged frame. */
+/**
+ * The batches of a partition that belong to these rows, up to the first damaged frame. A read that `isAhead` may
+ * not be needed, and many run at once, so it loads no large frame.
+ */
 export function readRun(
   segment: Segment,
   run: readonly PartRow[],
   id: PartitionId,
   onRead?: (bytes: number) => void,
+  isAhead = false,
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
@@ -450,6 +457,8 @@ export function readRun(
           position += total;
           continue;
         }
+        if (isAhead && total > limits.entryPayloadBytesMax)
+          return { batches, isDamaged: false, isPostponed: true };
         const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
         const at = window.at(position);
         if (!isWhole || !frameIsIntact(window.bytes, at, total))
