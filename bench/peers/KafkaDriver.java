@@ -3,6 +3,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.InetSocketAddress;
 import java.net.Socket;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -10,6 +11,7 @@ import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -42,6 +44,8 @@ public final class KafkaDriver {
   private static final byte[][] POOL = new byte[VALUES][];
   private static final byte[][] LINES = new byte[VALUES][];
   private static final Map<String, KafkaProducer<byte[], byte[]>> producers = new HashMap<>();
+  /** The folders with certificates, by the addresses that need them. */
+  private static final Map<String, String> certificates = new HashMap<>();
   private static final ExecutorService threads = Executors.newCachedThreadPool();
 
   public static void main(String[] args) throws IOException {
@@ -65,6 +69,13 @@ public final class KafkaDriver {
     String address = words[1];
     String topic = words[2];
     switch (words[0]) {
+      case "secure":
+        certificates.put(address, new String(Base64.getDecoder().decode(words[2]), StandardCharsets.UTF_8));
+        return address;
+      case "brokers":
+        return brokers(address, Integer.parseInt(words[2]));
+      case "latency":
+        return latency(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "create":
         return create(address, topic, Boolean.parseBoolean(words[3]), Integer.parseInt(words[4]));
       case "commit":
@@ -93,8 +104,8 @@ public final class KafkaDriver {
 
   private static String create(String address, String topic, boolean isSynced, int partitions)
       throws Exception {
-    try (Admin admin = Admin.create(Map.of("bootstrap.servers", address))) {
-      NewTopic created = new NewTopic(topic, partitions, (short) 1);
+    try (Admin admin = Admin.create(settingsOf(address))) {
+      NewTopic created = new NewTopic(topic, Optional.of(partitions), Optional.empty());
       if (isSynced) created.configs(Map.of("flush.messages", "1"));
       admin.createTopics(List.of(created)).all().get();
       return topic;
@@ -219,12 +230,7 @@ public final class KafkaDriver {
    * Compares them with `values`, unless that is null.
    */
   private static String read(String address, String topic, int count, byte[][] values) {
-    Map<String, Object> settings = Map.of(
-        "bootstrap.servers", address,
-        "enable.auto.commit", false,
-        "key.deserializer", ByteArrayDeserializer.class,
-        "value.deserializer", ByteArrayDeserializer.class);
-    try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(settings)) {
+    try (KafkaConsumer<byte[], byte[]> consumer = consumerOf(address)) {
       TopicPartition partition = new TopicPartition(topic, 0);
       consumer.assign(List.of(partition));
       consumer.seekToBeginning(List.of(partition));
@@ -246,6 +252,51 @@ public final class KafkaDriver {
     boolean isEqual = Arrays.equals(record.value(), values[expected % VALUES]);
     if (record.offset() == expected && isEqual) return;
     throw new IllegalStateException("offset " + record.offset() + " is not record " + expected);
+  }
+
+  /**
+   * Returns the 99th percentile in milliseconds. A record's time begins when it is due, so a
+   * producer that is blocked does not hide the delay.
+   */
+  private static String latency(String address, String topic, int perSecond, int seconds)
+      throws Exception {
+    KafkaProducer<byte[], byte[]> producer =
+        producers.computeIfAbsent(address, KafkaDriver::producerOf);
+    try (KafkaConsumer<byte[], byte[]> consumer = consumerOf(address)) {
+      TopicPartition partition = new TopicPartition(topic, 0);
+      consumer.assign(List.of(partition));
+      consumer.seek(partition, producer.send(new ProducerRecord<>(topic, POOL[0])).get().offset());
+      consumer.poll(SILENT_MAX);
+      long[] times = new long[perSecond * seconds];
+      long stepNanos = 1_000_000_000L / perSecond;
+      long start = System.nanoTime();
+      var sending = threads.submit(() -> {
+        for (int n = 0; n < times.length; n++) {
+          while (System.nanoTime() < start + n * stepNanos) Thread.sleep(1);
+          producer.send(new ProducerRecord<>(topic, POOL[n % VALUES]));
+        }
+        return null;
+      });
+      for (int n = 0; n < times.length; ) {
+        int end = n + consumer.poll(SILENT_MAX).count();
+        if (end == n) throw new IllegalStateException("only " + n + " records");
+        for (long now = System.nanoTime(); n < end; n++) times[n] = now - start - n * stepNanos;
+      }
+      sending.get();
+      Arrays.sort(times);
+      return Double.toString(times[times.length * 99 / 100] / 1e6);
+    }
+  }
+
+  private static String brokers(String address, int count) throws Exception {
+    long end = System.nanoTime() + START_NANOS_MAX;
+    try (Admin admin = Admin.create(settingsOf(address))) {
+      while (admin.describeCluster().nodes().get().size() < count) {
+        if (System.nanoTime() > end) throw new IllegalStateException("brokers are missing");
+        Thread.sleep(100);
+      }
+      return address;
+    }
   }
 
   /** Waits for a server that is starting, and appends one record to a new topic. */
@@ -272,11 +323,28 @@ public final class KafkaDriver {
   }
 
   private static KafkaProducer<byte[], byte[]> producerOf(String address) {
-    return new KafkaProducer<>(Map.of(
-        "bootstrap.servers", address,
-        "acks", "all",
-        "key.serializer", ByteArraySerializer.class,
-        "value.serializer", ByteArraySerializer.class));
+    Map<String, Object> settings = settingsOf(address);
+    settings.put("acks", "all");
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
+  private static KafkaConsumer<byte[], byte[]> consumerOf(String address) {
+    Map<String, Object> settings = settingsOf(address);
+    settings.put("enable.auto.commit", false);
+    return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+  }
+
+  private static Map<String, Object> settingsOf(String address) {
+    Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", address));
+    String folder = certificates.get(address);
+    if (folder == null) return settings;
+    settings.putAll(Map.of(
+        "security.protocol", "SSL",
+        "ssl.truststore.type", "PEM",
+        "ssl.truststore.location", folder + "/ca.pem",
+        "ssl.keystore.type", "PEM",
+        "ssl.keystore.location", folder + "/client.pem"));
+    return settings;
   }
 
   private static KafkaProducer<byte[], byte[]> transactionalOf(String address, String id) {

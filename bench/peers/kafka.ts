@@ -34,29 +34,49 @@ export class KafkaSetup {
 
   /** `more`: lines of `server.properties`. Throws `PeerAbsent` without Java or Kafka's jars. */
   static async format(folder: string, more: readonly string[] = []): Promise<KafkaSetup> {
+    const [setup] = await KafkaSetup.formatCluster(folder, 1, more);
+    return setup as KafkaSetup;
+  }
+
+  /** Each server is a controller too, and has a replica of each topic. */
+  static async formatCluster(
+    folder: string,
+    count: number,
+    more: readonly string[] = [],
+  ): Promise<KafkaSetup[]> {
     const [java, classPath] = [findProgram("java"), kafkaClassPath()];
-    const address = `127.0.0.1:${await freePort()}`;
-    const controller = `127.0.0.1:${await freePort()}`;
-    mkdirSync(folder, { recursive: true });
-    const file = join(folder, "server.properties");
-    const settings = [
-      "process.roles=broker,controller",
-      "node.id=1",
-      `controller.quorum.voters=1@${controller}`,
-      "controller.listener.names=CONTROLLER",
-      `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`,
-      // Without these, a single server has no groups or transactions, and a new group waits for 3 s.
-      "offsets.topic.replication.factor=1",
-      "transaction.state.log.replication.factor=1",
-      "transaction.state.log.min.isr=1",
-      "group.initial.rebalance.delay.ms=0",
-      `log.dirs=${join(folder, "data")}`,
-      ...more,
-    ];
-    writeFileSync(file, `${settings.join("\n")}\n`);
-    const format = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file];
-    await promisify(execFile)(java, ["-cp", classPath, ...format], { timeout: FORMAT_MS_MAX });
-    return new KafkaSetup(address, [...JAVA_FLAGS, "-cp", classPath, "kafka.Kafka", file]);
+    const nodes: { id: number; address: string; controller: string }[] = [];
+    for (let id = 1; id <= count; id++) {
+      const address = `127.0.0.1:${await freePort()}`;
+      nodes.push({ id, address, controller: `127.0.0.1:${await freePort()}` });
+    }
+    const voters = nodes.map(({ id, controller }) => `${id}@${controller}`).join(",");
+    const formatted = nodes.map(async ({ id, address, controller }) => {
+      const own = count === 1 ? folder : join(folder, String(id));
+      mkdirSync(own, { recursive: true });
+      const file = join(own, "server.properties");
+      const settings = [
+        "process.roles=broker,controller",
+        `node.id=${id}`,
+        `controller.quorum.voters=${voters}`,
+        "controller.listener.names=CONTROLLER",
+        `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`,
+        `default.replication.factor=${count}`,
+        `min.insync.replicas=${Math.floor(count / 2) + 1}`,
+        // Without these, a single server has no groups or transactions, and a new group waits for 3 s.
+        "offsets.topic.replication.factor=1",
+        "transaction.state.log.replication.factor=1",
+        "transaction.state.log.min.isr=1",
+        "group.initial.rebalance.delay.ms=0",
+        `log.dirs=${join(own, "data")}`,
+        ...more,
+      ];
+      writeFileSync(file, `${settings.join("\n")}\n`);
+      const format = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file];
+      await promisify(execFile)(java, ["-cp", classPath, ...format], { timeout: FORMAT_MS_MAX });
+      return new KafkaSetup(address, [...JAVA_FLAGS, "-cp", classPath, "kafka.Kafka", file]);
+    });
+    return Promise.all(formatted);
   }
 
   /** Resolves when the process exists; it accepts connections some seconds later. */
@@ -76,6 +96,26 @@ export class KafkaDriver implements AsyncDisposable {
   /** Throws `PeerAbsent` without Java or Kafka's jars. */
   static async start(): Promise<KafkaDriver> {
     return new KafkaDriver(await JavaProgram.start("KafkaDriver.java"));
+  }
+
+  /** From now on, uses TLS for this address. The folder has `ca.pem`, and `client.pem` with its key. */
+  async secure(address: string, folder: string): Promise<void> {
+    await this.#program.call("secure", address, Buffer.from(folder).toString("base64"));
+  }
+
+  /** Resolves when a cluster that is starting has this number of brokers. */
+  async awaitBrokers(address: string, count: number): Promise<void> {
+    await this.#program.call("brokers", address, count);
+  }
+
+  /** Appends at a steady rate, and measures the time until a consumer has each record. */
+  async latencyP99Ms(
+    address: string,
+    topic: string,
+    perSecond: number,
+    seconds: number,
+  ): Promise<number> {
+    return Number(await this.#program.call("latency", address, topic, perSecond, seconds));
   }
 
   /** Creates a topic. `isSynced`: Kafka fsyncs each append to it. */

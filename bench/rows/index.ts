@@ -9,6 +9,9 @@ interface ListedRow {
 }
 
 export type RowName =
+  | "kafka-cluster"
+  | "secure"
+  | "first-calls"
   | "embedded-append"
   | "embedded-read"
   | "unary-produce"
@@ -58,6 +61,21 @@ export type RowName =
 
 /** In the order of the table. */
 export const ROWS: Readonly<Record<RowName, ListedRow>> = {
+  "kafka-cluster": {
+    title: "three servers against three of Apache Kafka: throughput and latency",
+    load: () => import("./kafka/kafka-cluster.ts"),
+    minutesMax: 8,
+  },
+  secure: {
+    title: "mutual TLS and an access list, against plaintext",
+    load: () => import("./server/secure.ts"),
+    minutesMax: 5,
+  },
+  "first-calls": {
+    title: "client.produce() in a new process, against Redis with a minimal client",
+    load: () => import("./server/first-calls.ts"),
+    minutesMax: 2,
+  },
   "embedded-append": {
     title: "the engine alone: appends, one fsync a batch",
     load: () => import("./embedded/embedded-append.ts"),

@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Client, ServerListing } from "../../src/clients/node/index.ts";
+import type { AgentConfig } from "../../src/server/agent/index.ts";
 import { AgentServer } from "./servers.ts";
 
 const LOOK_MS = 20;
@@ -16,7 +17,11 @@ export class AgentCluster implements AsyncDisposable {
   }
 
   /** Resolves when all servers are voters. The first one is the leader. */
-  static async start(directory: string, count = 3): Promise<AgentCluster> {
+  static async start(
+    directory: string,
+    count = 3,
+    more: Partial<AgentConfig> = {},
+  ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
     const cluster = new AgentCluster(servers);
     try {
@@ -24,7 +29,7 @@ export class AgentCluster implements AsyncDisposable {
       for (let at = 0; at < count; at++) {
         const nodeName = `server-${at}`;
         const bootstrap = at === 0;
-        const settings = { nodeName, bootstrap, startJoinAddrs };
+        const settings = { nodeName, bootstrap, startJoinAddrs, ...more };
         const server = await AgentServer.start(join(directory, nodeName), settings);
         servers.push(server);
         startJoinAddrs = [...startJoinAddrs, await server.gossipAddress()];
