@@ -13,15 +13,9 @@ export type RowName =
   | "secure"
   | "first-calls"
   | "embedded-append"
-  | "embedded-read"
-  | "unary-produce"
   | "produce-calls"
   | "http-calls"
   | "telemetry"
-  | "produce-stream"
-  | "produce-batches"
-  | "consume-batches"
-  | "consume-stream"
   | "peers"
   | "consumers"
   | "consumers-latency"
@@ -39,25 +33,18 @@ export type RowName =
   | "schemas"
   | "open-log"
   | "tail-latency"
-  | "idle-streams"
-  | "many-tails"
   | "topics-produce"
   | "topics-read"
   | "topics-open"
-  | "topics-tails"
   | "topics-many"
   | "topics-reclaim"
   | "cluster-produce"
   | "cluster-calls"
-  | "cluster-consume"
-  | "cluster-length"
   | "cluster-catch-up"
   | "cluster-tails"
   | "backup"
   | "archive-appends"
-  | "archive-memory"
-  | "start"
-  | "deployed";
+  | "archive-memory";
 
 /** In the order of the table. */
 export const ROWS: Readonly<Record<RowName, ListedRow>> = {
@@ -81,16 +68,6 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     load: () => import("./embedded/embedded-append.ts"),
     minutesMax: 3,
   },
-  "embedded-read": {
-    title: "the engine alone: sequential reads, decoded",
-    load: () => import("./embedded/embedded-read.ts"),
-    minutesMax: 3,
-  },
-  "unary-produce": {
-    title: "unary Produce: processor time of the server, against grpc-js alone",
-    load: () => import("./server/unary-produce.ts"),
-    minutesMax: 4,
-  },
   "produce-calls": {
     title: "client.produce(): one loop, and 64 against Redis Streams",
     load: () => import("./server/produce-calls.ts"),
@@ -105,26 +82,6 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "what telemetry costs a unary Produce, against the same server without",
     load: () => import("./server/telemetry.ts"),
     minutesMax: 6,
-  },
-  "produce-stream": {
-    title: "ProduceStream, against grpc-js alone",
-    load: () => import("./server/produce-stream.ts"),
-    minutesMax: 4,
-  },
-  "produce-batches": {
-    title: "our client's producer, against grpc-js alone",
-    load: () => import("./server/produce-batches.ts"),
-    minutesMax: 4,
-  },
-  "consume-batches": {
-    title: "our client's consumer, against grpc-js alone",
-    load: () => import("./server/consume-batches.ts"),
-    minutesMax: 4,
-  },
-  "consume-stream": {
-    title: "ConsumeStream, against grpc-js alone",
-    load: () => import("./server/consume-stream.ts"),
-    minutesMax: 4,
   },
   peers: {
     title: "NATS JetStream and Redis Streams, where they are installed",
@@ -142,7 +99,7 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 4,
   },
   "consumers-keys": {
-    title: "a consumer beside 100 failing keys, with one key, and as a loop",
+    title: "a consumer beside 100 failing keys",
     load: () => import("./consumers/consumers-keys.ts"),
     minutesMax: 4,
   },
@@ -162,7 +119,7 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 15,
   },
   kafka: {
-    title: "Kafka's Java client, kcat and kafkajs, against Apache Kafka, where it was fetched",
+    title: "Kafka's Java client and kcat, against Apache Kafka, where it was fetched",
     load: () => import("./kafka/kafka.ts"),
     minutesMax: 15,
   },
@@ -202,7 +159,7 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 5,
   },
   "open-log": {
-    title: "opening a log of 10 MB, 1 GB and (--full) 10 GB: time and memory",
+    title: "opening a log of 1 GB or (--full) 10 GB: time and memory",
     load: () => import("./embedded/open-log.ts"),
     minutesMax: 15,
   },
@@ -210,16 +167,6 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "from a producer to a consumer at the tail, against a sync and a round trip",
     load: () => import("./server/tail-latency.ts"),
     minutesMax: 5,
-  },
-  "idle-streams": {
-    title: "memory with 10,000 idle streams, against grpc-js alone",
-    load: () => import("./server/idle-streams.ts"),
-    minutesMax: 4,
-  },
-  "many-tails": {
-    title: "the server's event loop while 10,000 streams follow the log",
-    load: () => import("./server/many-tails.ts"),
-    minutesMax: 3,
   },
   "topics-produce": {
     title: "appends to a server with 10,000 topics, against one with none or one",
@@ -235,11 +182,6 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "opening 1 GB or (--full) 10 GB with 10,000 topics, against a log without topics",
     load: () => import("./topics/topics-open.ts"),
     minutesMax: 15,
-  },
-  "topics-tails": {
-    title: "the server's event loop while 10,000 streams follow a topic each",
-    load: () => import("./topics/topics-tails.ts"),
-    minutesMax: 5,
   },
   "topics-many": {
     title: "100,000 topics with one record each, against one topic",
@@ -259,16 +201,6 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   "cluster-calls": {
     title: "client.produce() with three replicas on this machine, against one",
     load: () => import("./cluster/cluster-calls.ts"),
-    minutesMax: 5,
-  },
-  "cluster-consume": {
-    title: "our client's consumer at the followers of three, against grpc-js alone",
-    load: () => import("./cluster/cluster-consume.ts"),
-    minutesMax: 4,
-  },
-  "cluster-length": {
-    title: "what a record costs behind 10^5, 10^6 and 10^7 others, against 10^4",
-    load: () => import("./cluster/cluster-length.ts"),
     minutesMax: 5,
   },
   "cluster-catch-up": {
@@ -295,15 +227,5 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "memory of backup, restore and server; with --full, 10 GB against 1 GB",
     load: () => import("./archive/archive-memory.ts"),
     minutesMax: 25,
-  },
-  start: {
-    title: "the start of a server and imports, against release 0.2.0; the size of the package",
-    load: () => import("./server/start.ts"),
-    minutesMax: 3,
-  },
-  deployed: {
-    title: "an idle server: its start, its memory, its image",
-    load: () => import("./cluster/deployed.ts"),
-    minutesMax: 3,
   },
 };

@@ -1,5 +1,5 @@
-import { Client, credentials, Metadata } from "@grpc/grpc-js";
-import type { ClientDuplexStream, ClientReadableStream } from "@grpc/grpc-js";
+import { Client, credentials } from "@grpc/grpc-js";
+import type { ClientDuplexStream } from "@grpc/grpc-js";
 import { LOG_METHODS } from "../../src/protocols/api/index.ts";
 import type { LogMethodName } from "../../src/protocols/api/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
@@ -36,17 +36,6 @@ export class Driver implements Disposable {
     return this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
   }
 
-  stream(name: LogMethodName, request: Buffer): ClientReadableStream<Buffer> {
-    const { path, requestSerialize, responseDeserialize } = LOG_METHODS[name];
-    return this.#client.makeServerStreamRequest(
-      path,
-      requestSerialize,
-      responseDeserialize,
-      request,
-      new Metadata(),
-    );
-  }
-
   [Symbol.dispose](): void {
     this.#client.close();
   }
@@ -81,45 +70,5 @@ export function callUnary(driver: Driver, name: LogMethodName, load: Load): Prom
       });
     };
     for (let n = 0; n < Math.min(inFlight, count); n++) send();
-  });
-}
-
-/**
- * Uses one bidirectional stream. A request is sent as soon as fewer than `inFlight` are unanswered.
- */
-export function callDuplex(driver: Driver, name: LogMethodName, load: Load): Promise<void> {
-  const { count, inFlight, request, onReply } = load;
-  const call = driver.duplex(name);
-  return new Promise((resolve, reject) => {
-    let sent = 0;
-    let answered = 0;
-    call.on("error", reject);
-    call.on("end", () => {
-      if (answered === count) resolve();
-      else reject(new Error(`the stream ended after ${answered} answers of ${count}`));
-    });
-    call.on("data", (reply: Buffer) => {
-      onReply?.(reply, answered);
-      answered += 1;
-      if (sent < count) call.write(request(sent++));
-      else if (answered === count) call.end();
-    });
-    for (const last = Math.min(inFlight, count); sent < last;) call.write(request(sent++));
-  });
-}
-
-/** Reads a stream to its end. Returns the number of messages. */
-export function readStream(
-  call: ClientReadableStream<Buffer>,
-  onMessage: (message: Buffer) => void,
-): Promise<number> {
-  return new Promise((resolve, reject) => {
-    let count = 0;
-    call.on("error", reject);
-    call.on("end", () => resolve(count));
-    call.on("data", (message: Buffer) => {
-      count += 1;
-      onMessage(message);
-    });
   });
 }

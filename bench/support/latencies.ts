@@ -1,4 +1,4 @@
-import { ratedAgainst, told } from "./result.ts";
+import { ratedAgainst } from "./result.ts";
 import type { Goal, RowResult } from "./result.ts";
 import { median, percentile } from "./statistics.ts";
 
@@ -56,13 +56,13 @@ export async function callsPerSecond(
   return (count * 1000) / (performance.now() - startMs);
 }
 
-/** One row for the median, and one for the 99th percentile. */
+/** One row for the median, and one for the 99th percentile if that has a goal. */
 export function latencyRows(
   named: { readonly row: string; readonly note: string },
   { ours, limits }: Latencies,
   goals: { readonly p50: Goal; readonly p99?: Goal },
 ): RowResult[] {
-  return ([50, 99] as const).map((part) => {
+  return ([50, 99] as const).flatMap((part) => {
     const of = (times: readonly number[]): number => percentile(times, part / 100);
     const values = ours.map(of);
     const bounds = limits.map((steps) => steps.reduce((sum, times) => sum + of(times), 0));
@@ -70,7 +70,6 @@ export function latencyRows(
     const measured = { value: median(values), limit: median(bounds), ratio };
     const line = { row: `${named.row}, p${part}`, unit: "ms", note: named.note };
     const goal = part === 50 ? goals.p50 : goals.p99;
-    if (goal !== undefined) return ratedAgainst(line, measured, goal);
-    return { ...told(line, measured.value, measured.limit), ratio };
+    return goal === undefined ? [] : [ratedAgainst(line, measured, goal)];
   });
 }

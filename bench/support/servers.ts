@@ -52,19 +52,9 @@ export class EchoServer extends ServerProcess {
     return new EchoServer(child, (await child.call("address")) as string);
   }
 
-  /** Each request there gets the answer of a successful Heartbeat. */
-  async kafkaAddress(): Promise<string> {
-    return (await this.child.call("kafkaAddress")) as string;
-  }
-
   /** Sets the body of every HTTP answer. */
   async setHttpAnswer(answer: string): Promise<void> {
     await this.child.call("setHttpAnswer", answer);
-  }
-
-  /** Sets the message of every server stream, and how often it is sent; 0 leaves streams idle. */
-  async setOutgoing(message: Uint8Array, count: number): Promise<void> {
-    await this.child.call("setOutgoing", { message, count });
   }
 }
 

@@ -55,8 +55,3 @@ export class Usage {
     return `${micros(this.#clientSeconds)} + ${micros(this.#serverSeconds)} us`;
   }
 }
-
-/** The usage of both sides of a row, for its note. */
-export function usageNote(ours: Usage, echo: Usage): string {
-  return `processor time a record, client + server: ${String(ours)}, echo ${String(echo)}`;
-}

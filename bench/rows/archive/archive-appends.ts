@@ -1,20 +1,17 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
-import type { Client } from "../../../src/clients/node/index.ts";
-import { callsPerSecond } from "../../support/latencies.ts";
 import { paced } from "../../support/pace.ts";
 import { produceValues } from "../../support/produced.ts";
 import { ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
-import { inPairs, percentile, rateOf } from "../../support/statistics.ts";
+import { inPairs, percentile } from "../../support/statistics.ts";
 import { valueOf } from "../../support/values.ts";
 import { Bucket, BUCKET_NOTE, untilArchived, withoutSeaweed } from "./bucket.ts";
 
 const INTERVAL_MS = 1_000;
-const LOOPS = 64;
 const CALLS_PER_SECOND = 1_000;
 const LAG_RECORDS_PER_SECOND = 50_000;
 const LAG_LOOK_MS = 10;
@@ -34,43 +31,23 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   await using archiving = await AgentServer.start(join(directory, "archiving"), settings);
   await using plain = await AgentServer.start(join(directory, "plain"));
   const stage = { bucket, archiving, plain, quick };
-  const [calls, records] = quick ? [50_000, 1_000_000] : [150_000, 3_000_000];
-  return [
-    await lag(stage),
-    await hanging(stage),
-    await throughput(stage, `client.produce(), ${LOOPS} loops`, calls, (client) =>
-      callsPerSecond(LOOPS, calls, (n) => client.produce({ value: valueOf(n) })),
-    ),
-    await throughput(stage, "client.producer()", records, (client) =>
-      rateOf(records, () => produceValues(client, 0, records)),
-    ),
-  ];
+  return [await lag(stage), await hanging(stage), await processorTime(stage)];
 }
 
-async function throughput(
-  { bucket, archiving, plain, quick }: Stage,
-  name: string,
-  records: number,
-  rate: (client: Client) => Promise<number>,
-): Promise<RowResult> {
+/** Not throughput: that would mainly measure the store, which shares the processor. */
+async function processorTime({ archiving, plain, quick }: Stage): Promise<RowResult> {
+  const records = quick ? 1_000_000 : 2_500_000;
   const round = (server: AgentServer) => async (): Promise<number> => {
     await using client = connect(server.address);
-    const measured = await rate(client);
+    const before = server.cpuSeconds;
+    await produceValues(client, 0, records);
     await untilArchived(server.address);
-    return measured;
+    return ((server.cpuSeconds - before) / records) * 1e6;
   };
-  const pairs = quick ? 1 : 3;
-  const parts = [archiving, plain, bucket];
-  const before = parts.map(({ cpuSeconds }) => cpuSeconds);
-  const measured = await inPairs(pairs, round(archiving), round(plain));
-  const [ours, without, store] = parts.map(({ cpuSeconds }, at) =>
-    (((cpuSeconds - (before[at] ?? 0)) / records / (pairs + 1)) * 1e6).toPrecision(2),
-  );
-  const note =
-    `${records} records of 100 B a round; ${BUCKET_NOTE}; processor time a record until it is archived: ` +
-    `server ${ours} us, without an archive ${without} us, SeaweedFS and proxy ${store} us`;
-  const named = { row: `${name} with an archive, against without`, unit: "records/s", note };
-  return ratedAgainst(named, measured, { is: ">=", bound: 0.8 });
+  const measured = await inPairs(quick ? 1 : 3, round(archiving), round(plain));
+  const note = `processor time of the server until ${records} records of 100 B are archived; ${BUCKET_NOTE}`;
+  const row = "client.producer() with an archive, against without";
+  return ratedAgainst({ row, unit: "us CPU/record", note }, measured, { is: "<=", bound: 1.5 });
 }
 
 async function hanging({ bucket, archiving, quick }: Stage): Promise<RowResult> {

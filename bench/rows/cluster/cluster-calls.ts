@@ -40,7 +40,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
     ...latencyRows(
       { row: `${name}, 1 loop`, note: `${count} calls a round; the limit is one replica` },
       latencies,
-      { p50: { is: "<=", bound: 2 } },
+      { p50: { is: "<=", bound: 1.7 } },
     ),
     ratedAgainst(
       {

@@ -1,22 +1,19 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import { startJetStreamCluster } from "../../peers/jetstream.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { AgentCluster } from "../../support/cluster.ts";
-import { callUnary, Driver } from "../../support/driver.ts";
 import { checkProduced, produceValues } from "../../support/produced.ts";
-import { ratedAgainst, skipped, told } from "../../support/result.ts";
+import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
 import { inPairs, rateOf } from "../../support/statistics.ts";
 import { Usage } from "../../support/usage.ts";
-import { VALUE_BYTES, VALUE_POOL, valueOf } from "../../support/values.ts";
+import { VALUE_BYTES, valueOf } from "../../support/values.ts";
 
-const UNARY_IN_FLIGHT = 64;
 const THEIRS_IN_FLIGHT = 512;
 const REPLICAS = 3;
 const BATCHES = `${REPLICAS} replicas, ProduceBatches, durable on a majority`;
@@ -33,7 +30,6 @@ async function run(context: RowContext): Promise<RowResult[]> {
 
 async function besideOne(three: AgentCluster, context: RowContext): Promise<RowResult[]> {
   const records = context.quick ? 300_000 : 1_000_000;
-  const calls = context.quick ? 10_000 : 30_000;
   await using one = await AgentServer.start(join(context.directory, "one"));
   const sides = {
     three: { usage: new Usage(three), next: 0, address: three.address },
@@ -57,18 +53,6 @@ async function besideOne(three: AgentCluster, context: RowContext): Promise<RowR
       await checkProduced(BATCHES, `ipv4:${address}`, { from: 0, count });
     }
   }
-  const toThree = { usage: new Usage(three), address: (await three.leader()).address };
-  const toOne = { usage: new Usage(one), address: one.address };
-  const unary = async ({ usage, address }: typeof toOne): Promise<number> => {
-    using driver = new Driver(address);
-    const load = { count: calls, inFlight: UNARY_IN_FLIGHT, request: requestOf };
-    return await usage.rate(calls, () => callUnary(driver, "Produce", load));
-  };
-  const byCalls = await inPairs(
-    pairsOf(context),
-    () => unary(toThree),
-    () => unary(toOne),
-  );
   const costs = (three: Usage, one: Usage): string =>
     `processor time of each, client + servers: ${String(three)}, one replica ${String(one)}`;
   return [
@@ -83,31 +67,7 @@ async function besideOne(three: AgentCluster, context: RowContext): Promise<RowR
       byBatches,
       { is: ">=", bound: 0.4 },
     ),
-    told(
-      {
-        row: `${REPLICAS} replicas, unary Produce, ${UNARY_IN_FLIGHT} in flight`,
-        unit: "calls/s",
-        note:
-          `${calls} calls a round to the leader, by grpc-js; the limit is one replica; ` +
-          costs(toThree.usage, toOne.usage),
-      },
-      byCalls.value,
-      byCalls.limit,
-    ),
   ];
-}
-
-const REQUESTS = VALUE_POOL.map((value) =>
-  encodeProduceRequest({
-    record: { value },
-    log: "",
-    expectedOffset: undefined,
-    stamp: undefined,
-  }),
-);
-
-function requestOf(n: number): Buffer {
-  return REQUESTS[n % REQUESTS.length] ?? valueOf(n);
 }
 
 async function besideJetStream(three: AgentCluster, context: RowContext): Promise<RowResult> {

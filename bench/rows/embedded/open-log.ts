@@ -1,20 +1,13 @@
-import { rm } from "node:fs/promises";
-import { join } from "node:path";
 import { limits } from "../../../src/base/index.ts";
 import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import { Child } from "../../processes/child.ts";
-import { rated, told } from "../../support/result.ts";
+import { rated } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { median } from "../../support/statistics.ts";
 import { Checker } from "../../support/values.ts";
 
 const MB = 1e6;
-const SIZES = [
-  { name: "10 MB", bytes: 10 * MB },
-  { name: "1 GB", bytes: 1_000 * MB },
-  { name: "10 GB", bytes: 10_000 * MB },
-] as const;
 
 /**
  * The number of records per batch, for most of the log and for the segment that is scanned after a
@@ -31,55 +24,32 @@ interface Opened {
   readonly residentMB: number;
 }
 
-/**
- * The time to open a log, by its length and after both kinds of end. Both must not grow with the
- * length.
- */
+/** The time to open a long log, after both kinds of end. */
 async function run(context: RowContext): Promise<RowResult[]> {
-  const results: RowResult[] = [];
-  let smallestMB = 0;
-  for (const { name, bytes } of SIZES) {
-    if (bytes > 1_000 * MB && !context.full) continue;
-    const directory = join(context.directory, "log");
-    const { clean, killed, checked } = await openings(directory, bytes, context);
-    const cleanMB = median(clean.map((opened) => opened.residentMB));
-    smallestMB ||= cleanMB;
-    const how = `of ${clean.length} openings in fresh processes, files in the page cache${checked}`;
-    results.push(
-      rated(
-        { row: `open ${name} after a clean stop`, unit: "ms", note: `median ${how}` },
-        median(clean.map(({ ms }) => ms)),
-        { is: "<", bound: 200 },
-      ),
-      rated(
-        {
-          row: `open ${name} after kill -9`,
-          unit: "ms",
-          note:
-            `median ${how}; the last segment is ${Math.round(lastBytes(bytes) / MB)} MB of ` +
-            `batches of ${LAST_BATCH_RECORDS} records; worst ${Math.round(worst(killed))} ms`,
-        },
-        median(killed.map(({ ms }) => ms)),
-        { is: "<", bound: 2_000 },
-      ),
-      told(
-        {
-          row: `memory with ${name} open`,
-          unit: "MB",
-          note: "the limit is that of the smallest log",
-        },
-        cleanMB,
-        smallestMB,
-      ),
-    );
-    await rm(directory, { recursive: true });
-  }
-  return results;
+  const [name, bytes] = context.full ? ["10 GB", 10_000 * MB] : ["1 GB", 1_000 * MB];
+  const { clean, killed, checked } = await openings(context.directory, bytes, context);
+  const how = `median of ${clean.length} openings in fresh processes, files in the page cache${checked}`;
+  const memory = `${Math.round(median(clean.map(({ residentMB }) => residentMB)))} MB of memory`;
+  const last = `the last segment is ${Math.round(LAST_SEGMENT_BYTES / MB)} MB of batches of ${LAST_BATCH_RECORDS} records`;
+  return [
+    rated(
+      { row: `open ${name} after a clean stop`, unit: "ms", note: `${how}; ${memory}` },
+      median(clean.map(({ ms }) => ms)),
+      { is: "<", bound: 200 },
+    ),
+    rated(
+      {
+        row: `open ${name} after kill -9`,
+        unit: "ms",
+        note: `${how}; ${last}; worst ${Math.round(worst(killed))} ms`,
+      },
+      median(killed.map(({ ms }) => ms)),
+      { is: "<", bound: 2_000 },
+    ),
+  ];
 }
 
 const worst = (opened: readonly Opened[]): number => Math.max(...opened.map(({ ms }) => ms));
-
-const lastBytes = (bytes: number): number => Math.min(bytes, LAST_SEGMENT_BYTES);
 
 async function openings(directory: string, bytes: number, context: RowContext) {
   const times = context.quick ? 3 : 5;
@@ -95,7 +65,7 @@ async function openings(directory: string, bytes: number, context: RowContext) {
   }
   const first = await Child.start("log-process", [directory]);
   await first.call("open", { fsync: true });
-  await first.call("fill", { bytes: lastBytes(bytes), batchRecords: LAST_BATCH_RECORDS });
+  await first.call("fill", { bytes: LAST_SEGMENT_BYTES, batchRecords: LAST_BATCH_RECORDS });
   let nextOffset = (await first.call("nextOffset")) as number;
   await first.kill();
   const killed: Opened[] = [];

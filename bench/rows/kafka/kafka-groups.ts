@@ -1,8 +1,7 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { Child } from "../../processes/child.ts";
 import { Crowd } from "../../support/crowd.ts";
 import type { CrowdCall } from "../../support/crowd.ts";
-import { rated, ratedAgainst, told } from "../../support/result.ts";
+import { rated, ratedAgainst } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
@@ -13,8 +12,6 @@ import { Usage } from "../../support/usage.ts";
 const MEMBERS = 1_000;
 /** How long a new group waits for further members. */
 const GROUP_DELAY_MS = 500;
-/** The time until the heap has shrunk. */
-const SETTLE_MS = 3_000;
 
 const MANY = `${MEMBERS} groups with one member each`;
 const LARGE = `one group with ${MEMBERS} members`;
@@ -41,43 +38,9 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const large = await Crowd.open(members, "large", { address, members: MEMBERS, groups: 1 });
   await many.createTopic(MEMBERS);
   const lab = { server, echo, members, many, large };
-  return [
-    ...(await begin(lab, address)),
-    await work(lab, context),
-    await rebalance(lab, context),
-    ...(await flood(lab, context)),
-  ];
-}
-
-/** The first rebalance of each group, and the memory after it. */
-async function begin(lab: Lab, address: string): Promise<RowResult[]> {
-  const { server, members, many, large } = lab;
-  const single = await Crowd.open(members, "single", { address, members: 1, groups: 1 });
-  const pair = await Crowd.open(members, "pair", { address, members: 2, groups: 1 });
-  await sleep(SETTLE_MS);
-  const connectedMB = server.residentMB;
-  const named = (row: string, limit: string): Pick<RowResult, "row" | "unit" | "note"> => ({
-    row: `${row} until stable`,
-    unit: "ms",
-    note:
-      `from the first JoinGroup to the last assignment; a group waits ${GROUP_DELAY_MS} ms for ` +
-      `further members, and again if some have come; the limit is ${limit}`,
-  });
-  const singleMs = await single.join();
-  const manyMs = await many.join();
-  const pairMs = await pair.join();
-  const largeMs = await large.join();
-  await sleep(SETTLE_MS);
-  const memory = {
-    row: `memory with ${2 * MEMBERS} members of groups`,
-    unit: "MB",
-    note: `resident; ${MANY}, and ${LARGE}; the limit is the same server before they join`,
-  };
-  return [
-    told(named(MANY, "one such group"), manyMs, singleMs),
-    told(named(LARGE, "a group with two members"), largeMs, pairMs),
-    told(memory, server.residentMB, connectedMB),
-  ];
+  await many.join();
+  await large.join();
+  return [await work(lab, context), await rebalance(lab, context), ...(await flood(lab, context))];
 }
 
 /** The event loop while all members send what Kafka's consumers send by default. */
@@ -118,11 +81,9 @@ async function rebalance({ server, many, large }: Lab, context: RowContext): Pro
   return ratedAgainst({ row, unit: "ms", note }, measured, { is: "<=", bound: 1.5 });
 }
 
-/** The highest rates of heartbeats and commits. */
+/** The highest rate of commits. */
 async function flood(lab: Lab, context: RowContext): Promise<RowResult[]> {
-  const { server, echo, members, many, large } = lab;
-  const address = await echo.kafkaAddress();
-  const echoed = await Crowd.open(members, "echoed", { address, members: MEMBERS, groups: 1 });
+  const { server, members, many, large } = lab;
   const pairs = pairsOf(context);
   const count = context.quick ? 5_000 : 20_000;
   const rows: RowResult[] = [];
@@ -130,16 +91,6 @@ async function flood(lab: Lab, context: RowContext): Promise<RowResult[]> {
     [many, MANY],
     [large, LARGE],
   ] as const) {
-    const beating = new Flood(server, members, crowd, "heartbeat");
-    const echoing = new Flood(echo, members, echoed, "heartbeat");
-    const beats = await inPairs(pairs, beating.rate(count), echoing.rate(count));
-    const beat = {
-      row: `heartbeats of ${title}`,
-      unit: "requests/s",
-      note: `${noteOf(beating, echoing)}; the limit is a server of node:net that gives the same answer`,
-    };
-    rows.push({ ...told(beat, beats.value, beats.limit), ratio: beats.ratio });
-
     const committing = new Flood(server, members, crowd, "commit");
     const producing = new Flood(server, members, crowd, "produce");
     const commits = await inPairs(pairs, committing.rate(count / 2), producing.rate(count / 2));
@@ -160,7 +111,7 @@ class Flood {
   readonly #crowd: Crowd;
   readonly #call: CrowdCall;
 
-  constructor(server: AgentServer | EchoServer, members: Child, crowd: Crowd, call: CrowdCall) {
+  constructor(server: AgentServer, members: Child, crowd: Crowd, call: CrowdCall) {
     this.usage = new Usage(server, members);
     this.#crowd = crowd;
     this.#call = call;

@@ -2,7 +2,6 @@ import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { KAFKA_SETTINGS, KafkaDriver, KafkaSetup } from "../../peers/kafka.ts";
 import { Kcat } from "../../peers/kafka-kcat.ts";
-import { KafkaJs } from "../../peers/kafkajs.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { Goal, RowResult } from "../../support/result.ts";
@@ -19,7 +18,6 @@ const QUICK_SHARE = 1 / 4;
 const CLIENTS = {
   java: "Kafka's Java client in one process",
   kcat: "kcat, a process for each round, with lines from a file",
-  kafkajs: "kafkajs in one process, one call at a time",
 } as const;
 
 /** Kafka's two ways to store a topic. */
@@ -30,14 +28,13 @@ const KAFKAS = {
 
 interface Comparison {
   readonly row: string;
-  readonly goal?: Goal;
+  readonly goal: Goal;
   readonly client: keyof typeof CLIENTS;
   readonly against: keyof typeof KAFKAS;
   /** Reads what earlier comparisons of this client have appended. */
   readonly isRead?: true;
-  /** The records in a round, and in a call of kafkajs. */
+  /** The records in a round. */
   readonly count: number;
-  readonly perCall?: number;
   /** Rounds before the usual one that is not measured. Java compiles a path only after much use. */
   readonly warmUps: number;
 }
@@ -57,7 +54,7 @@ const COMPARISONS: readonly Comparison[] = [
   },
   {
     row: `Kafka's client, produce, ${SIZE}, ${UNSYNCED}`,
-    goal: { is: ">=", bound: 0.43 },
+    goal: { is: ">=", bound: 0.65 },
     client: "java",
     against: "unsynced",
     count: 2_000_000,
@@ -74,29 +71,11 @@ const COMPARISONS: readonly Comparison[] = [
   },
   {
     row: `kcat, produce, ${SIZE}, ${SYNCED}`,
-    goal: { is: ">=", bound: 1 },
+    goal: { is: ">=", bound: 1.2 },
     client: "kcat",
     against: "synced",
     count: 1_600_000,
     warmUps: 1,
-  },
-  ...[500, 1].flatMap((perCall) =>
-    (["synced", "unsynced"] as const).map((against): Comparison => ({
-      row: `kafkajs, produce, ${SIZE} x ${perCall}, ${against === "synced" ? SYNCED : UNSYNCED}`,
-      client: "kafkajs",
-      against,
-      count: perCall === 1 ? 1_000 : 60_000,
-      perCall,
-      warmUps: 1,
-    })),
-  ),
-  {
-    row: `kafkajs, consume, ${SIZE}, against Kafka`,
-    client: "kafkajs",
-    against: "unsynced",
-    isRead: true,
-    count: 200_000,
-    warmUps: 0,
   },
 ];
 
@@ -110,7 +89,6 @@ interface Topic {
 interface Clients {
   readonly java: KafkaDriver;
   readonly kcat: Kcat;
-  readonly kafkajs: KafkaJs;
 }
 
 /** The same programs of Kafka's clients with our server and with Apache Kafka. */
@@ -124,7 +102,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
 
 function absent({ row, goal }: Comparison, error: unknown): RowResult {
   if (!(error instanceof PeerAbsent)) throw error;
-  return skipped({ row, unit: UNIT }, goal ? `${goal.is} ${goal.bound}x` : "-", error.message);
+  return skipped({ row, unit: UNIT }, `${goal.is} ${goal.bound}x`, error.message);
 }
 
 async function compareAll(context: RowContext): Promise<RowResult[]> {
@@ -132,8 +110,7 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
   await using theirs = await setup.start();
   await using ours = await AgentServer.start(context.directory, { kafkaPort: "auto" });
   await using java = await KafkaDriver.start();
-  await using kafkajs = new KafkaJs();
-  const clients = { java, kafkajs, kcat: new Kcat(context.directory) };
+  const clients = { java, kcat: new Kcat(context.directory) };
   const ownAddress = await ours.kafkaAddress();
   await java.first(setup.address, "started");
 
@@ -161,7 +138,7 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
 }
 
 async function compare(
-  { row, goal, client, against, isRead, count: fullCount, perCall, warmUps }: Comparison,
+  { row, goal, client, against, isRead, count: fullCount, warmUps }: Comparison,
   clients: Clients,
   [ours, theirs]: readonly [Topic, Topic],
   context: RowContext,
@@ -173,7 +150,7 @@ async function compare(
     spawnSync("sync");
     if (isRead && client !== "kcat") return clients[client].read(address, name, count);
     topic.length += count;
-    return clients[client].produce(address, name, from, topic.length, perCall);
+    return clients[client].produce(address, name, from, topic.length);
   };
   for (let left = context.quick ? 0 : warmUps; left > 0; left--) {
     await round(ours);
@@ -188,9 +165,7 @@ async function compare(
     ? `${count} records from the start, in the page cache`
     : `acks=all, ${count} records a round; ours fsyncs`;
   const note = `both sides: ${CLIENTS[client]}, one partition, ${work}; ${KAFKAS[against]}`;
-  if (goal !== undefined) return ratedAgainst({ row, unit: UNIT, note }, measured, goal);
-  const { value, limit, ratio } = measured;
-  return { row, unit: UNIT, note, value, limit, ratio, goal: "-", ok: null };
+  return ratedAgainst({ row, unit: UNIT, note }, measured, goal);
 }
 
 export const row: Row = { run };
