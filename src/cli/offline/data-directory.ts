@@ -4,7 +4,15 @@ import type { DataLog } from "#server/agent";
 import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "#base";
 import { inflateBatch, isUnreadable } from "#storage/compression";
 import { offsetsOf, partsIn } from "#storage/log";
-import type { DamagedRange, Entry, Log, Partition, PartitionId, TopicTable } from "#storage/log";
+import type {
+  DamagedRange,
+  Entry,
+  Log,
+  Partition,
+  PartitionId,
+  TopicRows,
+  TopicTable,
+} from "#storage/log";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -30,15 +38,26 @@ export function openOffline(
   return openDataLog(settings, { mustExist: readOnly, readOnly, offline: true, observer });
 }
 
-/** All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it. */
+/**
+ * All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it.
+ * Leaves out cold segments, and passes the topics after them to `onCold`.
+ */
 export async function* readableEntries(
   log: Log,
   signal: AbortSignal,
   onDamage: (error: ProglogError) => void,
+  onCold?: (after: TopicRows) => void,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let ranges: readonly DamagedRange[] | undefined;
   for (let index = log.firstIndex; index <= log.lastIndex;) {
     signal.throwIfAborted();
+    const local = log.tiering.localFrom(index);
+    if (local.start.index > index) {
+      const after = await local.topicsBefore();
+      if (after !== undefined) onCold?.(after);
+      index = local.start.index;
+      continue;
+    }
     let entries: readonly Entry[];
     try {
       entries = await log.readEntries(index, { maxBytes: READ_BYTES });
@@ -88,7 +107,14 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     }
     expected.set(stored, Math.max(fromOffset, to));
   };
-  for await (const entries of readableEntries(log, signal, () => undefined)) {
+  const skipCold = (after: TopicRows): void => {
+    for (let at = 0; at < after.count; at++) {
+      const row = after.at(at);
+      const stored = log.topics.partition(row);
+      if (stored !== undefined) found(stored, 0, row.nextOffset);
+    }
+  };
+  for await (const entries of readableEntries(log, signal, () => undefined, skipCold)) {
     for (const entry of entries) {
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);

@@ -48,13 +48,16 @@ export async function dump(
       "these are the entries of all topics: base_offset and record_count count default, and parts has the other topics",
     );
   }
+  if (log.tiering.status.coldSegments > 0)
+    context.terminal.say("the entries of cold segments are left out: only the archive has them");
   let exitCode: number = EXIT.done;
   const report = (error: ProglogError): void => {
     context.report(error);
     exitCode = EXIT.failed;
   };
-  const entries = readableEntries(log, signal, report);
-  const lines = new EntryLines(log, await topicsAtStart(log), options.records ?? false);
+  const topics = await topicsAtStart(log);
+  const entries = readableEntries(log, signal, report, (after) => topics.restore(after.encoded));
+  const lines = new EntryLines(log, topics, options.records ?? false);
   for await (const group of entries) {
     for (const entry of group) {
       const line = lines.next(entry);

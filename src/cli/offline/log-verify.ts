@@ -22,6 +22,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
   const content = contentOf(log);
   const openTransactions = log.topics.transactions.open.size;
+  const { coldSegments, coldBytes } = log.tiering.status;
   if (json) {
     const { tornBytes, stateLost } = log.recovery;
     const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
@@ -35,6 +36,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
       topicGaps,
       ...(unreadable.length > 0 && { unreadable }),
       ...(openTransactions > 0 && { openTransactions }),
+      ...(coldSegments > 0 && { coldSegments, coldBytes }),
       ...content,
     });
   } else {
@@ -60,6 +62,10 @@ export async function verify(context: Context, directory: string): Promise<numbe
     out.line(`topics: ${topics} including default, with ${all}${of}`);
     if (openTransactions > 0) {
       out.line(`open transactions: ${openTransactions}; reads of their partitions end before them`);
+    }
+    if (coldSegments > 0) {
+      const cold = `${counted(coldSegments, "segment")} with ${coldBytes} bytes`;
+      out.line(`not checked: ${cold} only in the archive; check that with proglog archive verify`);
     }
     // Scripts take the last line for the verdict, and parse it.
     out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);

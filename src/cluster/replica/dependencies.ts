@@ -77,4 +77,4 @@ export type ReplicaLog = Pick<
   | "termRuns"
   | "topics"
   | "truncateBack"
->;
+> & { readonly tiering: Pick<Log["tiering"], "status" | "localFrom"> };

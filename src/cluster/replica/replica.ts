@@ -45,6 +45,7 @@ import type {
   Partition,
   PartitionId,
   PartitionRecords,
+  TieringStatus,
   TopicRequest,
   TopicTable,
 } from "#storage/log";
@@ -297,6 +298,10 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.reclaimStatus;
   }
 
+  get tiering(): TieringStatus {
+    return this.#options.log.tiering.status;
+  }
+
   /** The committed records of a partition in `topicTable`; undefined if it is not there. */
   recordsAt({ topic, partition }: TopicPartition): CommittedPartition | undefined {
     const found = this.topicTable.named(topic)?.partitions[partition];
@@ -354,7 +359,7 @@ export class Replica implements AsyncDisposable {
    */
   #temporaryIfRepairable(error: unknown): unknown {
     if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
-    if (!this.#repair.hasUntriedSources) return error;
+    if (!this.#repair.hasUntriedSources || "cold" in error.details) return error;
     const { details } = error;
     const orArchive = this.#options.lastSource === undefined ? "" : " or the archive";
     const message = `${error.message}; they are being restored from the other servers${orArchive}`;

@@ -22,6 +22,8 @@
  * Compaction never thins out a segment. The surviving records are appended again to a hidden
  * partition, the *copy*, and reads below a partition's own lowest offset go there.
  *
+ * A *cold* segment has no file of entries. Readers get them from the archive (`cold/`).
+ *
  * Not implemented: memory-mapped indexes (Node has no maintained way), and a page cache (the kernel's
  * is better).
  *
@@ -32,6 +34,7 @@ export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./clea
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
+export type { ColdPack, ColdSource, TieringStatus } from "./cold/source.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
 export { ReplayedState } from "./copy/replayed-state.ts";
 export {
@@ -110,10 +113,10 @@ export {
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 export type { StoredBatch } from "./read/removed-batches.ts";
 export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
-export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
+export type { ConfigurationAt } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
-export { Indexes, OffsetIndex } from "./segment/indexes.ts";
+export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
 export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
 export { TopicRows } from "./segment/side-search.ts";
 export { CommittedTopics } from "./topics/committed-topics.ts";

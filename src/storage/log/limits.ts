@@ -170,3 +170,37 @@ export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
 /** The points of 16 bytes in which `RecordCounts` remembers hidden offsets: of a partition, and of all. */
 export const hiddenPointsMax = 1_024;
 export const hiddenPointsTotalMax = 1_000_000;
+
+/** The interval at which a log looks for segments to evict or to fetch back, and its pause after a failure. */
+export const tieringStepMs = 250;
+export const tieringRetryMs = 5_000;
+/** The shortest time between two warnings about such failures. */
+export const tieringReportMs = 60_000;
+/** Cold segments of one log. Each eviction writes the list of all. */
+export const coldSegmentsMax = 100_000;
+/** Delayed records of cold segments stay on the disk up to this share of `localBytes`. */
+export const keptDelayedShareMax = 0.5;
+/** Fetched entries in memory, and the time for which they stay without a read. */
+export const fetchedBytesMax: number = 48 * MiB;
+export const fetchedIdleMs = 30_000;
+/** Of these, the entries that were fetched ahead and not read yet: of all subjects, of one, and of one reader. */
+export const aheadBytesMax: number = 36 * MiB;
+export const subjectAheadBytesMax: number = 20 * MiB;
+export const readerAheadBytesMax: number = 16 * MiB;
+/** A reader that has not read for this time loses its claim to such entries. */
+export const coldReaderIdleMs = 5_000;
+/** The size of a request for consecutive entries, unless one entry is larger. */
+export const fetchBytesMin: number = 256 * KiB;
+export const fetchBytesMax: number = 4 * MiB;
+/** Entries of other partitions that are cheaper to download than a further request. */
+export const fetchGapBytesMax: number = 32 * KiB;
+/** Running requests for cold entries, those of one subject, and waiting ones. */
+export const fetchesMax = 24;
+export const subjectFetchesMax = 16;
+export const waitingFetchesMax = 2_048;
+/** The time for which such a request may wait, or receive nothing. */
+export const fetchMsMax = 30_000;
+/** The interval at which the archive is asked again for entries that it has lost. */
+export const lostRetryMs = 10_000;
+/** Cold segments whose indexes stay in memory. */
+export const coldIndexesMax = 16;

@@ -1,23 +1,26 @@
-import { join } from "node:path";
 import { assert, ENTRY_TYPE, isEmptiedBatch, ProglogError, TOPICS_LEVEL } from "#base";
 import type { Entry, ReclaimStatus } from "#base";
 import { Appender } from "./appender.ts";
 import { BatchRetention, expiredEnd } from "./cleanup/batch-retention.ts";
 import { ErasedSegments } from "./cleanup/erased-segments.ts";
 import { Reclaim } from "./cleanup/reclaim.ts";
-import { dropCountMax, planRetention } from "./cleanup/retention.ts";
+import { dropCountMax, factsOf, planRetention } from "./cleanup/retention.ts";
 import { SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
 import { planTotalCut } from "./cleanup/total-retention.ts";
 import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
+import { stageCold } from "./cold/files.ts";
+import type { ColdPacks } from "./cold/source.ts";
+import { Tiering } from "./cold/tiering.ts";
 import { CommittedEntries } from "./copy/committed-entries.ts";
 import { Hold } from "./copy/hold.ts";
 import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 import { FilePool } from "./disk/file-pool.ts";
+import type { ColdRow } from "./format/cold-list.ts";
 import type { Control } from "./format/control-entries.ts";
 import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
 import type { LogStart } from "./format/log-start.ts";
-import { decodeSide, markerOf, type PrefixMarker } from "./format/side-file.ts";
+import { markerOf, type PrefixMarker } from "./format/side-file.ts";
 import { type HardState, type StateFile, syncedMarkAt } from "./format/state-file.ts";
 import { DEFAULT_PARTITION, type Removal } from "./format/topic-entry.ts";
 import { SpaceGuard } from "./free-space.ts";
@@ -30,14 +33,8 @@ import { Reader, readTwice } from "./read/reader.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 import { TailCache } from "./read/tail-cache.ts";
 import { BatchFinder } from "./read/batch-finder.ts";
-import {
-  lastConfiguration,
-  lastLogStart,
-  replay,
-  termRunsOf,
-  topicsBefore,
-} from "./recovery/history.ts";
-import type { ConfigurationAt, TermRun } from "./recovery/history.ts";
+import { lastConfiguration, lastLogStart, replay, termRunsOf } from "./recovery/history.ts";
+import { type ConfigurationAt, topicsBefore } from "./recovery/history.ts";
 import { recover, reportRecovery } from "./recovery/recovery.ts";
 import type { Recovered, RecoveryReport } from "./recovery/recovery.ts";
 import {
@@ -53,17 +50,12 @@ import {
 } from "./recovery/repair.ts";
 import type { EntrySource, InTurn, RebuildOptions } from "./recovery/repair.ts";
 import { Scrub } from "./recovery/scrub.ts";
-import { forgetFront, installMarker, writeBeforeCut } from "./recovery/truncation.ts";
+import { forgetFront, installMarker } from "./recovery/truncation.ts";
+import { readDeletions, removeDeletions, writeDeletions } from "./recovery/truncation.ts";
+import type { TermRun } from "./segment/indexes.ts";
 import type { Cursor, DamagedRange } from "./segment/scan.ts";
-import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "./segment/segment-files.ts";
 import { SegmentList } from "./segment/segment-list.ts";
-import {
-  closingSide,
-  emptySegment,
-  newSalt,
-  type Segment,
-  writeClosingSide,
-} from "./segment/segment.ts";
+import { closingSide, type Segment, writeClosingSide } from "./segment/segment.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
 import { withoutErased } from "./topics/erasures.ts";
 import { LogState } from "./topics/log-state.ts";
@@ -89,7 +81,6 @@ export class Log implements AsyncDisposable {
   readonly #repairLock = new RepairLock();
   readonly #state: LogState;
   readonly #committed: CommittedTopics;
-  readonly #batchFinder: BatchFinder;
   readonly #topicRetention: TopicRetention;
   readonly #batchRetention: BatchRetention;
   readonly #hold: Hold;
@@ -104,6 +95,7 @@ export class Log implements AsyncDisposable {
   readonly recovery: RecoveryReport;
   /** For backups and archives. */
   readonly committedEntries: CommittedEntries;
+  readonly tiering: Tiering;
 
   private constructor(options: ResolvedLogOptions, state: LogState, found: Recovered) {
     this.#options = options;
@@ -114,10 +106,10 @@ export class Log implements AsyncDisposable {
     this.#ages = new SegmentAges(options, this.#segments.active.end.appendedAt);
     this.#tail = new TailCache(options.tailCacheBytesMax);
     this.#committed = new CommittedTopics(this.#tail);
-    this.#reader = new Reader(this.#segments, this.#tail);
-    this.#batchFinder = new BatchFinder(this.#segments, () => this.#appender.isBusy);
+    const reader = new Reader(this.#segments, this.#tail);
+    const finder = new BatchFinder(this.#segments, () => this.#appender.isBusy);
     this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
-    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, this.#batchFinder);
+    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, finder);
     this.#committed.restore(state.topics.encode(), found.end.index - 1);
     this.#space = new SpaceGuard(options);
     this.#scrub = new Scrub(options, this.#segments, this.#repairLock);
@@ -133,19 +125,24 @@ export class Log implements AsyncDisposable {
     });
     const hold = (this.#hold = new Hold(this.#segments, this.#space, options.observer));
     const stored = { segments: this.#segments, committed: this.#committed };
-    const parts: LogParts = { ...stored, log: this, reader: this.#reader, hold };
-    this.committedEntries = new CommittedEntries(parts);
-    this.#reclaim = new Reclaim({
+    const parts: LogParts = { ...stored, log: this, reader, hold };
+    const rewriting = {
       ...parts,
       options,
-      erased: new ErasedSegments({ ...parts, batchFinder: this.#batchFinder }),
-      awaitsRepair: () => this.#awaitsRepair,
-      endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
       space: this.#space,
       sync: () => durably(this.#appender.file.sync()),
-      onFailed: (error) => this.#appender.fail("rewriting a segment failed", error),
+      onFailed: (error: ProglogError) => this.#appender.fail("rewriting a segment failed", error),
+    };
+    this.#reclaim = new Reclaim({
+      ...rewriting,
+      erased: new ErasedSegments({ ...parts, batchFinder: finder }),
+      awaitsRepair: () => this.#awaitsRepair,
+      endSegment: () => this.#appender.endSegment(),
     });
+    this.tiering = new Tiering({ ...rewriting, finder, reclaim: this.#reclaim });
+    this.#reader = this.tiering.reader;
+    this.committedEntries = new CommittedEntries(parts, this.#reader);
   }
 
   /**
@@ -208,7 +205,7 @@ export class Log implements AsyncDisposable {
   get hardState(): HardState {
     return this.#stateFile.hard;
   }
-  /** The size of all segments. */
+  /** The size of all segments, also of cold ones. */
   get sizeBytes(): number {
     return this.#segments.all.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   }
@@ -272,7 +269,7 @@ export class Log implements AsyncDisposable {
 
   /** The committed records of a partition. */
   partition(partition: Partition): CommittedPartition {
-    return new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);
+    return new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);
   }
 
   /**
@@ -302,7 +299,7 @@ export class Log implements AsyncDisposable {
   /**
    * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
    * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
-   * damaged data.
+   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
    */
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
@@ -314,7 +311,7 @@ export class Log implements AsyncDisposable {
     return this.#retried(offset, () => this.#reader.entryAt(offset));
   }
 
-  /** Written entries from `fromIndex`. */
+  /** Written entries from `fromIndex`. Waits for those of cold segments. */
   async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     return this.#retried(this.lowestOffset, () => this.#reader.entries(fromIndex, options));
   }
@@ -323,7 +320,7 @@ export class Log implements AsyncDisposable {
    * The first offset of the first batch appended at or after a time; undefined if there is none.
    */
   async offsetAtTime(timestampMs: number): Promise<number | undefined> {
-    const found = await this.#reader.offsetAtTime(timestampMs);
+    const found = await this.#reader.offsetAtTime(timestampMs, this.lowestOffset);
     return found === undefined ? undefined : Math.max(found, this.lowestOffset);
   }
 
@@ -373,7 +370,11 @@ export class Log implements AsyncDisposable {
 
   /** The removed records that are still on the disk, and the space that rewriting has given back. */
   get reclaimStatus(): ReclaimStatus {
-    return this.#reclaim.status;
+    const { status } = this.#reclaim;
+    return {
+      ...status,
+      pendingErasures: status.pendingErasures || Number(this.tiering.keepsErased),
+    };
   }
 
   /**
@@ -505,14 +506,7 @@ export class Log implements AsyncDisposable {
     const { logStart, topicBytes = 0 } = this.control;
     const { all } = this.#segments;
     const agesMs = this.#ages.of(all, nowMs, logStart.retentionMs);
-    const facts = all.map(({ end, head, sizeBytes }, at) => {
-      const next = all[at + 1]?.head;
-      const ofTopics = (next?.topicBytes ?? topicBytes) - (head.topicBytes ?? 0);
-      // Before it was rewritten, because the other number is from then.
-      const formerBytes =
-        next?.previousFirstIndex === head.firstIndex ? next.previousBytes : sizeBytes;
-      return { end, sizeBytes: Math.max(0, formerBytes - ofTopics) };
-    });
+    const facts = factsOf(all, topicBytes);
     return planRetention(facts, logStart, { agesMs, commitIndex, topicFront: this.#topicFront });
   }
 
@@ -601,9 +595,11 @@ export class Log implements AsyncDisposable {
     const below = all.filter(isBelow).length;
     // Deletion is final, so the entry that caused it must be durable first.
     if (below > 0 && !this.#options.fsync) await durably(this.#appender.file.sync());
-    // A segment that is held or under repair is deleted in a later pass.
+    // A segment that is held, moved or under repair is deleted in a later pass.
     const held = below > 0 ? this.#hold.firstHeld() : 0;
-    const busy = all.findIndex((each) => each === this.#repaired || each.end.index > held);
+    const isUsed = (each: Segment): boolean =>
+      each === this.#repaired || this.tiering.isMoving(each);
+    const busy = all.findIndex((each) => isUsed(each) || (each.end.index > held && !each.isCold));
     const free = busy < 0 ? below : Math.min(below, busy);
     const gone = this.#segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));
     for (const segment of gone) await this.#removeSegment(segment);
@@ -626,23 +622,17 @@ export class Log implements AsyncDisposable {
    * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
   async saveDeletions(): Promise<void> {
-    const { disk, directory } = this.#options;
-    const side = closingSide(this.#options, this.#segments.active, this);
-    await writeBeforeCut(disk, directory, join(directory, DELETIONS_FILE), side);
+    await writeDeletions(this.#options, closingSide(this.#options, this.#segments.active, this));
   }
 
   /** The log start and the topics before a truncation whose deletions were not repeated yet. */
-  async formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
-    const { disk, directory } = this.#options;
-    const bytes = await readReplaceable(disk, join(directory, DELETIONS_FILE));
-    return bytes && decodeSide(bytes);
+  formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
+    return readDeletions(this.#options);
   }
 
   /** Call this when the deletions are repeated and durable, and before anything else is appended. */
-  async forgetDeletions(): Promise<void> {
-    const { disk, directory } = this.#options;
-    await unlinkIfThere(disk, join(directory, DELETIONS_FILE));
-    await durably(disk.syncDirectory(directory));
+  forgetDeletions(): Promise<void> {
+    return removeDeletions(this.#options);
   }
 
   /** Replaces the whole log by a prefix marker; the log continues after it. */
@@ -650,12 +640,22 @@ export class Log implements AsyncDisposable {
     await this.#appender.exclusively(() => this.#repairLock.cut(() => this.#replaceAll(marker)));
   }
 
-  async #replaceAll(marker: PrefixMarker): Promise<void> {
-    const { disk, random } = this.#options;
-    const side = { ...marker, salt: newSalt(random), previousFirstIndex: 0, previousBytes: 0 };
-    await installMarker(this.#options, this.#stateFile, side);
-    const segment = emptySegment(this.#options, side);
-    for (const old of this.#segments.replaceAll(segment)) await old.forgetFiles();
+  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  async resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
+    assert(this.lastIndex === 0, "only an empty log gets cold segments");
+    const { salt } = this.#segments.active.head;
+    const cold = await stageCold(this.#options, packs, { installIndex: marker.firstIndex, salt });
+    const replace = (): Promise<void> => this.#replaceAll(marker, cold);
+    await this.#appender.exclusively(() => this.#repairLock.cut(replace));
+    this.setCommitIndex(this.lastIndex);
+  }
+
+  async #replaceAll(marker: PrefixMarker, cold: readonly ColdRow[] = []): Promise<void> {
+    const { disk } = this.#options;
+    const segments = await installMarker(this.#options, this.#stateFile, marker, cold);
+    for (const old of this.#segments.replaceAll(segments)) await old.forgetFiles();
+    const segment = this.#segments.active;
+    this.tiering.reset();
     this.#segments.markIndexesUsed(segment);
     this.#tail.clear();
     this.#emptiedTo = 0;
@@ -667,16 +667,9 @@ export class Log implements AsyncDisposable {
     this.#committed.restore(this.topics.encode(), this.lastIndex);
   }
 
-  /** Reads all frames of the log and returns the damaged ranges by file. */
-  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    const damaged = new Map<string, readonly DamagedRange[]>();
-    for (const segment of [...this.#segments.all]) {
-      const { life } = segment;
-      const { damage } = await segment.scan({ signal });
-      if (life === segment.life) segment.noteDamage(damage);
-      if (damage.length > 0) damaged.set(segment.path("log"), damage);
-    }
-    return damaged;
+  /** Reads all frames on the disk and returns the damaged ranges by file. */
+  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    return this.#scrub.verify(signal);
   }
 
   /**
@@ -693,6 +686,7 @@ export class Log implements AsyncDisposable {
   }
 
   async #close(): Promise<void> {
+    await this.tiering.close();
     await this.#scrub.close();
     await this.#reclaim.close();
     await this.#appender.close();

@@ -2,6 +2,7 @@ import {
   assert,
   BATCH_OVERHEAD_BYTES,
   batchCodec,
+  ColdRead,
   encodeBatch,
   isCompressed,
   isIncompleteBatch,
@@ -91,7 +92,9 @@ export class Comparisons {
       outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
     } catch (caught) {
       if (!(caught instanceof ProglogError)) throw caught;
-      outcome = this.#originals.isDeleted(place) ? "same" : this.#unknown(caught);
+      // Appends do not wait for the archive, so a cold original counts as deleted.
+      const isCold = caught instanceof ColdRead || "cold" in caught.details;
+      outcome = isCold || this.#originals.isDeleted(place) ? "same" : this.#unknown(caught);
     } finally {
       cancel();
     }

@@ -307,14 +307,17 @@ export class Compactor {
     const notes = this.#notesOf(candidate);
     if (notes.first?.offset !== offset) {
       pace.count(READ_WORK_BYTES);
-      notes.first = { offset, appendedAt: await this.#appendedAt(partition, offset) };
+      notes.first = {
+        offset,
+        appendedAt: await pace.fetching(() => this.#appendedAt(partition, offset)),
+      };
     }
     const { appendedAt } = notes.first;
     if (appendedAt >= appendedBefore) return undefined;
     const due = this.#dueUpTo(candidate, rule, appendedAt, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
     pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
-    const young = await log.partition(partition).offsetAtTime(appendedBefore);
+    const young = await pace.fetching(() => log.partition(partition).offsetAtTime(appendedBefore));
     const endOffset = Math.max(offset, Math.min(stableOffset, young ?? Infinity));
     return this.#dueUpTo(candidate, rule, appendedAt, endOffset);
   }

@@ -1,4 +1,4 @@
-import { sleep } from "#base";
+import { sleep, withFetches } from "#base";
 import * as limits from "../limits.ts";
 import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import type { CompactionLimits } from "./options.ts";
@@ -93,6 +93,11 @@ export class Pace {
     const allowedAt = Math.max(this.#copiedUntil, nowMs - CREDIT_MS_MAX);
     this.#copiedUntil = allowedAt + (1_000 * bytes) / given.bytesPerSecond;
     if (allowedAt - nowMs >= SLEEP_MS_MIN) await this.#sleep(allowedAt - nowMs);
+  }
+
+  /** Runs a read, and waits for the cold records that it needs. */
+  fetching<T>(read: () => Promise<T>): Promise<T> {
+    return withFetches(read, "", this.#stopped.signal);
   }
 
   /** Ends the present wait, and all later ones. */

@@ -28,13 +28,13 @@ export function isUndecodable(error: unknown): error is ProglogError {
 export async function* batchesIn(
   records: Pick<CommittedPartition, "readFound">,
   { from, to }: OffsetRange,
-  pace: Pick<Pace, "readBytes">,
+  pace: Pick<Pace, "readBytes" | "fetching">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
   /** `share` is that of the bytes in the work: small batches make a read take longer. */
   const read = (offset: number, share: number): Promise<FoundBatch[]> | undefined => {
     if (offset >= to) return undefined;
     const maxBytes = Math.ceil(pace.readBytes * share);
-    const reading = records.readFound(offset, { maxBytes, limitOffset: to });
+    const reading = pace.fetching(() => records.readFound(offset, { maxBytes, limitOffset: to }));
     // It is awaited later.
     reading.catch(() => undefined);
     return reading;

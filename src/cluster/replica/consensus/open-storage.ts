@@ -100,6 +100,9 @@ async function noteDamage(
 async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
   if (index < log.firstIndex) return (await log.prefixMarker())?.nextOffset ?? log.lowestOffset;
+  // A start must not need the archive. No segment after the commit index is cold.
+  const local = log.tiering.localFrom(index).start;
+  if (local.index > index) return local.offset;
   try {
     const [entry] = await log.readEntries(index, { maxBytes: 1, toIndex: index });
     if (entry?.index === index) return entry.baseOffset + entry.recordCount;

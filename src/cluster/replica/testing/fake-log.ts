@@ -257,6 +257,17 @@ export class FakeLog implements ReplicaLog {
     return this.planned;
   }
 
+  get tiering(): ReplicaLog["tiering"] {
+    const cold = { indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0, evictions: 0 };
+    const fetched = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
+    const start = { index: 0, offset: 0, term: 0, appendedAt: 0 };
+    const local = { start, topicsBefore: () => Promise.resolve(undefined) };
+    return {
+      status: { limitBytes: 0, localBytes: this.sizeBytes, ...cold, ...fetched },
+      localFrom: () => local,
+    };
+  }
+
   get reclaimStatus(): ReclaimStatus {
     return { reclaimableBytes: 0, reclaimedBytes: 0, pendingErasures: 0 };
   }

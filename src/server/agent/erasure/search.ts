@@ -123,6 +123,7 @@ export class Search {
     this.#hasAll =
       ranges.length === 0 &&
       replica.reclaimStatus.reclaimedBytes === 0 &&
+      replica.tiering.coldSegments === 0 &&
       this.#deps.log.firstIndex <= Math.max(1, firstId);
     const others = membersOf(replica.status.configuration).filter(
       ({ replicaId }) => replicaId !== replica.replicaId,

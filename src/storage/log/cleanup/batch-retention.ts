@@ -11,7 +11,7 @@ import * as limits from "../limits.ts";
 import { readTwice } from "../read/reader.ts";
 import type { BatchFinder, FoundBatch } from "../read/batch-finder.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import type { Segment } from "../segment/segment.ts";
+import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { TOPIC_ROWS } from "../topics/topic-table.ts";
@@ -280,6 +280,11 @@ export class BatchRetention {
     limitOffset: number,
     pass: Pass,
   ): AsyncGenerator<readonly FoundBatch[], void> {
+    // Cold records go with their segment.
+    const first = this.#segments.hasCold
+      ? await this.#finder.segmentWith(partition, from)
+      : undefined;
+    if (first?.isCold === true) throw notLocal(first);
     let maxBytes = 1;
     for (let next = from; next < limitOffset && canRead(pass);) {
       let passedBytes = 0;
@@ -362,7 +367,7 @@ export async function expiredEnd(
     // The index knows nothing about wrong clocks. All records before an old one are old.
     return last.appendedAt >= old.from && last.appendedAt < old.to ? end : undefined;
   } catch (error) {
-    // Damaged records go with their segment.
+    // Damaged and cold records go with their segment.
     if (error instanceof ProglogError) return undefined;
     throw error;
   }

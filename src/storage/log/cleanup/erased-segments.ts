@@ -46,6 +46,7 @@ class Round {
 /**
  * Finds the segments that still have the content of erased records. It reads the records, because a
  * repair can bring them back, and nothing else shows whether a segment was rewritten after an erasure.
+ * It passes over cold segments, whose packs the archive rewrites.
  */
 export class ErasedSegments {
   readonly #deps: ErasedSegmentsDeps;
@@ -135,7 +136,9 @@ export class ErasedSegments {
       const { segment, batches } = await this.#read(erasure, from);
       for (const batch of batches) {
         const isFirst = batch === batches[0];
-        if ((await eraseRecords(batch, [{ from, to }])) !== batch) {
+        // The newest batches are in memory, also after their eviction.
+        const isEvicted = isFirst && segment?.isCold === true;
+        if (!isEvicted && (await eraseRecords(batch, [{ from, to }])) !== batch) {
           // The segment is that of the first batch. The next look begins with this one.
           if (!isFirst) return undefined;
           if (segment !== undefined && !round.failed.has(segment)) return segment;
@@ -146,7 +149,8 @@ export class ErasedSegments {
       if (batches.length === 0) round.lookedTo.set(erasure, to);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      const isSkipped = SKIPPED.has(error.code);
+      const isSkipped =
+        SKIPPED.has(error.code) || ("cold" in error.details && "to_offset" in error.details);
       // Damaged records are looked at again after their repair.
       if (!isSkipped) round.unfinished.add(erasure);
       const next = isSkipped ? Number(error.details["to_offset"] ?? error.details["lowest"]) : to;
@@ -170,7 +174,8 @@ export class ErasedSegments {
     }
     const segment = await batchFinder.segmentWith(erasure, from);
     const batches = await batchFinder.read(erasure, from, options);
-    return { segment, batches: batches.map(({ batch }) => batch) };
+    const local = segment?.isCold === true ? segments.forIndex(batches[0]?.index ?? 0) : segment;
+    return { segment: local, batches: batches.map(({ batch }) => batch) };
   }
 }
 
@@ -240,7 +245,7 @@ class ErasedCopies {
     const { life } = segment;
     const next = segments.after(segment);
     const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
-    if (isBeforeCopies || withoutCopies.get(segment) === life) return false;
+    if (segment.isCold || isBeforeCopies || withoutCopies.get(segment) === life) return false;
     const ids = (await segment.topicIds()).filter((id) => table.withId(id) === undefined);
     for (const id of ids) if (await this.#copyHasContent(segment, id)) return true;
     const hasCopies = ids.some((id) => this.#origins.get(id) !== undefined);

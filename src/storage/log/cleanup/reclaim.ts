@@ -51,6 +51,8 @@ interface Rewriting {
  * replica does this for itself: entries keep everything that other replicas compare or compute.
  */
 export class Reclaim {
+  /** Whether the committed topics are known. */
+  isStarted: boolean = false;
   readonly #deps: ReclaimDeps;
   readonly #stop = new AbortController();
   #cancelTimer: (() => void) | undefined;
@@ -82,6 +84,7 @@ export class Reclaim {
 
   /** Call this when the committed topics are known. */
   start(): void {
+    this.isStarted = true;
     if (this.#deps.options.reclaimBytesPerSecond > 0 && this.#cancelTimer === undefined)
       this.#after(limits.reclaimPauseMs);
   }
@@ -162,7 +165,7 @@ export class Reclaim {
     if (this.#doneWith === removals) return false;
     if (this.#next === 0) this.#round = { removals, reclaimableBytes: 0, hasRewritten: false };
     const { all } = segments;
-    const first = all.findIndex(({ firstIndex }) => firstIndex >= this.#next);
+    const first = all.findIndex(({ firstIndex, isCold }) => firstIndex >= this.#next && !isCold);
     for (let at = first; at < first + LOOKS_MAX && this.#lookMs <= LOOKS_MS_MAX; at++) {
       const [segment, next] = [all[at], all[at + 1]];
       if (!segment || !next || next.firstIndex > Math.min(committed.index + 1, held)) {
@@ -170,6 +173,7 @@ export class Reclaim {
         return true;
       }
       this.#next = next.firstIndex;
+      if (segment.isCold) continue;
       const removedBytes = await this.#removedIn(segment, next);
       if (!this.#isWorthIt(segment, next, removedBytes)) continue;
       await this.#rewriteWanted(segment, removedBytes, pause);

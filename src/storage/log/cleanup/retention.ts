@@ -59,3 +59,18 @@ export function planRetention(
 export function dropCountMax(segments: number): number {
   return Math.max(1, Math.floor(segments * limits.retentionShareMax));
 }
+
+/** The segments with their sizes without topics. `topicBytes` is that after the last one. */
+export function factsOf(
+  all: readonly Segment[],
+  topicBytes: number,
+): Pick<Segment, "end" | "sizeBytes">[] {
+  return all.map(({ end, head, sizeBytes }, at) => {
+    const next = all[at + 1]?.head;
+    const ofTopics = (next?.topicBytes ?? topicBytes) - (head.topicBytes ?? 0);
+    // Before it was rewritten, because the other number is from then.
+    const formerBytes =
+      next?.previousFirstIndex === head.firstIndex ? next.previousBytes : sizeBytes;
+    return { end, sizeBytes: Math.max(0, formerBytes - ofTopics) };
+  });
+}

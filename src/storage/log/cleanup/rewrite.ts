@@ -66,7 +66,7 @@ export async function rewrite(
 }
 
 /** Writes entries with fences between them, and packs runs of emptied ones. */
-class EntryWriter {
+export class EntryWriter {
   readonly #file: Replacement;
   #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
   #run: Entry[] = [];

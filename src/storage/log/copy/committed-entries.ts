@@ -10,7 +10,7 @@ import { removedBatches } from "../read/removed-batches.ts";
 import type { StoredBatch } from "../read/removed-batches.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
-import { entryWithoutErased } from "../topics/erasures.ts";
+import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
 /**
@@ -20,8 +20,11 @@ import { ReplayedState } from "./replayed-state.ts";
  */
 export class CommittedEntries {
   readonly #deps: LogParts;
+  readonly #reader: LogParts["reader"];
 
-  constructor(deps: LogParts) {
+  /** `reader` also reads cold segments. */
+  constructor(deps: LogParts, reader: LogParts["reader"]) {
+    this.#reader = reader;
     this.#deps = deps;
   }
 
@@ -102,7 +105,7 @@ export class CommittedEntries {
     this.#refuseDeleted(from);
     let entries: Entry[];
     try {
-      entries = await this.#deps.reader.entries(from, { maxBytes, toIndex });
+      entries = await this.#reader.entries(from, { maxBytes, toIndex });
     } catch (error) {
       this.#refuseDeleted(from);
       throw isDiskError(error) ? unreadable(error) : error;
@@ -121,11 +124,4 @@ export class CommittedEntries {
       { details: { first_index: String(firstIndex) } },
     );
   }
-}
-
-function keeping(entry: Entry): (error: unknown) => Entry {
-  return (error) => {
-    if (error instanceof ProglogError) return entry;
-    throw error;
-  };
 }

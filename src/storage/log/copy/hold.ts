@@ -28,8 +28,8 @@ export class Hold {
   firstHeld(): number {
     if (this.#index === Number.POSITIVE_INFINITY) return this.#index;
     let heldBytes = 0;
-    for (const { end, sizeBytes } of this.#segments.sealed) {
-      if (end.index > this.#index) heldBytes += sizeBytes;
+    for (const { end, sizeBytes, isCold } of this.#segments.sealed) {
+      if (end.index > this.#index && !isCold) heldBytes += sizeBytes;
     }
     const { freeBytes, reserveBytes } = this.#space;
     const hasEnded = heldBytes > Math.max(0, freeBytes - reserveBytes);

@@ -14,6 +14,7 @@ import {
   newClusterId,
   newMeta,
   unsupported,
+  withColdArchive,
 } from "../format/meta-file.ts";
 import type { Meta } from "../format/meta-file.ts";
 import { spareSpaceDisk } from "../free-space.ts";
@@ -99,6 +100,8 @@ export interface DataDirectory extends AsyncDisposable {
   leaveCluster(): Promise<string>;
   /** Gives a restored directory its final names, with the replica id that they have in the log. */
   name(names: Names): Promise<void>;
+  /** Stores the archive on which cold segments depend. Earlier releases refuse the directory meanwhile. */
+  setColdArchive(id: string | undefined): Promise<void>;
   /** Call this once the log is durable. After that, a missing log is a data loss. */
   finishFirstStart(): Promise<void>;
   /** Deletes the files that an incomplete restore has written. */
@@ -455,6 +458,13 @@ class HeldDirectory implements DataDirectory {
     await this.#setMeta({ name, clusterName, replicaId });
     await unlinkIfThere(this.disk, join(this.path, UNNAMED_FILE));
     await this.disk.syncDirectory(this.path);
+  }
+
+  async setColdArchive(id: string | undefined): Promise<void> {
+    if (id === this.meta.coldArchive) return;
+    const meta = withColdArchive(this.meta, id);
+    await this.replaceSmallFile(this.fresh ? UNFINISHED_META_FILE : META_FILE, encodeMeta(meta));
+    this.meta = meta;
   }
 
   async #setMeta(changed: Partial<Meta>): Promise<void> {

@@ -98,3 +98,10 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
   const details = { from_offset: String(from), to_offset: String(to), ...more };
   return new ProglogError("DATA_LOSS", message, { details });
 }
+
+/** The same for cold records, which no repair of this disk brings back. */
+export function lostInArchive(from: number, to: number): ProglogError {
+  const what =
+    "were only in the archive, where their pack is missing or damaged: put it back if you have a copy";
+  return recordsLost(from, to, what, { cold: "true" });
+}

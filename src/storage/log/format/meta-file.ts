@@ -3,6 +3,8 @@ import type { Random } from "#base";
 
 /** The format of a data directory. Other versions are refused. */
 export const FORMAT_VERSION = 1;
+/** The format while segments can be cold, which earlier releases would take for lost. */
+const COLD_FORMAT_VERSION = 2;
 
 /**
  * The content of `meta.json`, the identity of a data directory. It is created once. The cluster id
@@ -19,6 +21,13 @@ export interface Meta {
   readonly name: string;
   /** 53 random bits: the id in Raft, never reused. */
   readonly replicaId: number;
+  /** The id of the archive that has the entries of cold segments. */
+  readonly coldArchive?: string | undefined;
+}
+
+export function withColdArchive(meta: Meta, coldArchive: string | undefined): Meta {
+  const formatVersion = coldArchive === undefined ? FORMAT_VERSION : COLD_FORMAT_VERSION;
+  return { ...meta, formatVersion, coldArchive };
 }
 
 /** The content of `meta.json` until a restore is complete. No version can start from it. */
@@ -48,13 +57,14 @@ export function encodeMeta(meta: Meta): Uint8Array {
 /** Throws `UNSUPPORTED_FORMAT` if the content is invalid. `path` is used in the message. */
 export function decodeMeta(bytes: Uint8Array, path: string): Meta {
   const record = recordFrom(bytes, path);
-  const { formatVersion, clusterName, clusterId, name, replicaId } = record;
+  const { formatVersion, clusterName, clusterId, name, replicaId, coldArchive } = record;
+  const isCold = formatVersion === COLD_FORMAT_VERSION && typeof coldArchive === "string";
   if (!Number.isSafeInteger(formatVersion)) throw unsupported(path, "it has no formatVersion");
-  if (formatVersion !== FORMAT_VERSION) {
+  if (formatVersion !== FORMAT_VERSION && !isCold) {
     const found = `it has format ${String(formatVersion)}`;
     throw unsupported(
       path,
-      `${found}, but this version of proglog supports only ${FORMAT_VERSION}`,
+      `${found}, but this version of proglog supports only ${FORMAT_VERSION}, and ${COLD_FORMAT_VERSION} with a coldArchive`,
     );
   }
   if (typeof clusterName !== "string" || clusterName === "") throw malformed(path, "clusterName");
@@ -65,7 +75,8 @@ export function decodeMeta(bytes: Uint8Array, path: string): Meta {
   if (typeof replicaId !== "number" || !Number.isSafeInteger(replicaId) || replicaId <= 0) {
     throw malformed(path, "replicaId");
   }
-  return { formatVersion, clusterName, clusterId, name, replicaId };
+  const meta = { formatVersion: FORMAT_VERSION, clusterName, clusterId, name, replicaId };
+  return isCold ? withColdArchive(meta, coldArchive) : meta;
 }
 
 function recordFrom(bytes: Uint8Array, path: string): Record<string, unknown> {

@@ -8,7 +8,8 @@ import {
   Semaphore,
 } from "#base";
 import type { Entry, Isolation } from "#base";
-import { recordsLost } from "../disk/disk-errors.ts";
+import { behindArchive, type ColdReads } from "../cold/reads.ts";
+import { lostInArchive, recordsLost } from "../disk/disk-errors.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
@@ -18,6 +19,7 @@ import {
   frameType,
   readEntry,
 } from "../format/entry.ts";
+import type { OffsetRange } from "../format/erased-batch.ts";
 import {
   formerPartBytes,
   hasParts,
@@ -30,7 +32,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import type { Segment } from "../segment/segment.ts";
+import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow, TopicTable } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
@@ -72,10 +74,36 @@ interface TopicReadOptions extends ReadBatchesOptions {
 export class BatchFinder {
   readonly #segments: SegmentList;
   readonly #aheadBudget: AheadBudget;
+  readonly #isWriting: () => boolean;
+  readonly #cold: ColdReads | undefined;
 
-  constructor(segments: SegmentList, isWriting: () => boolean) {
+  /** Without `cold`, reads of cold segments throw `notLocal`. */
+  constructor(segments: SegmentList, isWriting: () => boolean, cold?: ColdReads) {
+    this.#isWriting = isWriting;
+    this.#cold = cold;
     this.#aheadBudget = new AheadBudget(isWriting);
     this.#segments = segments;
+  }
+
+  withCold(cold: ColdReads): BatchFinder {
+    return new BatchFinder(this.#segments, this.#isWriting, cold);
+  }
+
+  /**
+   * The offsets that a partition has in the segment of a time, so that a search fetches from no other one.
+   * Undefined if no segment is cold.
+   */
+  offsetsAround(id: PartitionId, timestampMs: number): Promise<OffsetRange> | undefined {
+    if (!this.#segments.hasCold) return undefined;
+    const segment = this.#segments.forTime(timestampMs);
+    const next = this.#segments.after(segment);
+    return Promise.all([segment.topicsBefore(), next?.topicsBefore()]).then(([before, after]) => ({
+      from: before?.find(id)?.nextOffset ?? 0,
+      to:
+        id.topicId >= (next?.firstIndex ?? Infinity)
+          ? 0
+          : (after?.find(id)?.nextOffset ?? Infinity),
+    }));
   }
 
   /**
@@ -139,8 +167,30 @@ export class BatchFinder {
   }
 
   async #readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
-    await segment.reading(() => readSegment(segment, id, found));
-    this.#segments.markIndexesUsed(segment);
+    await segment.reading(() =>
+      segment.isCold ? this.#readCold(segment, id, found) : readSegment(segment, id, found),
+    );
+    if (!segment.isCold) this.#segments.markIndexesUsed(segment);
+  }
+
+  async #readCold(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+    const cold = this.#cold;
+    if (cold === undefined) return found.end();
+    const kept = await cold.keptWith(segment, id);
+    if (kept !== undefined) {
+      await readSegment(kept, id, found);
+      if (found.hasGap) kept.checkAgain();
+      return;
+    }
+    const { isPaused, hasLost } = await cold.walk(segment, {
+      id,
+      next: () => found.next,
+      limit: found.aheadLimit,
+      take: (entry) => !batchesIn(entry, id).every((batch) => found.take(batch)),
+      hasSome: () => found.batches.length > 0,
+    });
+    found.hasLost ||= hasLost;
+    if (isPaused) found.end();
   }
 
   /**
@@ -169,10 +219,19 @@ export class BatchFinder {
     let end = options.limitOffset;
     let removedTo: number | undefined;
     let isCompacted = false;
+    let cold: Segment | undefined;
+    let hasLost = false;
+    start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
       const found = new Found(offset, options);
       await this.#readSegment(segment, id, found);
-      if (found.hasGap || segment === start)
+      hasLost ||= found.hasLost;
+      if (segment.isCold && segment === start) cold = segment;
+      if (
+        !segment.isCold &&
+        (cold === undefined || found.gapEnd === undefined) &&
+        (found.hasGap || segment === start)
+      )
         await segment.reading(() => scanWhole(segment, id, found));
       if (found.batches.length > 0) return found.batches;
       removedTo = found.removedTo ?? removedTo;
@@ -182,6 +241,8 @@ export class BatchFinder {
       if (removedTo !== undefined) removedTo = end;
       break;
     }
+    if (hasLost) throw lostInArchive(offset, end);
+    if (cold !== undefined) throw this.#cold === undefined ? notLocal(cold, end) : behindArchive();
     if (removedTo === undefined)
       throw recordsLost(offset, end, "are damaged on this server's disk");
     if (isCompacted) throw missingCopy(offset, removedTo);
@@ -240,6 +301,8 @@ class Found {
   removedTo: number | undefined;
   /** Whether some of those were compacted, so that a copy has their survivors. */
   isCompacted = false;
+  /** Whether entries were passed over that the archive has lost. */
+  hasLost = false;
 
   constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
     this.onRead = onRead;
@@ -292,6 +355,15 @@ class Found {
     return !this.#isFull;
   }
 
+  /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
+  get aheadLimit(): number {
+    return this.#maxBytes > 1 ? this.#limitOffset : 0;
+  }
+
+  end(): void {
+    this.#isFull = true;
+  }
+
   /** Forgets what was missing, to look for it again. */
   retry(): void {
     this.hasGap = false;
@@ -299,8 +371,11 @@ class Found {
   }
 }
 
+/** A segment, or the `.kept` file of a cold one. */
+type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
+
 /** Adds the batches of a segment that its index leads to. */
-async function readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+async function readSegment(segment: BatchFile, id: PartitionId, found: Found): Promise<void> {
   for (;;) {
     const before = found.next;
     const rows = await segment.partRows(id, before, ROWS_MAX);
@@ -332,6 +407,7 @@ interface SparseRead {
  */
 async function readSparse(segment: Segment, id: PartitionId, found: Found): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
+  if (segment.isCold) return { batches, isComplete: false };
   const rows = await segment.indexedPartRows(id, found.next, RUNS_MAX + 1);
   if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
   let bytes = 0;
@@ -430,7 +506,7 @@ export interface RunRead {
  * not be needed, and many run at once, so it loads no large frame.
  */
 export function readRun(
-  segment: Segment,
+  segment: BatchFile,
   run: readonly PartRow[],
   id: PartitionId,
   onRead?: (bytes: number) => void,

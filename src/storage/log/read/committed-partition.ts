@@ -137,6 +137,13 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     const limitOffset = this.highWatermark;
     let low = this.lowestOffset;
     let high = limitOffset;
+    const around = this.#finder.offsetsAround(this, timestampMs);
+    if (around !== undefined) {
+      const { from, to } = await around;
+      // The batches of a copy are not in the segments of their times.
+      if (from > this.ownLowestOffset) low = from;
+      high = Math.min(high, Math.max(to, this.ownLowestOffset));
+    }
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
       const found = await this.#routed(middle, { maxBytes: 1, limitOffset }, ([first]) => first);

@@ -62,7 +62,7 @@ export class SegmentsAhead<T> {
     while (this.#begun.length < this.#width) {
       const last = this.#begun.at(-1)?.segment;
       const next = last === undefined ? segment : this.#segments.after(last);
-      if (next === undefined || !this.#budget.take()) break;
+      if (next === undefined || next.isCold || !this.#budget.take()) break;
       const result = this.#read(next).catch(() => undefined);
       this.#begun.push({ segment: next, life: next.life, result });
     }

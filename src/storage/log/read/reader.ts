@@ -1,10 +1,19 @@
-import { ENTRY_TYPE, isEmptiedBatch, offsetOutOfRange, ProglogError } from "#base";
+import {
+  ENTRY_TYPE,
+  hasCode,
+  isEmptiedBatch,
+  offsetOutOfRange,
+  ProglogError,
+  withFetches,
+} from "#base";
 import type { Entry, Isolation } from "#base";
-import { unreadable } from "../disk/disk-errors.ts";
+import { behindArchive, type ColdReads } from "../cold/reads.ts";
+import { lostInArchive, unreadable } from "../disk/disk-errors.ts";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import type { Segment } from "../segment/segment.ts";
+import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
 
 export interface ReadBatchesOptions {
@@ -24,6 +33,9 @@ export interface ReadEntriesOptions {
 
 /** The parameters of a search through segments. */
 interface Search {
+  /** For cold segments: the first wanted offset or index, and the one up to which to fetch ahead. */
+  readonly first: number;
+  readonly limit?: number;
   /** The index row from which to start. */
   readonly from: (segment: Segment) => Promise<IndexRow | undefined>;
   /** Receives each entry. Returns true to end the search. */
@@ -41,10 +53,17 @@ interface Search {
 export class Reader {
   readonly #segments: SegmentList;
   readonly #tail: TailCache;
+  readonly #cold: ColdReads | undefined;
 
-  constructor(segments: SegmentList, tail: TailCache) {
+  /** Without `cold`, reads of cold segments throw `notLocal`. */
+  constructor(segments: SegmentList, tail: TailCache, cold?: ColdReads) {
+    this.#cold = cold;
     this.#segments = segments;
     this.#tail = tail;
+  }
+
+  withCold(cold: ColdReads): Reader {
+    return new Reader(this.#segments, this.#tail, cold);
   }
 
   cached(offset: number, { maxBytes, limitOffset }: ReadBatchesOptions): Uint8Array[] | undefined {
@@ -63,6 +82,8 @@ export class Reader {
     let removedTo: number | undefined;
     let isBehindRemoved = false;
     const search: Search = {
+      first: offset,
+      limit: maxBytes > 1 ? limitOffset : 0,
       chunkBytes: maxBytes,
       hasSome: () => batches.length > 0 || isBehindRemoved,
       isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
@@ -85,13 +106,21 @@ export class Reader {
     return batches;
   }
 
-  /** Entries from `fromIndex`, at least one if it exists. Their payloads are views. */
-  async entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+  /** Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. */
+  entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+    if (this.#segments.forIndex(fromIndex)?.isCold !== true)
+      return this.#entries(fromIndex, options);
+    return withFetches(() => this.#entries(fromIndex, options));
+  }
+
+  async #entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     const { maxBytes, toIndex = Number.MAX_SAFE_INTEGER } = options;
     const entries: Entry[] = [];
     let bytes = 0;
     await this.#searchFrom(this.#segments.forIndex(fromIndex), {
       forEntries: true,
+      first: fromIndex,
+      limit: toIndex + 1,
       chunkBytes: maxBytes,
       hasSome: () => entries.length > 0,
       isLost: (range) => range.fromIndex <= fromIndex && fromIndex <= range.toIndex,
@@ -112,6 +141,7 @@ export class Reader {
   async entryAt(offset: number): Promise<Entry | undefined> {
     let found: Entry | undefined;
     await this.#searchFrom(this.#segments.forOffset(offset), {
+      first: offset,
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
@@ -130,10 +160,13 @@ export class Reader {
    * The base offset of the first batch appended at or after a time. Damaged records count unless a later
    * entry is older than the time, so that a reader gets their error and does not skip them.
    */
-  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+  async offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
     let found: number | undefined;
     let lostFrom: number | undefined;
-    await this.#searchFrom(this.#segments.forTime(timestampMs), {
+    const start = this.#segments.forTime(timestampMs);
+    if (start.isCold) return this.#coldOffsetAtTime(start, timestampMs, lowestOffset);
+    await this.#searchFrom(start, {
+      first: 0,
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       from: async (segment) => {
@@ -153,6 +186,27 @@ export class Reader {
       },
     });
     return lostFrom ?? found;
+  }
+
+  /** A binary search, because the index by time can have few rows between the entries of topics. */
+  async #coldOffsetAtTime(
+    segment: Segment,
+    timestampMs: number,
+    lowestOffset: number,
+  ): Promise<number | undefined> {
+    const before = (await segment.indexes()).times.offsetBefore(timestampMs);
+    let low = Math.max(lowestOffset, before ?? segment.start.offset);
+    for (let high = segment.end.offset; low < high;) {
+      const middle = Math.floor((low + high) / 2);
+      const entry = await this.entryAt(middle).catch((error: unknown) => {
+        if (hasCode(error, "DATA_LOSS")) return undefined;
+        throw error;
+      });
+      if (entry === undefined || entry.appendedAt >= timestampMs)
+        high = entry?.baseOffset ?? middle;
+      else low = entry.baseOffset + entry.recordCount;
+    }
+    return low < this.#segments.active.end.offset ? low : undefined;
   }
 
   /** The term of an entry in the log, or of the entry before the first one. */
@@ -177,7 +231,40 @@ export class Reader {
     }
   }
 
+  async #searchCold(segment: Segment, search: Search): Promise<void> {
+    const { start, end } = segment;
+    if (this.#cold === undefined) throw notLocal(segment, end.offset);
+    const { forEntries = false, hasSome, limit = 0 } = search;
+    let next = Math.max(search.first, forEntries ? start.index : start.offset);
+    // The end of the missing records or entries, if the reader gets nothing.
+    let gapEnd = forEntries ? end.index : end.offset;
+    const take = (entry: Entry): boolean => {
+      const from = forEntries ? entry.index : entry.baseOffset;
+      const isDone = from > next || search.take(entry);
+      if (isDone) gapEnd = from;
+      else next = Math.max(next, from + (forEntries ? 1 : entry.recordCount));
+      return isDone;
+    };
+    const id = forEntries ? undefined : DEFAULT_PARTITION;
+    const { hasLost } = await this.#cold.walk(segment, {
+      id,
+      next: () => next,
+      limit,
+      take,
+      hasSome,
+    });
+    if (hasSome() || next >= gapEnd) return;
+    if (!forEntries) throw hasLost ? lostInArchive(next, gapEnd) : behindArchive();
+    if (hasLost)
+      throw new ProglogError(
+        "DATA_LOSS",
+        `the archive has lost the entries ${next} to ${gapEnd - 1}`,
+      );
+    throw this.#cold.beforeArchive(segment);
+  }
+
   async #searchSegment(segment: Segment, search: Search): Promise<void> {
+    if (segment.isCold) return this.#searchCold(segment, search);
     const { isLost = () => false } = search;
     const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);

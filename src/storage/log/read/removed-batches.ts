@@ -29,6 +29,7 @@ export async function* removedBatches(
   const { segments, committed } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
   for (const segment of [...segments.all]) {
+    if (segment.cold !== undefined) continue;
     try {
       for (const { partitions } of topicIds.flatMap((id) => committed.table.withId(id) ?? [])) {
         for (const partition of partitions) {
@@ -48,6 +49,7 @@ export async function* removedBatches(
         }
       }
     } catch (error) {
+      if (segment.isCold) continue;
       if (!isDiskError(error)) throw error;
       // Otherwise, retention has deleted it meanwhile.
       if (segments.all.includes(segment)) throw unreadable(error);
@@ -72,7 +74,7 @@ async function* removedOfDefault(deps: LogParts): AsyncGenerator<StoredBatch, vo
     } catch (error) {
       if (isDiskError(error) && segments.first !== first) continue;
       if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
-      // The batches there are emptied or damaged.
+      // The batches there are emptied, damaged or cold.
       const next = Number(error.details["to_offset"] ?? error.details["lowest"]);
       if (!(next > offset)) throw error;
       offset = next;

@@ -5,6 +5,7 @@ import type { Control, SideState } from "../format/control-entries.ts";
 import { withPayload } from "../format/entry.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import type { LogStart } from "../format/log-start.ts";
+import type { TermRun } from "../segment/indexes.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { changesTopicTable } from "../topics/committed-topics.ts";
@@ -47,8 +48,10 @@ export async function lastConfiguration(
   afterIndex: number,
   upToIndex: number,
 ): Promise<ConfigurationAt | undefined> {
+  // A cold segment is committed, so `upToIndex` is its last entry, and the next segment has the state there.
+  const lastIndex = upToIndex + (segments.forIndex(upToIndex)?.isCold === true ? 1 : 0);
   for (const segment of [...segments.all].reverse()) {
-    if (segment.firstIndex > upToIndex) continue;
+    if (segment.firstIndex > lastIndex) continue;
     let found: ConfigurationAt | undefined;
     await segment.scan({
       onEntry: ({ index, type, payload }) => {
@@ -88,12 +91,6 @@ export async function lastLogStart(
   return start;
 }
 
-/** Consecutive entries of one term, from `fromIndex` to the next run. */
-export interface TermRun {
-  readonly fromIndex: number;
-  readonly term: number;
-}
-
 /**
  * The terms of a whole log, oldest first, starting with the term of the entry before the first one.
  * Segment heads show most changes; only segments with a change inside need their index, so the cost
@@ -105,14 +102,11 @@ export async function termRunsOf(segments: SegmentList): Promise<TermRun[]> {
   let term = head.previousTerm;
   for (const segment of [...segments.all]) {
     if (segment.end.term === term) continue;
-    const { offsets } = await segment.indexes();
-    for (let at = 0; at < offsets.rows; at++) {
-      const row = offsets.row(at);
-      if (row === undefined || row.term === term) continue;
-      term = row.term;
-      runs.push({ fromIndex: row.index, term });
+    for (const run of segment.cold?.termRuns ?? (await segment.indexes()).offsets.termRuns()) {
+      if (run.term !== term) runs.push(run);
+      term = run.term;
     }
-    segments.markIndexesUsed(segment);
+    if (!segment.isCold) segments.markIndexesUsed(segment);
   }
   return runs;
 }
@@ -132,7 +126,8 @@ export async function topicsBefore(
     all.findLastIndex(({ firstIndex }) => firstIndex <= upToIndex + 1),
   );
   let side = await (all[first] as Segment).readSide();
-  while (side === undefined && first > 0) side = await (all[--first] as Segment).readSide();
+  while (side === undefined && all[first - 1]?.isCold === false)
+    side = await (all[--first] as Segment).readSide();
   if (side === undefined) return undefined;
   const table = new TopicTable();
   table.restore(topicsIn(side.state));

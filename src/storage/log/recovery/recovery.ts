@@ -1,11 +1,12 @@
 import { join } from "node:path";
 import { NO_MEMBERS, ProglogError } from "#base";
 import type { Observer } from "#base";
+import { findCold } from "../cold/files.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
 import { logStartInitial } from "../format/log-start.ts";
-import { markerAt } from "../format/side-file.ts";
+import { markerAt, type SideHead } from "../format/side-file.ts";
 import { StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { HardState, SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -13,6 +14,7 @@ import type { Active, ChainLink } from "../segment/open.ts";
 import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
+  COLD_FILE,
   findSegment,
   listFiles,
   missingSegment,
@@ -82,7 +84,7 @@ async function recoverFrom(
     isFresh || isLost
       ? await createState(options, isLost ? emptiedHardState(options) : freshHardState(options))
       : opened;
-  const chain = await findChain(options, found.firstIndexes, stateFile?.mark);
+  const chain = await findChain(options, found, stateFile?.mark);
   if (chain.length === 0) chain.push(await createFirst(options, stateFile));
   const { configuration } = stateFile?.hard ?? freshHardState(options);
   const active = await openActive(options, chain, {
@@ -96,7 +98,13 @@ async function recoverFrom(
   }
   const hard = lostHardState(active.control, active.segment.end.term);
   const kept = stateFile ?? (await createState(options, hard));
+  const cold = chain.filter((each) => each.cold !== undefined).map((each) => each.firstIndex);
+  // Only committed entries are evicted, but the fence that says so may be lost.
+  const afterCold = chain.find(({ firstIndex }) => firstIndex > (cold.at(-1) ?? Infinity));
+  // A killed process may have renamed a fetched file without making that durable.
+  if (found.names.includes(COLD_FILE)) await durably(disk.syncDirectory(directory));
   await sweep(disk, directory, {
+    cold: new Set(cold),
     firstIndexes: chain.map((each) => each.firstIndex),
     closingSide: active.clean ? active.segment.end.index : undefined,
     scanned: active.clean ? undefined : active.segment.firstIndex,
@@ -111,6 +119,7 @@ async function recoverFrom(
   }
   return {
     ...active,
+    commitIndex: Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1),
     stateFile: kept,
     segments: [...(await sealedSegments(options, chain)), active.segment],
     end: active.segment.end,
@@ -163,12 +172,16 @@ function createState(options: ResolvedLogOptions, hard: HardState): Promise<Stat
 /** The segments of the log, oldest first. Throws if one is missing. */
 async function findChain(
   options: ResolvedLogOptions,
-  firstIndexes: readonly number[],
+  files: FoundFiles,
   mark: SyncedMark | undefined,
 ): Promise<ChainLink[]> {
   const { disk, directory } = options;
   const found: FoundSegment[] = [];
-  for (const first of firstIndexes) found.push(await findSegment(disk, directory, first));
+  for (const first of files.firstIndexes) found.push(await findSegment(disk, directory, first));
+  if (files.names.includes(COLD_FILE)) {
+    for (const cold of await findCold(options, files)) found.push(cold);
+    found.sort((a, b) => a.firstIndex - b.firstIndex);
+  }
   while (await dropUnbornSegment(options, found));
   const last = found[found.length - 1];
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
@@ -178,14 +191,21 @@ async function findChain(
   for (const link of found.reverse()) {
     const { head } = link;
     if (head === undefined) throw unreadableSide(directory, link.firstIndex);
-    const next = chain[0];
-    if (next !== undefined && !next.guessed && next.head.previousFirstIndex !== link.firstIndex) {
+    const next = chain.at(-1);
+    if (next !== undefined && !next.guessed && !precedes(head, next.head)) {
+      if (link.cold !== undefined && next.head.previousFirstIndex === 0) break;
       if (next.firstIndex <= next.head.logStart.index) break;
       throw missingSegment(directory, next.firstIndex);
     }
-    chain.unshift({ ...link, head });
+    chain.push({ ...link, head });
   }
-  return chain;
+  return chain.reverse();
+}
+
+/** A first segment that was fetched back can begin later than the cold one that the next segment names. */
+function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead): boolean {
+  const named = next.previousFirstIndex;
+  return firstIndex === named || (previousFirstIndex === 0 && named > 0 && firstIndex > named);
 }
 
 /**
@@ -208,6 +228,7 @@ async function dropUnbornSegment(
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
   const before = found[found.length - 2];
+  if (before?.cold !== undefined) return false;
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
   if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;

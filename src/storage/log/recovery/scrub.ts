@@ -2,7 +2,7 @@ import { errorText } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { Cursor, DamagedRange } from "../segment/scan.ts";
+import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { changedMeanwhile, rewriteFences } from "./repair.ts";
@@ -50,16 +50,18 @@ export class Scrub {
   async step(bytes: number): Promise<boolean> {
     const at = (this.#at ??= this.#firstFrom(0));
     if (at === undefined) return true;
-    const result = await at.segment.reading(() =>
-      at.segment.scan({
-        position: at.position,
-        cursor: at.cursor,
-        bytesMax: bytes,
-        chunkBytes: Math.min(bytes, limits.scanChunkBytes),
-        signal: this.#stop.signal,
-      }),
+    const result = await at.segment.reading<ScanResult | undefined>(() =>
+      at.segment.isCold
+        ? Promise.resolve(undefined)
+        : at.segment.scan({
+            position: at.position,
+            cursor: at.cursor,
+            bytesMax: bytes,
+            chunkBytes: Math.min(bytes, limits.scanChunkBytes),
+            signal: this.#stop.signal,
+          }),
     );
-    if (at.segment.life !== at.life) {
+    if (result === undefined || at.segment.life !== at.life) {
       this.#at = this.#firstFrom(at.segment.firstIndex);
       return this.#at === undefined;
     }
@@ -73,6 +75,19 @@ export class Scrub {
     if (at.damage.length > 0) at.segment.noteDamage(at.damage);
     this.#at = this.#firstFrom(at.segment.firstIndex + 1);
     return this.#at === undefined;
+  }
+
+  /** Checks all segments on the disk at full speed, and returns the damaged ranges by file. */
+  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    const damaged = new Map<string, readonly DamagedRange[]>();
+    for (const segment of [...this.#segments.all]) {
+      if (segment.isCold) continue;
+      const { life } = segment;
+      const { damage } = await segment.scan({ signal });
+      if (life === segment.life) segment.noteDamage(damage);
+      if (damage.length > 0) damaged.set(segment.path("log"), damage);
+    }
+    return damaged;
   }
 
   #report(at: Progress, range: DamagedRange): void {
@@ -102,7 +117,7 @@ export class Scrub {
   }
 
   #firstFrom(index: number): Progress | undefined {
-    const segment = this.#segments.sealed.find((each) => each.firstIndex >= index);
+    const segment = this.#segments.sealed.find((each) => each.firstIndex >= index && !each.isCold);
     if (segment === undefined) return undefined;
     return { segment, life: segment.life, position: 0, cursor: segment.start, damage: [] };
   }

@@ -1,21 +1,26 @@
 import { join } from "node:path";
 import { assert } from "#base";
+import { linkTo, removeCold } from "../cold/files.ts";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
-import { decodeSide } from "../format/side-file.ts";
-import type { Side } from "../format/side-file.ts";
+import type { ColdRow } from "../format/cold-list.ts";
+import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
+import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import {
+  COLD_FILE,
+  DELETIONS_FILE,
   INSTALL_FILE,
   listFiles,
+  readReplaceable,
   readWhole,
   removeSegmentFiles,
   segmentPath,
   unlinkIfThere,
   writeSide,
 } from "../segment/segment-files.ts";
-import type { Segment } from "../segment/segment.ts";
+import { emptySegment, newSalt, Segment } from "../segment/segment.ts";
 
 /**
  * Completes a truncation that was interrupted by a crash. A half-truncated log cannot be checked by
@@ -65,7 +70,7 @@ export async function forgetFront(
  * Writes a `.side` file that a truncation needs. If the disk is full, nothing has changed, and the
  * error is `RESOURCE_EXHAUSTED`.
  */
-export async function writeBeforeCut(
+async function writeBeforeCut(
   disk: Disk,
   directory: string,
   path: string,
@@ -85,22 +90,33 @@ export async function writeBeforeCut(
  * Replaces the whole log by a prefix marker; the log continues after it. There are three steps: the
  * marker is made durable in a separate file, the intent is made durable in `raft.state`, and then
  * the old segments are deleted and the marker is renamed. After a crash from the second step on,
- * the next start completes the work.
+ * the next start completes the work. Returns the new segments: the `cold` ones of `stageCold`, and an
+ * empty one.
  */
 export async function installMarker(
   options: ResolvedLogOptions,
   stateFile: StateFile,
-  marker: Side,
-): Promise<void> {
+  prefix: PrefixMarker,
+  cold: readonly ColdRow[],
+): Promise<Segment[]> {
   const { disk, directory } = options;
+  const marker = { ...prefix, salt: newSalt(options.random), ...linkTo(cold.at(-1)) };
   await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);
   const { firstIndex } = marker;
   // A marker without members is from before the first change of the configuration.
   const { configuration, configurationIndex } =
     marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   const hard = { ...stateFile.hard, configuration, configurationIndex, installing: firstIndex };
+  // No leader has told its term to a log that begins with packs.
+  if (cold.length > 0 && hard.term < marker.previousTerm)
+    Object.assign(hard, { term: marker.previousTerm, vote: 0 });
   await durably(stateFile.saveHard(hard));
   await finishInstall(options, stateFile);
+  const before = cold.map((row, at) => {
+    const end = cursorOfMarker(cold[at + 1]?.head ?? marker);
+    return new Segment(options, row.head, row.sizeBytes, end, row);
+  });
+  return [...before, emptySegment(options, marker)];
 }
 
 /** The third step; it is idempotent. */
@@ -115,9 +131,12 @@ export async function finishInstall(
   const start = { index: first, term: marker?.previousTerm ?? 0, offset: marker?.nextOffset ?? 0 };
   await durably(stateFile.saveMark(syncedMarkAt(start, first, 0)));
   const isPending = (await readWhole(disk, join(directory, INSTALL_FILE))) !== undefined;
-  const { firstIndexes } = await listFiles(disk, directory);
+  const { firstIndexes, names } = await listFiles(disk, directory);
+  const keepsCold = names.includes(COLD_FILE) && !(await removeCold(options, first));
   for (const old of [...firstIndexes].reverse()) {
-    if (old !== first || isPending) await removeSegmentFiles(disk, directory, old);
+    // The first cold segment can have the name of the empty one that it replaces.
+    if (keepsCold) await unlinkIfThere(disk, segmentPath(directory, old, "log"));
+    else if (old !== first || isPending) await removeSegmentFiles(disk, directory, old);
   }
   await durably(disk.syncDirectory(directory));
   const sidePath = segmentPath(directory, first, "side");
@@ -133,4 +152,22 @@ async function readMarker(options: ResolvedLogOptions, first: number): Promise<S
   const pending = await readWhole(disk, join(directory, INSTALL_FILE));
   const bytes = pending ?? (await readWhole(disk, segmentPath(directory, first, "side")));
   return bytes && decodeSide(bytes);
+}
+
+/** The state that an embedded log has saved before a truncation. */
+export async function readDeletions({
+  disk,
+  directory,
+}: ResolvedLogOptions): Promise<Side | undefined> {
+  const bytes = await readReplaceable(disk, join(directory, DELETIONS_FILE));
+  return bytes && decodeSide(bytes);
+}
+
+export function writeDeletions({ disk, directory }: ResolvedLogOptions, side: Side): Promise<void> {
+  return writeBeforeCut(disk, directory, join(directory, DELETIONS_FILE), side);
+}
+
+export async function removeDeletions({ disk, directory }: ResolvedLogOptions): Promise<void> {
+  await unlinkIfThere(disk, join(directory, DELETIONS_FILE));
+  await durably(disk.syncDirectory(directory));
 }

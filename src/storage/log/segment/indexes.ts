@@ -119,6 +119,12 @@ export interface IndexRow {
   readonly term: number;
 }
 
+/** Consecutive entries of one term, from `fromIndex` to the next run. */
+export interface TermRun {
+  readonly fromIndex: number;
+  readonly term: number;
+}
+
 export class OffsetIndex {
   readonly #termBase: number;
   #rows = 0;
@@ -171,6 +177,17 @@ export class OffsetIndex {
   /** The last row whose index is at most `index`. */
   rowForIndex(index: number): IndexRow | undefined {
     return this.row(lastAtMost(this.#index, this.#rows, index));
+  }
+
+  /** The terms of the entries, each with its first index here. */
+  termRuns(): TermRun[] {
+    const runs: TermRun[] = [];
+    for (let at = 0; at < this.#rows; at++) {
+      const delta = this.#termDelta[at] as number;
+      if (delta === this.#termDelta[at - 1]) continue;
+      runs.push({ fromIndex: this.#index[at] as number, term: this.#termBase + delta });
+    }
+    return runs;
   }
 
   /** Removes all rows from a position. */

@@ -43,8 +43,8 @@ export async function sealedSegments(
   const sealed: Segment[] = [];
   for (const [i, link] of chain.slice(0, -1).entries()) {
     const next = chain[i + 1] as ChainLink;
-    const sizeBytes = await sealedBytes(options, link, next);
-    sealed.push(new Segment(options, link.head, sizeBytes, cursorOfMarker(next.head)));
+    const sizeBytes = link.cold?.sizeBytes ?? (await sealedBytes(options, link, next));
+    sealed.push(new Segment(options, link.head, sizeBytes, cursorOfMarker(next.head), link.cold));
   }
   return sealed;
 }
@@ -256,6 +256,7 @@ async function sideFromSegmentBefore(
   configuration: Configuration,
 ): Promise<Side | undefined> {
   const before = (await sealedSegments(options, chain)).pop();
+  if (before?.isCold === true) return undefined;
   const control = before && (await replay(before, options.state));
   if (before === undefined || control === undefined) return undefined;
   if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {

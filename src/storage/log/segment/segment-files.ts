@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { equalBytes, ProglogError } from "#base";
 import { durably, isIoError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
+import type { ColdRow } from "../format/cold-list.ts";
 import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
 import { logStartInitial } from "../format/log-start.ts";
@@ -9,7 +10,7 @@ import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "../format/side-file
 import type { Side, SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 
-export type SegmentExtension = "log" | "index" | "time" | "parts" | "side";
+export type SegmentExtension = "log" | "index" | "time" | "parts" | "side" | "kept";
 
 /** The files that are rebuilt from the entries if they are missing. */
 export const INDEX_FILES = ["index", "time", "parts"] as const;
@@ -28,7 +29,8 @@ export const STATE_FILE = "raft.state";
 export const INSTALL_FILE = "install.side";
 /** What an embedded log had deleted before its end was truncated. */
 export const DELETIONS_FILE = "deletions.side";
-const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side)$/;
+export const COLD_FILE = "cold.list";
+const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side|kept)$/;
 
 /** A segment as found in the directory, before it is validated. */
 export interface FoundSegment {
@@ -41,10 +43,13 @@ export interface FoundSegment {
   /** Whether the head comes from the fence, which does not name the previous segment. */
   readonly guessed: boolean;
   readonly fileBytes: number;
+  readonly cold?: ColdRow;
 }
 
 export interface FoundFiles {
+  readonly names: readonly string[];
   readonly hasState: boolean;
+  /** Those of the `.log` files. */
   readonly firstIndexes: readonly number[];
 }
 
@@ -55,7 +60,7 @@ export async function listFiles(disk: Disk, directory: string): Promise<FoundFil
     .filter((match) => match?.[2] === "log")
     .map((match) => Number(match?.[1]))
     .sort((a, b) => a - b);
-  return { hasState: names.includes(STATE_FILE), firstIndexes };
+  return { names, hasState: names.includes(STATE_FILE), firstIndexes };
 }
 
 export async function findSegment(
@@ -82,7 +87,7 @@ export async function findSegment(
   }
 }
 
-async function readHead(disk: Disk, path: string): Promise<SideHead | undefined> {
+export async function readHead(disk: Disk, path: string): Promise<SideHead | undefined> {
   try {
     const file = await disk.open(path, "read");
     try {
@@ -148,6 +153,7 @@ export async function sweep(
   directory: string,
   keep: {
     readonly firstIndexes: readonly number[];
+    readonly cold: ReadonlySet<number>;
     readonly closingSide: number | undefined;
     /** A segment that was scanned. Its index files may be outdated. */
     readonly scanned: number | undefined;
@@ -160,7 +166,10 @@ export async function sweep(
     const isClosing = match?.[2] === "side" && first === keep.closingSide;
     const orphan = match !== null && !segments.has(first) && !isClosing;
     const isOld = first === keep.scanned && INDEX_FILES.some((index) => index === match?.[2]);
-    if (orphan || isOld || name.endsWith(".tmp")) await unlinkIfThere(disk, join(directory, name));
+    const wasCold =
+      name === COLD_FILE ? keep.cold.size === 0 : match?.[2] === "kept" && !keep.cold.has(first);
+    if (orphan || isOld || wasCold || name.endsWith(".tmp"))
+      await unlinkIfThere(disk, join(directory, name));
   }
 }
 
@@ -189,11 +198,16 @@ export function missingSegment(directory: string, before: number): ProglogError 
 }
 
 /** Writes and fsyncs a `.side` file. The caller fsyncs the directory to make its name durable. */
-export async function writeSide(disk: Disk, path: string, side: Side): Promise<void> {
+export function writeSide(disk: Disk, path: string, side: Side): Promise<void> {
+  return writeWhole(disk, path, encodeSide(side));
+}
+
+/** The same for any small file, which is replaced atomically. */
+export async function writeWhole(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const temporary = `${path}.tmp`;
   const file = await disk.open(temporary, "replace");
   try {
-    await file.write(encodeSide(side), 0);
+    await file.write(bytes, 0);
     await durably(file.sync());
   } finally {
     await file.close();

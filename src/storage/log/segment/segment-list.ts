@@ -34,6 +34,10 @@ export class SegmentList {
     return this.#segments[this.#segments.length - 1] as Segment;
   }
 
+  get hasCold(): boolean {
+    return this.#segments.some(({ isCold }) => isCold);
+  }
+
   /** The segment that contains the offset, or would contain it. */
   forOffset(offset: number): Segment | undefined {
     return this.#lastWhere((segment) => segment.head.nextOffset <= offset);
@@ -76,10 +80,14 @@ export class SegmentList {
     return this.#forget(this.#segments.splice(this.#segments.indexOf(segment) + 1));
   }
 
-  /** Replaces all segments by one. */
-  replaceAll(segment: Segment): Segment[] {
+  /** Replaces the first segment by one with the same end. */
+  replaceFirst(segment: Segment): void {
+    this.#forget(this.#segments.splice(0, 1, segment));
+  }
+
+  replaceAll(segments: Segment[]): Segment[] {
     const old = this.#segments;
-    this.#segments = [segment];
+    this.#segments = segments;
     return this.#forget(old);
   }
 

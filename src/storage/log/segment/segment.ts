@@ -1,8 +1,10 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
+import { KeptFile } from "../cold/kept-file.ts";
 import { durably, isDiskFull, isIoError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
+import type { ColdRow } from "../format/cold-list.ts";
 import type { Control } from "../format/control-entries.ts";
 import { SALT_BYTES } from "../format/entry.ts";
 import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
@@ -43,6 +45,11 @@ export interface NewFile {
 export class Segment {
   readonly head: SideHead;
   readonly directory: string;
+  /** Set while only the archive has its entries. No read inside `reading` sees `isCold` change. */
+  cold: ColdRow | undefined;
+  kept: KeptFile | undefined;
+  /** Whether it is cold, and a read cannot succeed until it is fetched back. */
+  needsFile: boolean = false;
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
@@ -60,13 +67,25 @@ export class Segment {
   #life = 0;
 
   /** `end` is the position after its last entry. */
-  constructor(options: ResolvedLogOptions, head: SideHead, sizeBytes: number, end: Cursor) {
-    this.head = headOnly(head);
+  constructor(
+    options: ResolvedLogOptions,
+    head: SideHead,
+    sizeBytes: number,
+    end: Cursor,
+    cold?: ColdRow,
+  ) {
+    this.head = head === cold?.head ? head : headOnly(head);
     this.directory = options.directory;
     this.#disk = options.disk;
     this.#files = options.files;
     this.#sizeBytes = sizeBytes;
     this.#end = end;
+    this.cold = cold;
+    if ((cold?.keptBytes ?? 0) > 0) this.kept = new KeptFile(this.#files, this.path("kept"));
+  }
+
+  get isCold(): boolean {
+    return this.cold !== undefined;
   }
 
   get firstIndex(): number {
@@ -143,19 +162,53 @@ export class Segment {
    */
   replaceFile({ sizeBytes, indexes }: NewFile, putInPlace: () => Promise<void>): Promise<void> {
     const replace = async (): Promise<void> => {
-      // The old file stays open, so that reads that begin during the rename belong to it.
-      await this.withFile(async () => {
+      const change = async (): Promise<void> => {
         await putInPlace();
         const forgotten = this.#files.forget(this.path("log"));
         this.#life++;
         this.#sizeBytes = sizeBytes;
         this.#damage = [];
         this.#indexes = indexes;
+        this.cold = this.kept = undefined;
+        this.needsFile = false;
         await forgotten;
-      });
+      };
+      // The old file stays open, so that reads that begin during the rename belong to it.
+      await (this.isCold ? change() : this.withFile(change));
       await durably(this.#disk.syncDirectory(this.directory));
     };
     return this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
+  }
+
+  /** Replaces the `.kept` file by calling `placeKept`, and then deletes the `.log` file if it is still there. */
+  async makeCold(
+    row: ColdRow,
+    kept: KeptFile | undefined,
+    placeKept: () => Promise<void>,
+  ): Promise<void> {
+    const { isCold: wasCold } = this;
+    const sync = (): Promise<void> => durably(this.#disk.syncDirectory(this.directory));
+    const replace = async (): Promise<void> => {
+      await placeKept();
+      await this.#files.forget(this.path("kept"));
+      if (!wasCold) {
+        if (kept !== undefined) await sync();
+        await this.#disk.unlink(this.path("log"));
+      }
+      this.cold = row;
+      this.kept = kept;
+      this.#life++;
+      this.#damage = [];
+      this.dropIndexes();
+      await this.#files.forget(this.path("log"));
+      await sync();
+    };
+    await this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
+  }
+
+  async removeKept(): Promise<void> {
+    await unlinkIfThere(this.#disk, this.path("kept"));
+    await this.#files.forget(this.path("kept"));
   }
 
   useIndexes(indexes: Indexes): void {
@@ -180,6 +233,7 @@ export class Segment {
    * scan starts again.
    */
   async rebuildIndexes(): Promise<Indexes> {
+    this.needsFile = this.isCold;
     for (;;) {
       const life = this.#life;
       const rebuilt = await this.#walkForIndexes(life);
@@ -259,7 +313,9 @@ export class Segment {
     return { position, before };
   }
 
+  /** The only way to the entries. It refuses a cold segment, so no scan can take one for damaged. */
   withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
+    if (this.cold !== undefined) return Promise.reject(notLocal(this));
     return this.#files.use(this.path("log"), work);
   }
 
@@ -408,6 +464,11 @@ export class Segment {
    * `.side` file would be an error.
    */
   async remove(gone: () => Promise<void>): Promise<void> {
+    if (this.isCold) {
+      // A cold segment exists as long as its `.side` file does.
+      await unlinkIfThere(this.#disk, this.path("side"));
+      await this.removeKept();
+    }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log"));
       await this.#files.forget(this.path("log"));
@@ -416,12 +477,14 @@ export class Segment {
     for (const extension of [...INDEX_FILES, "side"] as const) {
       await unlinkIfThere(this.#disk, this.path(extension));
     }
+    this.cold = this.kept = undefined;
     await this.forgetFiles();
   }
 
   /** Closes the files, because others with the same names will follow. */
   async forgetFiles(): Promise<void> {
     await this.#forgetParts();
+    if (this.kept !== undefined) await this.#files.forget(this.path("kept"));
     for (const extension of ["log", "side"] as const) {
       await this.#files.forget(this.path(extension));
     }
@@ -468,7 +531,7 @@ export class Segment {
 }
 
 /** Without the configuration and the state, which may have many MiB and which no segment needs. */
-function headOnly(head: SideHead): SideHead {
+export function headOnly(head: SideHead): SideHead {
   return {
     firstIndex: head.firstIndex,
     previousTerm: head.previousTerm,
@@ -482,6 +545,16 @@ function headOnly(head: SideHead): SideHead {
     commitIndex: head.commitIndex,
     topicBytes: head.topicBytes,
   };
+}
+
+/** The error of a reader that cannot use the archive. `toOffset` is where it can continue. */
+export function notLocal(segment: Segment, toOffset?: number): ProglogError {
+  const advice = segment.needsFile
+    ? "they are being fetched, try again"
+    : "read them through a running server";
+  const message = `the entries ${segment.firstIndex} to ${segment.end.index - 1} are only in the archive: ${advice}`;
+  const details = { cold: "true", ...(toOffset !== undefined && { to_offset: String(toOffset) }) };
+  return new ProglogError("UNAVAILABLE", message, { details });
 }
 
 export function emptySegment(options: ResolvedLogOptions, head: SideHead): Segment {

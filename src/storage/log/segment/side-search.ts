@@ -96,6 +96,10 @@ export class TopicRows {
     this.count = topics.length === 0 ? 0 : topicRowCount(topics);
   }
 
+  get encoded(): Uint8Array {
+    return this.#topics;
+  }
+
   get transactions(): TransactionSummary {
     return transactionsIn(this.#topics);
   }

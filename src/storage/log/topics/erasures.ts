@@ -11,6 +11,7 @@ import {
   ProglogError,
   putU32,
   putU64,
+  withFetches,
 } from "#base";
 import type { Entry, Isolation } from "#base";
 import { isUnreadable } from "#storage/compression";
@@ -234,7 +235,7 @@ export async function tryErasure(
     const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to, isolation };
     let batches: Uint8Array[];
     try {
-      batches = await records.readBatches(from, options);
+      batches = await withFetches(records.readBatches.bind(records, from, options));
     } catch (error) {
       // An earlier version could erase a part of an unreadable batch, and reads of that batch then fail.
       // Such a batch can be erased only as a whole: for the offsets 10 to 19, the range must include all ten.
@@ -323,4 +324,12 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   if (payload.length <= bytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
+}
+
+/** Handles an error of `entryWithoutErased`: a batch that cannot be rewritten stays as it is. */
+export function keeping(entry: Entry): (error: unknown) => Entry {
+  return (error) => {
+    if (error instanceof ProglogError) return entry;
+    throw error;
+  };
 }

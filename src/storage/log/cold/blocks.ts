@@ -1,0 +1,74 @@
+/**
+ * Finds the entries that a read of a cold segment needs, from its indexes alone. The archive is asked by
+ * index, never by position, so its packs may have other boundaries and may be rewritten.
+ */
+import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/** The blocks that are computed at once. */
+const BLOCKS_MAX = 256;
+
+/** The entries of one row of an index: from `from` up to but not including `to`. */
+export interface Block {
+  readonly from: number;
+  readonly to: number;
+  /** `to`, or one less if the last entry is large and probably belongs to another partition. */
+  readonly likelyTo: number;
+  /** The place of the entries up to `likelyTo` in the former file. */
+  readonly position: number;
+  readonly bytes: number;
+  /** The place of a reader after it: an offset, or an index for a reader of entries. Infinite if unknown. */
+  readonly end: number;
+}
+
+/**
+ * Some blocks of a partition from the offset `next` on; without `id`, those of all entries from that index on.
+ * `recordBytes` is the usual size of the partition's records.
+ */
+export async function blocksOf(
+  segment: Segment,
+  id: PartitionId | undefined,
+  next: number,
+  recordBytes: number,
+): Promise<Block[]> {
+  const { start, end, sizeBytes } = segment;
+  const isTopic = id !== undefined && id.topicId !== DEFAULT_TOPIC_ID;
+  const parts = isTopic && next < Infinity ? await segment.partRows(id, next, BLOCKS_MAX + 1) : [];
+  const isPast = id === undefined ? next >= end.index : Math.max(next, start.offset) >= end.offset;
+  if (isTopic ? parts.length === 0 : isPast) return [];
+  const { offsets } = await segment.indexes();
+  const last = { index: end.index, baseOffset: end.offset, position: sizeBytes, term: end.term };
+  const rowAt = (at: number): IndexRow => offsets.row(at) ?? last;
+  const firstWhere = (holds: (row: IndexRow) => boolean): number =>
+    firstIndexWhere(offsets.rows, (at) => holds(rowAt(at)));
+  const blockOf = (first: number, after: number, from: number, until: number): Block => {
+    const { index, position } = rowAt(first);
+    const { index: to, position: endPosition } = rowAt(after);
+    // All entries of a row but the last one end within the interval of the index.
+    const smallEnd = rowAt(after - 1).position + limits.indexIntervalBytes;
+    const ownBytes = Math.max(limits.indexIntervalBytes, 4 * recordBytes * (until - from));
+    const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
+    const bytes = (isForeign ? smallEnd : endPosition) - position;
+    return { from: index, to, likelyTo: isForeign ? to - 1 : to, position, bytes, end: until };
+  };
+  if (isTopic) {
+    return parts.slice(0, BLOCKS_MAX).map(({ position, offset }, at) => {
+      const first = firstWhere((row) => row.position > position) - 1;
+      let after = first + 1;
+      const endPosition = Math.min(sizeBytes, position + limits.indexIntervalBytes);
+      while (rowAt(after).position < endPosition) after += 1;
+      return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity);
+    });
+  }
+  const placeOf = (row: IndexRow): number => (id === undefined ? row.index : row.baseOffset);
+  const blocks: Block[] = [];
+  let at = Math.max(0, firstWhere((row) => placeOf(row) > next) - 1);
+  for (; at < offsets.rows && blocks.length < BLOCKS_MAX; at++) {
+    const [from, until] = [placeOf(rowAt(at)), placeOf(rowAt(at + 1))];
+    if (until > from) blocks.push(blockOf(at, at + 1, from, until));
+  }
+  return blocks;
+}

@@ -1,0 +1,284 @@
+import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
+import type { Entry } from "#base";
+import { frameBytes } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { ColdSource } from "./source.ts";
+
+/** About the memory of an entry besides its payload, and of a chunk besides its entries. */
+const ENTRY_MEMORY_BYTES = 200;
+const CHUNK_MEMORY_BYTES = 16 * 1024;
+
+/** The entries from `from` up to but not including `to`, and about their size. */
+export interface Span {
+  from: number;
+  to: number;
+  bytes: number;
+}
+
+/** The reader for which entries are fetched, and how far ahead of it. */
+export interface Demand {
+  readonly subject: string;
+  readonly aheadBytes: number;
+}
+
+/** The result of one request. */
+export interface Chunk extends Span, Demand {
+  /** Undefined during the download. They end at `to`, and begin after `from` only if the archive does. */
+  entries: readonly Entry[] | undefined;
+  loaded: Promise<void>;
+  /** See `ColdSource.read`. */
+  needs: number;
+  isRead: boolean;
+  usedAtMs: number;
+}
+
+/** Downloads entries of cold segments, and keeps them in memory for a short time. Subjects take turns. */
+export class Fetcher {
+  readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
+  source: ColdSource | undefined;
+  readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
+  readonly #withoutRemoved: (entry: Entry) => Entry;
+  readonly #turns = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
+  readonly #running = new Set<AbortController>();
+  /** In order, and without overlaps. */
+  #chunks: Chunk[] = [];
+  /** The entries that the archive has lost: the first index of each range, by its end. */
+  readonly #lost = new Map<number, number>();
+  #lostAskedAtMs = 0;
+  #isFailing = false;
+
+  constructor(
+    options: Pick<ResolvedLogOptions, "clock" | "observer">,
+    withoutRemoved: (entry: Entry) => Entry,
+  ) {
+    this.#options = options;
+    this.#withoutRemoved = withoutRemoved;
+  }
+
+  /** The chunk that has an entry, or will have it. */
+  chunkWith(index: number): Chunk | undefined {
+    const chunk = this.#chunks[this.#placeOf(index)];
+    return chunk !== undefined && chunk.from <= index ? chunk : undefined;
+  }
+
+  /** The end of a lost range that overlaps these entries. */
+  lostEnd(from: number, to: number = from + 1): number | undefined {
+    for (const [end, first] of this.#lost) if (first < to && from < end) return end;
+    return undefined;
+  }
+
+  /** Resolves when the first entry of the span is in memory, or known to be lost. */
+  async fetch(span: Span, demand: Demand): Promise<void> {
+    const chunk = this.chunkWith(span.from) ?? this.#begin(span, demand);
+    if (chunk !== undefined) return chunk.loaded;
+    const message = "too many reads wait for the archive on this server: try again";
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  /** Begins downloads as far as the subject has room for entries that it has not read yet. */
+  fetchAhead(spans: readonly Span[], demand: Demand): void {
+    const awaited = this.#chunks.filter(this.#isAwaited());
+    const own = awaited.filter(({ subject }) => subject === demand.subject);
+    let roomBytes = Math.min(
+      limits.aheadBytesMax - bytesOf(awaited),
+      limits.subjectAheadBytesMax - bytesOf(own),
+    );
+    for (const span of spans) {
+      if (this.chunkWith(span.from) !== undefined) continue;
+      roomBytes -= span.bytes + CHUNK_MEMORY_BYTES;
+      if (roomBytes < 0) return;
+      this.#begin(span, demand);
+    }
+  }
+
+  /** Frees idle chunks, and asks for lost entries again, because an operator can put a pack back. */
+  tidy(firstIndex: number): void {
+    const nowMs = this.#options.clock.monotonic();
+    this.#chunks = this.#chunks.filter(
+      ({ entries, usedAtMs }) => entries === undefined || nowMs - usedAtMs < limits.fetchedIdleMs,
+    );
+    if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
+    this.#lostAskedAtMs = nowMs;
+    for (const [end, from] of this.#lost) {
+      if (end <= firstIndex) this.#lost.delete(end);
+      else this.fetchAhead([{ from, to: from + 1, bytes: 0 }], { subject: "", aheadBytes: 0 });
+    }
+  }
+
+  /** Frees all chunks. */
+  clear(): void {
+    this.#chunks = [];
+  }
+
+  close(): void {
+    this.source = undefined;
+    this.clear();
+    for (const stop of this.#running) stop.abort();
+  }
+
+  /** One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. */
+  async download(
+    span: Span,
+    subject: string,
+    take: Parameters<ColdSource["read"]>[2],
+  ): Promise<void> {
+    const { clock } = this.#options;
+    const stop = new AbortController();
+    const timeOut = (): void => stop.abort();
+    let cancel = clock.after(limits.fetchMsMax, timeOut);
+    let next = span.from;
+    const counted: typeof take = (entries, needs) => {
+      stop.signal.throwIfAborted();
+      cancel();
+      cancel = clock.after(limits.fetchMsMax, timeOut);
+      for (const { payload, index } of entries) {
+        this.totals.fetchedBytes += frameBytes(payload.length);
+        next = index + 1;
+      }
+      return take(entries, needs);
+    };
+    const request = async (): Promise<void> => {
+      if (this.source === undefined) stop.abort();
+      stop.signal.throwIfAborted();
+      const begunAtMs = clock.monotonic();
+      this.totals.fetches += 1;
+      const reading = (this.source as ColdSource).read(
+        span.from,
+        span.to - 1,
+        counted,
+        stop.signal,
+      );
+      await unlessAborted(reading, stop.signal).finally(() => {
+        this.totals.fetchSeconds += (clock.monotonic() - begunAtMs) / 1_000;
+      });
+    };
+    this.#running.add(stop);
+    try {
+      const slots = Math.min(
+        limits.subjectFetchesMax,
+        Math.round(span.bytes / limits.fetchBytesMax),
+      );
+      await unlessAborted(
+        this.#turns.run(request, turnOf(subject), Math.max(1, slots)),
+        stop.signal,
+      );
+      this.#isFailing = false;
+      for (const [end, from] of this.#lost)
+        if (span.from <= from && from < span.to) this.#lost.delete(end);
+    } catch (caught) {
+      const late = "the archive has not sent the records in time: try again";
+      const error = stop.signal.aborted ? new ProglogError("UNAVAILABLE", late) : caught;
+      if (error instanceof ProglogError && this.source !== undefined)
+        this.#noteFailure(error, next);
+      throw error;
+    } finally {
+      cancel();
+      this.#running.delete(stop);
+    }
+  }
+
+  #noteFailure(error: ProglogError, fromIndex: number): void {
+    const { observer } = this.#options;
+    const reason = errorText(error);
+    const toIndex = Number(error.details["to_index"]);
+    this.totals.failedFetches += 1;
+    if (error.code === "DATA_LOSS" && toIndex >= fromIndex) {
+      const known = this.#lost.get(toIndex + 1);
+      if (known === undefined)
+        observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex, reason });
+      this.#lost.set(toIndex + 1, Math.min(fromIndex, known ?? fromIndex));
+    } else if (!this.#isFailing) {
+      this.#isFailing = true;
+      observer.log("warn", "log.fetch-failed", { reason });
+    }
+  }
+
+  /** Undefined if too many requests wait. */
+  #begin({ from, to, bytes }: Span, { subject, aheadBytes }: Demand): Chunk | undefined {
+    if (!this.#turns.mayWait(turnOf(subject), limits.waitingFetchesMax)) return undefined;
+    const place = this.#placeOf(from);
+    const chunk: Chunk = {
+      from,
+      to: Math.min(to, this.#chunks[place]?.from ?? to),
+      bytes: bytes + CHUNK_MEMORY_BYTES,
+      subject,
+      aheadBytes,
+      entries: undefined,
+      loaded: Promise.resolve(),
+      needs: 0,
+      isRead: false,
+      usedAtMs: 0,
+    };
+    this.#chunks.splice(place, 0, chunk);
+    chunk.loaded = this.#load(chunk);
+    // A reader that needs the entries later gets the error of its own request.
+    chunk.loaded.catch(() => undefined);
+    return chunk;
+  }
+
+  async #load(chunk: Chunk): Promise<void> {
+    const entries: Entry[] = [];
+    let bytes = CHUNK_MEMORY_BYTES;
+    try {
+      await this.download(chunk, chunk.subject, (some, needs) => {
+        chunk.needs = Math.max(chunk.needs, needs);
+        for (const each of some) {
+          // A pack can still have records that had left the segment before its eviction.
+          const entry = bytes > 2 * chunk.bytes ? this.#withoutRemoved(each) : each;
+          entries.push(entry);
+          bytes += entry.payload.length + ENTRY_MEMORY_BYTES;
+        }
+      });
+    } catch (error) {
+      const last = entries.at(-1);
+      if (last === undefined) {
+        this.#chunks = this.#chunks.filter((each) => each !== chunk);
+        if (this.lostEnd(chunk.from) !== undefined) return;
+        const message = `the records are only in the archive, which cannot be read now: ${errorText(error)}`;
+        throw new ProglogError("UNAVAILABLE", message, { cause: error });
+      }
+      chunk.to = last.index + 1;
+    }
+    this.#makeRoom(bytes);
+    chunk.entries = entries;
+    chunk.bytes = bytes;
+    chunk.usedAtMs = this.#options.clock.monotonic();
+  }
+
+  /** Frees the least recently used chunks, and those that a reader awaits last. */
+  #makeRoom(bytes: number): void {
+    const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
+    let excessBytes = bytesOf(loaded) + bytes - limits.fetchedBytesMax;
+    if (excessBytes <= 0) return;
+    const isAwaited = this.#isAwaited();
+    loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
+    // More than necessary, so that many small chunks do not each cause a sort.
+    excessBytes += limits.fetchBytesMax;
+    for (const chunk of loaded) {
+      if (excessBytes <= 0) return;
+      excessBytes -= chunk.bytes;
+      this.#chunks.splice(this.#placeOf(chunk.from), 1);
+    }
+  }
+
+  #isAwaited(): (chunk: Chunk) => boolean {
+    const sinceMs = this.#options.clock.monotonic() - limits.coldReaderIdleMs;
+    return ({ entries, isRead, usedAtMs }) =>
+      entries === undefined || (!isRead && usedAtMs > sinceMs);
+  }
+
+  #placeOf(index: number): number {
+    const chunks = this.#chunks;
+    return firstIndexWhere(chunks.length, (at) => (chunks[at] as Chunk).to > index);
+  }
+}
+
+function bytesOf(chunks: readonly Chunk[]): number {
+  return chunks.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+/** A semaphore does not limit the empty subject, which is that of the server's own reads. */
+function turnOf(subject: string): string {
+  return `:${subject}`;
+}

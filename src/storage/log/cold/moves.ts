@@ -1,0 +1,262 @@
+import {
+  ENTRY_TYPE,
+  hasCode,
+  isInternalTopic,
+  type ProglogError,
+  sourceIdOfDelayed,
+  withFetches,
+} from "#base";
+import type { Entry } from "#base";
+import { EntryWriter } from "../cleanup/rewrite.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { ColdRow } from "../format/cold-list.ts";
+import { encodeParts } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
+import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
+import { changedMeanwhile, lossesIn, type RepairLock } from "../recovery/repair.ts";
+import { Replacement } from "../segment/replacement.ts";
+import { damagedFile, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
+import { headOnly, Segment } from "../segment/segment.ts";
+import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import type { Fetcher } from "./fetcher.ts";
+import { linkTo, secureIndexes, writeColdList } from "./files.ts";
+import { isInternal, KeptFile, originOf, writeKept } from "./kept-file.ts";
+import { behindArchive } from "./reads.ts";
+import type { ColdSource } from "./source.ts";
+
+export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committed"> {
+  readonly options: ResolvedLogOptions;
+  readonly repairLock: RepairLock;
+  readonly fetcher: Fetcher;
+  readonly finder: BatchFinder;
+  readonly withoutRemoved: (entry: Entry) => Entry;
+}
+
+/** Moves segments between the disk and the archive. After a crash at any point, a segment is whole or cold. */
+export class Moves {
+  readonly #deps: MovesDeps;
+  /** The cold segments. Those that retention is deleting stay in the list, or a crash would leave a gap. */
+  #listed: Segment[] = [];
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+    this.findListed();
+  }
+
+  findListed(): void {
+    this.#listed = this.#deps.segments.all.filter(({ isCold }) => isCold);
+  }
+
+  /** Brings `cold.list` up to date. */
+  saveList(): Promise<void> {
+    const { repairLock } = this.#deps;
+    return repairLock.place(repairLock.cuts, () => this.#writeList([]));
+  }
+
+  /** Makes the indexes and the `.kept` file durable, then the row in the list, and only then deletes the entries. */
+  async evict(segment: Segment, keepsDelayed: boolean): Promise<void> {
+    const { options, segments } = this.#deps;
+    const place = this.#placing(segment);
+    const next = segments.after(segment) as Segment;
+    const head = headOnly(intact(segment, await segment.readSide()));
+    const { featureLevel } = intact(next, await next.readSide());
+    let indexes = await secureIndexes(options, segment, featureLevel);
+    if (indexes === undefined) {
+      await segment.rebuildIndexes();
+      await place(() => segment.writeIndexes(featureLevel));
+      indexes = await secureIndexes(options, segment, featureLevel);
+    }
+    if (indexes === undefined || lossesIn(segment).length > 0)
+      throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
+    const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
+    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
+      place(async () => {
+        const row = { ...secured, keptBytes };
+        await this.#writeList([row]);
+        this.#listed.push(segment);
+        await segment.makeCold(row, kept, rename);
+      }),
+    );
+  }
+
+  /** Writes the `.kept` file of a cold segment again, from the old one or from the archive. */
+  async renewKept(segment: Segment, keepsDelayed: boolean): Promise<void> {
+    const place = this.#placing(segment);
+    const { kept: old, cold } = segment;
+    if (old === undefined || cold === undefined) return;
+    if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
+      segment.cold = { ...cold, keptBytes: old.sizeBytes };
+      return;
+    }
+    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
+      place(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
+    );
+  }
+
+  /**
+   * Writes the `.log` file of a cold segment again, without removed and erased records. Retention can have
+   * deleted the pack in which the first segment begins. A shorter segment then takes its place.
+   */
+  async fetchBack(cold: Segment, source: ColdSource, signal: AbortSignal): Promise<void> {
+    const { options, segments, log } = this.#deps;
+    const { disk, directory } = options;
+    const place = this.#placing(cold);
+    const start = cold === segments.first ? await source.start(signal) : undefined;
+    const isShorter = start !== undefined && start.firstIndex > cold.firstIndex;
+    if (isShorter && start.firstIndex > Math.min(log.control.logStart.index, cold.end.index - 1))
+      throw behindArchive();
+    const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
+    const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
+    const file = await Replacement.open(disk, segment, "fetch");
+    try {
+      await this.#download(segment, file);
+      const checked = await file.check(segment.end);
+      if (checked === undefined) throw behindArchive();
+      await place(async () => {
+        if (side !== undefined) {
+          await writeSide(disk, segment.path("side"), side);
+          await durably(disk.syncDirectory(directory));
+        }
+        await segment.replaceFile(checked, () => file.putInPlace());
+        if (side !== undefined) await this.#replaceFirst(cold, segment);
+        await segment.writeIndexes(log.control.featureLevel);
+        await segment.removeKept();
+        await this.#writeList([]);
+      });
+      segments.markIndexesUsed(segment);
+    } finally {
+      await file.drop();
+    }
+  }
+
+  async #download({ start, end }: Segment, file: Replacement): Promise<void> {
+    const { fetcher, committed, log, withoutRemoved } = this.#deps;
+    const writer = new EntryWriter(file, start);
+    await file.writeFences(start);
+    const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
+      if (needs > log.syncedIndex) throw behindArchive();
+      for (const entry of entries.map(withoutRemoved))
+        writer.take(
+          entry,
+          entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
+        );
+      await writer.flush();
+    };
+    await fetcher.download({ from: start.index, to: end.index, bytes: 0 }, "", write);
+    await writer.end();
+  }
+
+  async #replaceFirst(former: Segment, shorter: Segment): Promise<void> {
+    const { segments, options } = this.#deps;
+    const { disk, directory } = options;
+    segments.replaceFirst(shorter);
+    await former.remove(() => durably(disk.syncDirectory(directory)));
+    // Versions without cold segments insist that each segment names the one before it.
+    const next = segments.after(shorter) as Segment;
+    const side = await next.readSide();
+    const link = { previousFirstIndex: shorter.firstIndex, previousBytes: shorter.sizeBytes };
+    if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
+  }
+
+  /** Returns a function that changes the files of the segment, unless it or the log was changed since now. */
+  #placing(segment: Segment): (work: () => Promise<void>) => Promise<void> {
+    const { repairLock, segments } = this.#deps;
+    const { cuts } = repairLock;
+    const { life } = segment;
+    if (!segments.sealed.includes(segment)) throw changedMeanwhile();
+    return (work) =>
+      repairLock.place(cuts, () =>
+        segment.life === life ? work() : Promise.reject(changedMeanwhile()),
+      );
+  }
+
+  #writeList(rows: ColdRow[]): Promise<void> {
+    this.#listed = this.#listed.filter(({ isCold }) => isCold);
+    for (const { cold } of this.#listed) rows.push(cold as ColdRow);
+    rows.sort((a, b) => a.head.firstIndex - b.head.firstIndex);
+    return writeColdList(this.#deps.options, { installIndex: 0, rows });
+  }
+
+  /** Writes the next `.kept` file of a segment under another name, and lets `use` put it in place. */
+  async #withKept(
+    segment: Segment,
+    keepsDelayed: boolean,
+    use: (bytes: number, kept: KeptFile | undefined, rename: () => Promise<void>) => Promise<void>,
+  ): Promise<void> {
+    const { disk, files } = this.#deps.options;
+    const path = segment.path("kept");
+    const temporary = `${path}.tmp`;
+    const kept = new KeptFile(files, path, this.#deps.committed.index);
+    try {
+      const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
+      if (bytes === 0) await use(0, undefined, () => unlinkIfThere(disk, path));
+      else await use(bytes, kept, () => disk.rename(temporary, path));
+    } catch (error) {
+      await unlinkIfThere(disk, temporary);
+      throw error;
+    }
+  }
+
+  async *#internalIn(segment: Segment, keepsDelayed: boolean): AsyncGenerator<Entry[]> {
+    const { segments, committed } = this.#deps;
+    const internal = [...committed.table.all]
+      .filter(isInternalTopic)
+      .flatMap(({ partitions }) => partitions);
+    internal.push(...[...committed.table.copies].filter(isInternal));
+    if (internal.length === 0) return;
+    const next = segments.after(segment) as Segment;
+    const before = intact(segment, await segment.topicsBefore());
+    const after = intact(next, await next.topicsBefore());
+    for (const partition of internal) {
+      const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
+      if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
+      const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
+      yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
+    }
+  }
+
+  async *#entriesOf(
+    partition: Partition,
+    from: number,
+    limitOffset: number,
+  ): AsyncGenerator<Entry[]> {
+    const { finder, committed } = this.#deps;
+    const options = { maxBytes: limits.copyStepBytes, limitOffset };
+    for (let offset = from; offset < limitOffset;) {
+      try {
+        const entries: Entry[] = [];
+        for (const found of await withFetches(
+          finder.read.bind(finder, partition, offset, options),
+        )) {
+          const entry = keptEntry(partition, found);
+          const erasing = entryWithoutErased(entry, committed.table.erasures);
+          entries.push((await erasing?.catch(keeping(entry))) ?? entry);
+          offset = found.to;
+        }
+        yield entries;
+      } catch (error) {
+        // A follower that catches up gets emptied batches before their removal, and must evict meanwhile.
+        if (!hasCode(error, "OFFSET_OUT_OF_RANGE") && !awaitsCopy(error)) throw error;
+        const { details } = error as ProglogError;
+        offset = Math.max(offset + 1, Number(details["to_offset"] ?? details["lowest"]));
+      }
+    }
+  }
+}
+
+function intact<T>(segment: Segment, fromSide: T | undefined): T {
+  if (fromSide === undefined) throw damagedFile(segment.path("side"), "is damaged");
+  return fromSide;
+}
+
+/** An entry with only this batch. Readers use its index and its time. */
+function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
+  const { index, appendedAt, batch, formerBytes } = found;
+  const origin = found.origin && { ...found.origin, appendedAt };
+  const payload = encodeParts([{ topicId, partition, batch, formerBytes, origin }]);
+  const type = ENTRY_TYPE.topicRecords;
+  return { index, term: 0, type, baseOffset: 0, appendedAt, recordCount: 0, payload };
+}

@@ -1,0 +1,231 @@
+import { ColdRead, ProglogError, unlessAborted } from "#base";
+import type { Clock, Entry } from "#base";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { notLocal, type Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { type Block, blocksOf } from "./blocks.ts";
+import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
+import { isInternal, type KeptFile } from "./kept-file.ts";
+
+/** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
+const AHEAD_FACTOR = 4;
+/** The segments that a read-ahead looks at. */
+const AHEAD_SEGMENTS_MAX = 8;
+
+/** One read. Its places are offsets of the partition `id`, or without it, indexes of entries. */
+export interface ColdWalk {
+  readonly id: PartitionId | undefined;
+  readonly next: () => number;
+  /** Nothing is fetched ahead from this place on. */
+  readonly limit: number;
+  /** Gets entries in order, also those of other partitions. Returns true to end the read. */
+  readonly take: (entry: Entry) => boolean;
+  readonly hasSome: () => boolean;
+}
+
+export interface WalkResult {
+  /** Whether the next entry is not in memory. */
+  isPaused: boolean;
+  /** Whether entries were passed over because the archive has lost them. */
+  hasLost: boolean;
+}
+
+interface ColdReadsDeps {
+  readonly segments: SegmentList;
+  readonly committed: CommittedTopics;
+  readonly fetcher: Fetcher;
+  readonly clock: Clock;
+  /** Fetches back a segment that needs its file. */
+  readonly fetchBack: () => Promise<unknown>;
+}
+
+/**
+ * Reads cold segments from fetched entries. A read never waits for the archive: it throws `ColdRead`, and a
+ * download begins only if its caller asks for it. Readers that use fetched entries get further ones ahead.
+ */
+export class ColdReads {
+  readonly #deps: ColdReadsDeps;
+  /** When partitions were last read, oldest first. */
+  readonly #readAtMs = new Map<string, number>();
+  /** Segments with indexes in memory, least recently used first. */
+  readonly #indexed = new Set<Segment>();
+
+  constructor(deps: ColdReadsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The local file with the batches that a partition has in a cold segment, if there is one. */
+  async keptWith({ kept }: Segment, id: PartitionId): Promise<KeptFile | undefined> {
+    const partition = this.#deps.committed.table.partition(id);
+    if (kept === undefined || partition === undefined || !isInternal(partition)) return undefined;
+    return (await kept.load()) && kept.has(id) ? kept : undefined;
+  }
+
+  /** Passes on the entries that are in memory. Throws `ColdRead` if the reader has got nothing from them. */
+  async walk(segment: Segment, walk: ColdWalk): Promise<WalkResult> {
+    const { fetcher } = this.#deps;
+    const result = { isPaused: false, hasLost: false };
+    let index = walk.id === undefined ? walk.next() : 0;
+    let fresh: Chunk | undefined;
+    this.#noteReader(walk);
+    reading: for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
+      for (const block of blocks) {
+        for (index = Math.max(index, block.from); index < block.to && walk.next() < block.end;) {
+          const chunk = fetcher.chunkWith(index);
+          if (chunk?.entries !== undefined) {
+            if (!chunk.isRead) fresh = chunk;
+            this.#use(chunk, walk);
+            for (const to = Math.min(chunk.to, block.to); index < to; index++) {
+              const entry = chunk.entries.at(index - chunk.to);
+              if (entry !== undefined && walk.take(entry)) break reading;
+            }
+            continue;
+          }
+          const lostEnd = fetcher.lostEnd(index);
+          result.isPaused = walk.hasSome();
+          if (result.isPaused) break reading;
+          if (lostEnd === undefined) throw this.#miss(segment, walk, block, index);
+          result.hasLost = true;
+          index = lostEnd;
+        }
+      }
+    }
+    if (fresh !== undefined) await this.#readAhead(segment, walk, fresh);
+    return result;
+  }
+
+  /**
+   * The error for entries of the first segment whose pack retention has deleted. After its `fetch`, the log
+   * begins where the archive does.
+   */
+  beforeArchive(segment: Segment): ColdRead {
+    return new ColdRead(segment.sizeBytes, async () => {
+      segment.needsFile = true;
+      await this.#deps.fetchBack();
+      if (segment.isCold) throw behindArchive();
+    });
+  }
+
+  #use(chunk: Chunk, { id }: ColdWalk): void {
+    // Replicas accept emptied entries, and a new leader may have to send some before it can commit.
+    if (id !== undefined && chunk.needs > this.#deps.committed.index) throw behindArchive();
+    chunk.isRead = true;
+    chunk.usedAtMs = this.#deps.clock.monotonic();
+  }
+
+  #miss(segment: Segment, walk: ColdWalk, block: Block, from: number): ProglogError {
+    const { fetcher } = this.#deps;
+    if (fetcher.source === undefined) return notLocal(segment);
+    const fetch = async (subject: string): Promise<void> => {
+      const demand = { subject, aheadBytes: limits.fetchBytesMin };
+      const [planned] = await this.#plan(segment, walk, demand);
+      if (planned !== undefined && planned.from <= from && from < planned.to)
+        return fetcher.fetch({ ...planned, from }, demand);
+      const to = from < block.likelyTo ? block.likelyTo : block.to;
+      return fetcher.fetch({ from, to, bytes: block.bytes }, demand);
+    };
+    return new ColdRead(segment.sizeBytes, (subject, signal) =>
+      unlessAborted(fetch(subject), signal),
+    );
+  }
+
+  async #readAhead(
+    segment: Segment,
+    walk: ColdWalk,
+    { subject, aheadBytes }: Demand,
+  ): Promise<void> {
+    if (walk.next() >= walk.limit) return;
+    const grown = Math.min(aheadBytes * AHEAD_FACTOR, limits.readerAheadBytesMax);
+    const demand = { subject, aheadBytes: grown };
+    this.#deps.fetcher.fetchAhead(await this.#plan(segment, walk, demand), demand);
+  }
+
+  /** The requests for what a reader needs next. Each separate range counts as at least a small request. */
+  async #plan(first: Segment, walk: ColdWalk, { aheadBytes }: Demand): Promise<Span[]> {
+    const { fetcher, segments } = this.#deps;
+    const spanBytes = Math.max(limits.fetchBytesMin, aheadBytes / AHEAD_FACTOR);
+    const spans: Span[] = [];
+    let leftBytes = aheadBytes;
+    let segment: Segment | undefined = first;
+    try {
+      for (let count = 0; count < AHEAD_SEGMENTS_MAX && segment?.isCold === true; count++) {
+        let open: Span | undefined;
+        let endPosition = -Infinity;
+        for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
+          for (const { from: start, likelyTo: to, position, bytes, end } of blocks) {
+            const isNear = position - endPosition <= this.#gapBytes(bytes);
+            const addedBytes = isNear ? position + bytes - endPosition : bytes;
+            const from = fetcher.chunkWith(start)?.to ?? fetcher.lostEnd(start) ?? start;
+            const before = spans.at(-1)?.to ?? 0;
+            if (from >= to) open = undefined;
+            if (open !== undefined && isNear && open.bytes < spanBytes) {
+              open.to = Math.max(open.to, to);
+              open.bytes += addedBytes;
+            } else if (leftBytes <= 0) return spans;
+            else if (Math.max(from, before) < to) {
+              // Without holes between the requests, the readers of other partitions need none of their own.
+              const next = isNear && open !== undefined ? before : Math.max(from, before);
+              spans.push((open = { from: next, to, bytes }));
+            }
+            leftBytes -= isNear ? addedBytes : Math.max(bytes, limits.fetchBytesMin);
+            endPosition = position + bytes;
+            if (end >= walk.limit && end < Infinity) return spans;
+          }
+        }
+        if (leftBytes <= 0 || walk.next() >= walk.limit) break;
+        segment = segments.after(segment);
+      }
+    } catch (error) {
+      // The read that reaches a damaged index reports it.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+    return spans;
+  }
+
+  /** The more partitions are read at a time, the more likely one of them needs the entries in a gap. */
+  #gapBytes(blockBytes: number): number {
+    const sharedBytes = 2 * blockBytes * (this.#readAtMs.size - 1);
+    return Math.min(limits.fetchGapBytesMax + sharedBytes, limits.fetchBytesMax / 2);
+  }
+
+  #noteReader({ id }: ColdWalk): void {
+    const nowMs = this.#deps.clock.monotonic();
+    const key = `${id?.topicId} ${id?.partition}`;
+    this.#readAtMs.delete(key);
+    this.#readAtMs.set(key, nowMs);
+    for (const [oldest, atMs] of this.#readAtMs) {
+      if (nowMs - atMs < limits.coldReaderIdleMs) return;
+      this.#readAtMs.delete(oldest);
+    }
+  }
+
+  async *#blocks(
+    segment: Segment,
+    id: PartitionId | undefined,
+    from: number,
+  ): AsyncGenerator<Block[]> {
+    const partition = id && this.#deps.committed.table.partition(id);
+    const recordBytes = partition ? partition.appendedBytes / partition.nextOffset : Infinity;
+    this.#indexed.delete(segment);
+    this.#indexed.add(segment);
+    for (const oldest of this.#indexed) {
+      if (this.#indexed.size <= limits.coldIndexesMax) break;
+      if (oldest.isCold) oldest.dropIndexes();
+      this.#indexed.delete(oldest);
+    }
+    for (let next: number | undefined = from; next !== undefined;) {
+      const blocks: Block[] = await blocksOf(segment, id, next, recordBytes);
+      yield blocks;
+      next = blocks.at(-1)?.end;
+    }
+  }
+}
+
+/** The error for records that have left the archive, before this replica has the entry that removes them. */
+export function behindArchive(): ProglogError {
+  const message =
+    "this server is behind the archive, which has removed some of these records: try again";
+  return new ProglogError("UNAVAILABLE", message);
+}

@@ -1,0 +1,55 @@
+/** What a log needs of the archive that has the entries of its cold segments. */
+import type { Entry } from "#base";
+import type { PrefixMarker } from "../format/side-file.ts";
+import type { Cursor } from "../segment/scan.ts";
+
+export interface ColdSource {
+  /** Whether listed and verified packs have all entries between two positions. */
+  covers(from: Cursor, to: Cursor): Promise<boolean>;
+  /** Records durably whether the log depends on the archive: before an eviction, and after the last fetch back. */
+  setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
+  /**
+   * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
+   * records that entries up to `needs` have removed. Throws `UNAVAILABLE`, or `DATA_LOSS` with the last lost
+   * entry in the detail `to_index`.
+   */
+  read(
+    fromIndex: number,
+    toIndex: number,
+    take: (entries: readonly Entry[], needs: number) => Promise<void> | void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** The state before the first pack. */
+  start(signal: AbortSignal): Promise<PrefixMarker>;
+}
+
+/** A pack without its entries, from which a new log makes a cold segment. */
+export interface ColdPack {
+  readonly side: PrefixMarker;
+  /** The size of its entries. */
+  readonly sizeBytes: number;
+  readonly index: Uint8Array;
+  readonly time: Uint8Array;
+  readonly parts: Uint8Array;
+}
+
+export type ColdPacks = AsyncIterable<ColdPack> | Iterable<ColdPack>;
+
+/** The counters are totals since the log was opened. */
+export interface TieringStatus {
+  /** The limit for the next two together; 0: none. */
+  readonly limitBytes: number;
+  /** The entries on the disk. */
+  readonly localBytes: number;
+  /** The `.side` and index files of cold segments, which are on the disk too. */
+  readonly indexBytes: number;
+  readonly coldBytes: number;
+  readonly coldSegments: number;
+  /** Cold segments of which a read has found entries missing in the archive. */
+  readonly lostSegments: number;
+  readonly fetches: number;
+  readonly failedFetches: number;
+  readonly fetchedBytes: number;
+  readonly fetchSeconds: number;
+  readonly evictions: number;
+}

@@ -1,0 +1,318 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FaultDisk } from "../../../../sim/disk/index.ts";
+import { ManualClock } from "../../../../test/log/manual-clock.ts";
+import { DIRECTORY, openOn, prepare } from "../../../../test/log/workload.ts";
+import { until } from "../../../../test/support/until.ts";
+import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, seededRandom, withFetches } from "#base";
+import { noSideState } from "../format/control-entries.ts";
+import { encodeLogStart } from "../format/log-start.ts";
+import { encodeRemovals, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Log } from "../log.ts";
+import type { LogOptions } from "../options.ts";
+import {
+  commit,
+  contentOf,
+  entriesOf,
+  fill,
+  MemoryArchive,
+  put,
+  recordsOf,
+  settle,
+  TOPICS,
+  valuesOf,
+} from "../testing/tiered-log.ts";
+
+async function newDisk(): Promise<FaultDisk> {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  return disk;
+}
+
+async function open(
+  disk: FaultDisk,
+  source?: MemoryArchive,
+  localBytes = 1,
+  options: Partial<LogOptions> = {},
+): Promise<Log> {
+  const log = await openOn(disk, { segmentBytesMax: 12_000, ...options });
+  log.setCommitIndex(log.lastIndex);
+  log.startReclaiming();
+  if (source !== undefined) log.tiering.start({ source, localBytes });
+  return log;
+}
+
+async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = 12_000) {
+  const [disk, clock] = [await newDisk(), new ManualClock()];
+  const log = await open(disk, undefined, 0, { clock, segmentBytesMax });
+  await fill(log, rounds, busyBytes);
+  const [source, content] = [await MemoryArchive.of(log), await contentOf(log)];
+  log.tiering.start({ source, localBytes: 1 });
+  return { disk, clock, log, source, content };
+}
+
+async function evicted(...sizes: Parameters<typeof archived>) {
+  const made = await archived(...sizes);
+  await settle(made.log);
+  assert.equal(filesOf(made.disk, ".log").length, 2);
+  return made;
+}
+
+function filesOf(disk: FaultDisk, end = ""): string[] {
+  const names = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(end));
+  return names.sort().map((name) => `${DIRECTORY}/${name}`);
+}
+
+function hasText(disk: FaultDisk, text: string): boolean {
+  return filesOf(disk).some((path) => Buffer.from(disk.medium.bytes(path)).includes(text));
+}
+
+/** The disks after a kill and after a power failure at each call of `work` that changes something. */
+async function crashesIn(disk: FaultDisk, work: () => Promise<unknown>): Promise<FaultDisk[]> {
+  const disks: FaultDisk[] = [];
+  disk.onCall = (call) => {
+    if (!["sync", "syncDirectory", "rename", "unlink"].includes(call.kind)) return;
+    disks.push(
+      disk.clone().kill(),
+      disk.clone().crash(),
+      disk.clone().crash({ keep: "none", directories: "all" }),
+    );
+  };
+  await work();
+  disk.onCall = undefined;
+  assert.ok(disks.length > 10);
+  return [...disks, disk.clone().crash({ keep: "none" })];
+}
+
+/** Removes all records before an entry, and begins the log and the archive there. */
+async function removeBefore(log: Log, source: MemoryArchive, index: number): Promise<void> {
+  source.first = await log.committedEntries.stateAt(index, noSideState);
+  const parts = source.entries.slice(0, index - 1).flatMap(partsIn);
+  const removals = parts.map((part) => ({
+    ...part,
+    offset: offsetsOf(part.batch).to,
+    removedBytes: 0,
+  }));
+  put(log, ENTRY_TYPE.removal, encodeRemovals(removals));
+  put(
+    log,
+    ENTRY_TYPE.logStart,
+    encodeLogStart({ ...log.control.logStart, index, offset: source.first.nextOffset }),
+  );
+  await commit(log);
+}
+
+test("cold segments give the same records, entries, terms and offsets by time", async () => {
+  const { disk, log, source, content } = await archived();
+  const answersOf = async (each: Log): Promise<unknown[]> => {
+    const answers: unknown[] = [await each.termRuns(), each.sizeBytes > 80_000, each.firstIndex];
+    for (const topic of TOPICS) {
+      for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs++)
+        answers.push(await withFetches(() => recordsOf(each, topic).offsetAtTime(timeMs)));
+    }
+    return answers;
+  };
+  const answers = await answersOf(log);
+  await settle(log);
+  assert.deepEqual(await contentOf(log), content);
+  await log.close();
+  await using again = await open(disk, source);
+  assert.equal(again.tiering.status.coldSegments, again.segmentCount - 2);
+  assert.deepEqual(await answersOf(again), answers);
+  assert.deepEqual(await contentOf(again), content);
+  assert.deepEqual(await entriesOf(again), source.entries);
+});
+
+test("a log evicts only what the archive covers, and only above its limit", async () => {
+  const { log, source } = await archived();
+  source.coveredEnd = 0;
+  await settle(log);
+  assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [0, false]);
+  source.coveredEnd = Infinity;
+  log.tiering.start({ source, localBytes: log.sizeBytes - 1 });
+  await settle(log);
+  assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [1, true]);
+});
+
+test("a start makes as many disk calls with a long cold history as with a short one", async () => {
+  const calls: number[] = [];
+  for (const rounds of [20, 200]) {
+    const { disk, log } = await evicted(rounds);
+    await log.close();
+    const before = disk.callCount;
+    await (await open(disk)).termRuns();
+    calls.push(disk.callCount - before);
+  }
+  assert.ok((calls[1] as number) <= (calls[0] as number) + 8, String(calls));
+});
+
+test("with the store down, internal topics and recent times are answered, and cold reads are UNAVAILABLE", async () => {
+  const { log, source, content } = await evicted();
+  source.isDown = true;
+  assert.deepEqual(await valuesOf(log, GROUPS_TOPIC), content[3]);
+  assert.equal(await recordsOf(log, "busy").offsetAtTime(log.lastIndex - 2), 39);
+  for (const topic of ["default", "busy"])
+    await assert.rejects(valuesOf(log, topic), { code: "UNAVAILABLE" });
+  source.isDown = false;
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("a replica that is behind the archive answers UNAVAILABLE", async () => {
+  for (const isPackDeleted of [false, true]) {
+    const { log, source } = await evicted();
+    if (isPackDeleted) source.first = { ...source.first, firstIndex: 12 };
+    else source.needs = log.lastIndex + 1;
+    for (const topic of ["default", "busy"])
+      await assert.rejects(valuesOf(log, topic), { code: "UNAVAILABLE" });
+  }
+});
+
+test("a lost pack costs exactly its offsets, until it is back", async () => {
+  const { log, clock, source, content } = await evicted();
+  source.lost = { from: 27, to: 55 };
+  const lost = Buffer.concat(source.entries.slice(26, 55).map(({ payload }) => payload));
+  const expected = content.map((values, at) =>
+    values.map((value) => (at < 3 && lost.includes(value) ? "lost" : value)),
+  );
+  assert.deepEqual(await contentOf(log), expected);
+  assert.ok(log.tiering.status.lostSegments >= 2);
+  assert.deepEqual(log.damage, []);
+  source.lost = { from: 0, to: 0 };
+  clock.advance(limits.lostRetryMs);
+  await until(() => log.tiering.status.lostSegments === 0);
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("cleanup downloads nothing and finds no damage, and erased content is in no read and no file", async () => {
+  const { disk, log, source } = await evicted();
+  const erasures = TOPICS.map((topic) => recordsOf(log, topic)).map(
+    ({ topicId, highWatermark }) => ({ topicId, partition: 0, from: 1, to: highWatermark }),
+  );
+  put(log, ENTRY_TYPE.removal, encodeRemovals([], erasures));
+  await commit(log);
+  await log.reclaim();
+  assert.equal(log.reclaimStatus.pendingErasures, 1, "the .kept files have content");
+  await settle(log);
+  assert.equal(log.reclaimStatus.pendingErasures, 0);
+  assert.equal((await log.verify()).size, 0);
+  await assert.rejects(log.readBatches(0, { maxBytes: 100, limitOffset: 1 }), ColdRead);
+  assert.equal(log.tiering.status.fetches, 0);
+  const isClean = (): boolean => TOPICS.every((topic) => !hasText(disk, `<${topic} 3`));
+  assert.ok(isClean());
+  assert.deepEqual(
+    (await contentOf(log)).flat().filter(Boolean),
+    TOPICS.map((topic) => `<${topic} 0>`),
+  );
+  log.tiering.start({ source, localBytes: 0 });
+  await settle(log);
+  assert.ok(isClean() && hasText(disk, "<busy 0>"));
+});
+
+test("a rare topic downloads a small part, and a replay each entry once, in large requests", async () => {
+  const { log, clock, content } = await evicted(280, 60_000, 4_000_000);
+  assert.deepEqual(await valuesOf(log, "rare"), content[2]);
+  const rare = log.tiering.status;
+  assert.ok(rare.fetchedBytes < rare.coldBytes / 30, `${rare.fetchedBytes} bytes`);
+  clock.advance(limits.fetchedIdleMs);
+  assert.deepEqual(await valuesOf(log, "busy"), content[1]);
+  const { fetchedBytes, fetches, coldBytes } = log.tiering.status;
+  assert.ok(fetchedBytes - rare.fetchedBytes <= coldBytes);
+  assert.ok(fetches - rare.fetches < 20, `${fetches - rare.fetches} requests`);
+});
+
+test("damage to the list, an index or a .kept file loses nothing", async () => {
+  const { disk, log, source, content } = await evicted();
+  const terms = await log.termRuns();
+  await log.close();
+  for (const end of [".list", ".index", ".time", ".parts", ".kept"]) {
+    const damaged = disk.clone();
+    for (const path of filesOf(damaged, end).slice(0, 2)) damaged.medium.flipBit(path, 70);
+    await using again = await open(damaged, source);
+    assert.deepEqual(await again.termRuns(), terms);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      await contentOf(again).catch((error: unknown) =>
+        assert.match(String(error), /being fetched/),
+      );
+      await settle(again);
+    }
+    assert.deepEqual(await contentOf(again), content, end);
+  }
+  disk.medium.remove(`${DIRECTORY}/cold.list`);
+  await assert.rejects(open(disk), { code: "DATA_LOSS" });
+});
+
+test("after a crash at each step of an eviction, the segment is whole or cold", async () => {
+  const { disk, log, source, content } = await archived(22);
+  for (const crashed of await crashesIn(disk, () => settle(log))) {
+    await using again = await open(crashed, source);
+    assert.deepEqual(await valuesOf(again, GROUPS_TOPIC), content[3]);
+    assert.equal(again.tiering.status.fetches, 0);
+    assert.deepEqual(await contentOf(again), content);
+    await settle(again);
+    assert.equal(filesOf(crashed, ".log").length, 2);
+  }
+});
+
+test("fetching back survives a crash at each step, also if the archive begins inside the first segment", async () => {
+  const { disk, log, source } = await evicted(22);
+  await removeBefore(log, source, 12);
+  await log.startAt(log.control.logStart);
+  const content = await contentOf(log);
+  log.tiering.start({ source, localBytes: 0 });
+  for (const crashed of await crashesIn(disk, () => settle(log))) {
+    source.isOnlyCopy = true;
+    await using again = await open(crashed, source, 0);
+    await settle(again);
+    assert.deepEqual([again.firstIndex, source.isOnlyCopy], [12, false]);
+    assert.deepEqual(
+      [".list", ".kept", ".tmp"].flatMap((end) => filesOf(crashed, end)),
+      [],
+    );
+    assert.deepEqual(await contentOf(again), content);
+  }
+});
+
+test("retention deletes cold segments safely, and a follower then gets entries from the archive's start", async () => {
+  const { disk, log, clock, source } = await evicted();
+  await removeBefore(log, source, 40);
+  const crashes = await crashesIn(disk, async () => {
+    while ((await log.startAt(log.control.logStart)) > 0);
+  });
+  const content = await contentOf(log);
+  for (const crashed of crashes)
+    assert.deepEqual(await contentOf(await open(crashed, source)), content);
+  assert.ok(log.firstIndex > 1 && log.firstIndex < 40);
+  clock.advance(limits.fetchedIdleMs);
+  assert.equal((await entriesOf(log))[0]?.index, 40);
+  assert.equal((await log.prefixMarker())?.firstIndex, 40);
+});
+
+test("a marker replaces cold segments, also after a crash", async () => {
+  const { disk, log, source, content } = await evicted(16);
+  const marker = { ...source.first, firstIndex: 500 };
+  for (const crashed of await crashesIn(disk, () => log.reset(marker))) {
+    await using again = await open(crashed, source);
+    if (again.firstIndex === 1) assert.deepEqual(await contentOf(again), content);
+    else assert.deepEqual([again.firstIndex, filesOf(crashed).length], [500, 3]);
+  }
+});
+
+test("a new log takes packs as cold segments, all or none, and then keeps its internal topics", async () => {
+  const { log, source, content } = await archived(22);
+  const end = log.lastIndex + 1;
+  const packs = [await source.pack(log, 1, 30), await source.pack(log, 30, end)];
+  const marker = await log.committedEntries.stateAt(end, noSideState);
+  const disk = await newDisk();
+  const joined = await open(disk, source);
+  for (const crashed of await crashesIn(disk, () => joined.resetCold(packs, marker))) {
+    await using again = await open(crashed, source);
+    if (again.lastIndex === 0) await again.resetCold(packs, marker);
+    assert.deepEqual(await contentOf(again), content);
+    assert.deepEqual(await again.termRuns(), await log.termRuns());
+    assert.equal(await again.lastConfiguration(0, again.lastIndex), undefined);
+  }
+  await settle(joined);
+  await joined.close();
+  assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
+});

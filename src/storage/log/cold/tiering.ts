@@ -1,0 +1,291 @@
+import { errorText, hasCode, ProglogError, TOPICS_LEVEL, unlessAborted } from "#base";
+import type { Entry } from "#base";
+import type { Reclaim } from "../cleanup/reclaim.ts";
+import { isRemovedIn } from "../cleanup/reclaimable.ts";
+import { isDiskError } from "../disk/disk-errors.ts";
+import { withoutRemoved } from "../format/emptied-entries.ts";
+import type { SpaceGuard } from "../free-space.ts";
+import * as limits from "../limits.ts";
+import type { BatchFinder } from "../read/batch-finder.ts";
+import type { Reader } from "../read/reader.ts";
+import { lossesIn } from "../recovery/repair.ts";
+import type { Segment } from "../segment/segment.ts";
+import { Fetcher } from "./fetcher.ts";
+import { Moves, type MovesDeps } from "./moves.ts";
+import { ColdReads } from "./reads.ts";
+import type { ColdSource, TieringStatus } from "./source.ts";
+
+export interface TieringDeps extends Omit<MovesDeps, "fetcher" | "withoutRemoved"> {
+  readonly reader: Reader;
+  readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isStarted">;
+  readonly space: SpaceGuard;
+  /** Makes everything durable that was written. */
+  readonly sync: () => Promise<void>;
+  /** Called after a failed fsync. */
+  readonly onFailed: (error: ProglogError) => void;
+}
+
+export interface TieringOptions {
+  readonly source: ColdSource;
+  /** 0 fetches all cold segments back. `Infinity` only reads them, and changes no file. */
+  readonly localBytes: number;
+}
+
+/** Evictions have their own turns, so that they never wait for a download. */
+type Lane = "evict" | "fetch";
+
+/**
+ * Keeps a log within `localBytes` by deleting the `.log` files of its oldest segments, once the archive has
+ * their entries. Such a segment is cold. It keeps its place in the log, its state and its indexes.
+ */
+export class Tiering {
+  /** These also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
+  readonly reader: Reader;
+  readonly finder: BatchFinder;
+  readonly #deps: TieringDeps;
+  readonly #fetcher: Fetcher;
+  readonly #moves: Moves;
+  readonly #stop = new AbortController();
+  readonly #steps = new Map<Lane, Promise<unknown>>();
+  readonly #cancelTimers = new Map<Lane, () => void>();
+  readonly #moving = new Set<Segment>();
+  /** The monotonic time of the next attempt for segments that could not be moved. */
+  readonly #retryAtMs = new WeakMap<Segment, number>();
+  #reportedAtMs = -Infinity;
+  #localBytes = Infinity;
+  #isListStale = true;
+  #evictions = 0;
+
+  constructor(deps: TieringDeps) {
+    const { log, committed, options } = (this.#deps = deps);
+    const emptied = (entry: Entry): Entry => {
+      if (log.control.featureLevel < TOPICS_LEVEL) return entry;
+      return withoutRemoved(
+        entry,
+        isRemovedIn({ topics: committed.table, lowestOffset: log.lowestOffset }),
+      );
+    };
+    const fetcher = (this.#fetcher = new Fetcher(options, emptied));
+    const fetchBack = (): Promise<unknown> =>
+      this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
+    const reads = new ColdReads({ ...deps, fetcher, fetchBack, clock: options.clock });
+    this.reader = deps.reader.withCold(reads);
+    this.finder = deps.finder.withCold(reads);
+    this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
+  }
+
+  start({ source, localBytes }: TieringOptions): void {
+    this.#fetcher.source = source;
+    this.#localBytes = localBytes;
+    this.#schedule("fetch");
+    if (localBytes > 0) this.#schedule("evict");
+  }
+
+  get status(): TieringStatus {
+    const sizes = { localBytes: 0, indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0 };
+    for (const { cold, sizeBytes, firstIndex, end } of this.#deps.segments.all) {
+      sizes.localBytes += cold?.keptBytes ?? sizeBytes;
+      if (cold === undefined) continue;
+      sizes.indexBytes += cold.indexBytes;
+      sizes.coldBytes += sizeBytes;
+      sizes.coldSegments += 1;
+      if (this.#fetcher.lostEnd(firstIndex, end.index) !== undefined) sizes.lostSegments += 1;
+    }
+    const limitBytes = this.#localBytes < Infinity ? this.#localBytes : 0;
+    return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
+  }
+
+  /** Whether a `.kept` file may have the content of erased records. */
+  get keepsErased(): boolean {
+    const { table } = this.#deps.committed;
+    return (
+      table.erasures.count > 0 &&
+      this.#deps.segments.all.some(({ kept }) => kept?.isCurrent(table) === false)
+    );
+  }
+
+  /** Whether any of these entries is in a cold segment. */
+  isCold(fromIndex: number, toIndex: number): boolean {
+    return this.#deps.segments.all.some(
+      ({ isCold, firstIndex, end }) => isCold && firstIndex <= toIndex && fromIndex < end.index,
+    );
+  }
+
+  /** The first segment from an entry on that is not cold. */
+  localFrom(index: number): Pick<Segment, "start" | "topicsBefore"> {
+    const { all, active } = this.#deps.segments;
+    return all.find(({ isCold, end }) => !isCold && end.index > index) ?? active;
+  }
+
+  /** Whether the segment must not be deleted now. */
+  isMoving(segment: Segment): boolean {
+    return this.#moving.has(segment);
+  }
+
+  /** Call this when all segments were replaced. */
+  reset(): void {
+    this.#moves.findListed();
+    if (this.#fetcher.source !== undefined) this.#schedule("fetch");
+  }
+
+  /** Moves one segment now. Returns false if there is nothing to do. */
+  async step(): Promise<boolean> {
+    return (await this.#inTurn("evict")) || this.#inTurn("fetch");
+  }
+
+  async close(): Promise<void> {
+    this.#stop.abort();
+    this.#fetcher.close();
+    for (const cancel of this.#cancelTimers.values()) cancel();
+    for (const step of this.#steps.values()) await step;
+  }
+
+  #inTurn(lane: Lane): Promise<boolean> {
+    const done = Promise.resolve(this.#steps.get(lane)).then(() => {
+      const { source } = this.#fetcher;
+      // Until then, uncommitted removals count as committed.
+      if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
+        return false;
+      return lane === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
+    });
+    this.#steps.set(
+      lane,
+      done.catch(() => undefined),
+    );
+    return done;
+  }
+
+  async #evictOne(source: ColdSource): Promise<boolean> {
+    const { segments, committed, log, reclaim, options } = this.#deps;
+    const { localBytes, indexBytes, coldSegments } = this.status;
+    const fits = this.#localBytes === 0 || localBytes + indexBytes <= this.#localBytes;
+    if (fits || coldSegments >= limits.coldSegmentsMax) return false;
+    const isEvictable = (each: Segment): boolean =>
+      !each.isCold &&
+      each.end.index <= Math.min(committed.index, log.commitIndex) &&
+      lossesIn(each).length === 0 &&
+      this.#mayMove(each);
+    // A start rebuilds a damaged `.side` file of the active segment from the segment before it.
+    for (const segment of segments.all.slice(0, -2).filter(isEvictable)) {
+      if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
+        continue;
+      return this.#move(segment, async () => {
+        await source.setOnlyCopy(true);
+        await reclaim.release((each) => each === segment);
+        await this.#moves.evict(segment, this.#keepsDelayed);
+        this.#evictions += 1;
+        options.observer.log("debug", "log.segment-evicted", { file: segment.path("log") });
+      });
+    }
+    return false;
+  }
+
+  async #fetchOne(source: ColdSource): Promise<boolean> {
+    const { segments, committed, log } = this.#deps;
+    const isOff = this.#localBytes === 0;
+    const stale = segments.all.findLast(
+      (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
+    );
+    const wanted = segments.all.findLast(
+      (each) =>
+        each.isCold &&
+        (isOff || each.needsFile) &&
+        each.end.index > log.control.logStart.index &&
+        // A start takes an empty last segment for unfinished if the one before it has grown.
+        (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
+        this.#mayMove(each),
+    );
+    if (stale !== undefined && wanted?.needsFile !== true) {
+      return this.#move(stale, async () => {
+        await this.#moves.renewKept(stale, this.#keepsDelayed);
+        this.#isListStale ||= stale.kept === undefined;
+      });
+    }
+    if (wanted !== undefined) return this.#move(wanted, () => this.#fetchBack(wanted, source));
+    if (!this.#isListStale || (isOff && segments.hasCold)) return false;
+    await this.#moves.saveList();
+    if (isOff) await source.setOnlyCopy(false);
+    return (this.#isListStale = false);
+  }
+
+  async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
+    const { space, reclaim, options } = this.#deps;
+    await space.refresh();
+    if (space.freeBytes - segment.sizeBytes < space.reserveBytes) {
+      const message = `fetching ${segment.path("log")} needs ${segment.sizeBytes} free bytes above the reserve: free some space`;
+      throw new ProglogError("RESOURCE_EXHAUSTED", message);
+    }
+    this.#isListStale = true;
+    // Records may be erased during the download.
+    await this.#moves.fetchBack(segment, source, this.#stop.signal).finally(() => {
+      if (!segment.isCold) reclaim.lookAgain();
+    });
+    options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
+  }
+
+  get #keepsDelayed(): boolean {
+    const bytes = this.#deps.segments.all.reduce(
+      (sum, { cold }) => sum + (cold?.keptBytes ?? 0),
+      0,
+    );
+    return bytes < this.#localBytes * limits.keptDelayedShareMax;
+  }
+
+  #mayMove(segment: Segment): boolean {
+    const retryAtMs = this.#retryAtMs.get(segment) ?? -Infinity;
+    return !this.#moving.has(segment) && retryAtMs <= this.#deps.options.clock.monotonic();
+  }
+
+  async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
+    const { options, sync, space } = this.#deps;
+    this.#moving.add(segment);
+    try {
+      // Removals are final only when they are durable.
+      if (!options.fsync) await sync();
+      await work();
+      await space.refresh();
+      return true;
+    } catch (error) {
+      this.#retryAtMs.set(segment, options.clock.monotonic() + limits.tieringRetryMs);
+      throw error;
+    } finally {
+      this.#moving.delete(segment);
+    }
+  }
+
+  #schedule(lane: Lane): void {
+    this.#cancelTimers.get(lane)?.();
+    if (this.#stop.signal.aborted) return;
+    const cancel = this.#deps.options.clock.after(
+      limits.tieringStepMs,
+      () => void this.#turn(lane),
+    );
+    this.#cancelTimers.set(lane, cancel);
+  }
+
+  async #turn(lane: Lane): Promise<void> {
+    const { segments } = this.#deps;
+    this.#fetcher.tidy(segments.first.firstIndex);
+    try {
+      while (await this.#inTurn(lane));
+    } catch (error) {
+      this.#report(error);
+    }
+    if (this.#localBytes > 0 || this.#isListStale || segments.hasCold) this.#schedule(lane);
+    else this.#fetcher.clear();
+  }
+
+  #report(error: unknown): void {
+    const { options, onFailed } = this.#deps;
+    if (this.#stop.signal.aborted) return;
+    if (hasCode(error, "STORAGE_FAILED")) {
+      this.#localBytes = Infinity;
+      return onFailed(error as ProglogError);
+    }
+    if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+    if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {
+      this.#reportedAtMs = options.clock.monotonic();
+      options.observer.log("warn", "log.tiering-failed", { reason: errorText(error) });
+    }
+  }
+}
