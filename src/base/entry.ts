@@ -58,6 +58,9 @@ export const LARGE_RECORDS_LEVEL = 5;
 /** The level of a log that has had groups with the protocol of KIP-848. */
 export const MODERN_GROUPS_LEVEL = 5;
 
+/** Servers that support this level can continue an archive that is the only copy. No entry needs it. */
+export const TIERING_LEVEL = 5;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

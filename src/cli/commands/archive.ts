@@ -25,6 +25,7 @@ import { typedPath } from "../user-input.ts";
 
 interface ArchiveOptions extends StoreChoice {
   readonly rebuild?: boolean;
+  readonly force?: boolean;
   readonly dataDir?: string;
 }
 
@@ -51,10 +52,15 @@ export function define(command: Command, run: Run): void {
     "take-over",
     "after cluster recover, give the continuous archive to the recovered cluster",
     takeOver,
-  ).requiredOption(
-    "--data-dir <directory>",
-    "the data directory of the recovered server, which must be stopped",
-  );
+  )
+    .requiredOption(
+      "--data-dir <directory>",
+      "the data directory of the recovered server, which must be stopped",
+    )
+    .option(
+      "--force",
+      "take over also an archive that has the only copy of its cluster's older records",
+    );
 }
 
 async function status(context: Context, location: string, options: ArchiveOptions): Promise<void> {
@@ -120,7 +126,13 @@ function print(
       first: pointJson(first),
       last: pointJson(last),
     }));
-    const figures = { packs, tailObjects, sizeBytes, pendingErasures };
+    const figures = {
+      packs,
+      tailObjects,
+      sizeBytes,
+      pendingErasures,
+      ...(head.isOnlyCopy && { isOnlyCopy: true }),
+    };
     const points = { end: end === undefined ? null : pointJson(end), restorable: ranges };
     out.json({ location, kind, clusterId, ...figures, ...points, ...more });
     return;
@@ -131,6 +143,8 @@ function print(
   for (const { first, last } of restorable)
     out.line(`restorable: ${pointText(first)} to ${pointText(last)}`);
   if (restorable.length === 0) out.line("nothing can be restored yet");
+  if (head.isOnlyCopy)
+    out.line("its cluster has used --local-bytes, so this can be the only copy of older records");
   if (pendingErasures > 0)
     out.line(
       `objects may still have the content of ${counted(pendingErasures, "erasure")}; no restore has it`,
@@ -148,7 +162,12 @@ async function takeOver(
     context,
     "Run the command again",
     async () =>
-      takeOverArchive({ store: await reachStore(context, location, options), dataDir, signal }),
+      takeOverArchive({
+        store: await reachStore(context, location, options),
+        dataDir,
+        force: options.force,
+        signal,
+      }),
   );
   context.print(
     { location, clusterId, archivedIndex },

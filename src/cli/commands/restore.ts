@@ -24,6 +24,7 @@ interface RestoreOptions extends StoreChoice {
   readonly to?: number;
   readonly toIndex?: number;
   readonly takeOver?: boolean;
+  readonly force?: boolean;
   readonly allowLostErasures?: boolean;
 }
 
@@ -55,6 +56,10 @@ export function define(command: Command, run: Run): void {
         "--take-over",
         "give the continuous archive to the restored cluster; its former cluster can no longer write to it",
       ).conflicts(["to", "toIndex"]),
+    )
+    .option(
+      "--force",
+      "take over also an archive that has the only copy of its cluster's older records",
     )
     .addOption(
       new Option(
@@ -95,6 +100,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
       dataDir,
       target: targetOf(options),
       takeOver,
+      force: options.force,
       allowLostErasures: options.allowLostErasures,
       signal,
       observer: terminal.observer(json),
@@ -122,6 +128,10 @@ async function restore(context: Context, location: string, options: RestoreOptio
     `restored everything up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
   );
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
+  if (restored.coldBytes !== undefined)
+    out.line(
+      `${sizeInWords(restored.coldBytes)} are only in the archive: add --local-bytes, or the server downloads them`,
+    );
   out.line("then add other servers with empty directories, and restart the clients");
   if (!takeOver) out.line("its backups and its archive need a new location");
 }

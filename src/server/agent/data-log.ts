@@ -12,6 +12,9 @@ import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 
+/** Has the id of the cluster from whose archive a new server has filled its log. */
+export const PREPARED_FOR_FILE = "prepared-for";
+
 export type DataLogSettings = Pick<
   AgentConfig,
   "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"

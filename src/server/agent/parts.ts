@@ -8,9 +8,11 @@ import type { ClusterLog, ReplicaTiming } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import { Archiving, storeOf } from "./archive/archiving.ts";
+import { prepareJoin } from "./archive/join.ts";
 import { backupsOf } from "./archive/pack-source.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
+import { checkColdArchive } from "./archive/tiering.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
@@ -115,6 +117,7 @@ export async function openStorage(startup: Startup): Promise<Storage> {
   const data = await openDataLog(config, { observer: heard, disk, onFailure, ...startsAs(config) });
   stops.started(() => data.close());
   startup.status.opened(data);
+  await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());
   signal?.throwIfAborted();
@@ -133,16 +136,20 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
   (await Security.open(config, options)).close();
 }
 
-/** Restores an empty data directory if the settings ask for it, and gives a restored one its names. */
+/** Fills an empty data directory from the archive if the settings ask for it, and gives a restored one its names. */
 async function prepareDirectory(
   config: AgentConfig,
   store: StartOptions["store"] | undefined,
   options: Omit<StartOptions, "store">,
 ): Promise<void> {
   const state = await directoryState(config.dataDir, options.disk);
-  const restores = store && config.archiveRestore && (state === "none" || state === "incomplete");
-  if (restores === true) await restoreForStart(config, { store, ...options });
-  if (restores === true || state === "unnamed") await nameRestored(config, options);
+  const mayFill = store !== undefined && (state === "none" || state === "incomplete");
+  const restores = mayFill && config.archiveRestore;
+  if (restores) await restoreForStart(config, { store, ...options });
+  const joins = mayFill && !restores && config.localBytes > 0 && startsAs(config).waitsIfNew;
+  const isPrepared =
+    joins && (await prepareJoin(config, { store, ...options }, state === "incomplete"));
+  if (restores || isPrepared || state === "unnamed") await nameRestored(config, options);
 }
 
 /**

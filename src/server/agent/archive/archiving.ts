@@ -1,6 +1,6 @@
 import { archiveEntrySource, ArchiveWriter, openStore } from "#storage/archive";
 import type { ObjectStore, PackSource } from "#storage/archive";
-import { assert, keepAlive, ProglogError, systemClock } from "#base";
+import { assert, keepAlive, ProglogError, systemClock, TIERING_LEVEL } from "#base";
 import type { ArchiveStatus, Observer } from "#base";
 import type { EntrySource } from "#storage/log";
 import type { Replica } from "#cluster/replica";
@@ -10,6 +10,7 @@ import * as limits from "../limits.ts";
 import { failureWithin } from "./failure-within.ts";
 import { LossGuard } from "./loss.ts";
 import { packSourceOf } from "./pack-source.ts";
+import { relianceOf, startTiering } from "./tiering.ts";
 
 /** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
 export function storeOf(
@@ -73,6 +74,9 @@ export class Archiving {
       assert(this.#replica !== undefined, "only a leader reads its log for the archive");
       return this.#replica.readBarrier(signal);
     });
+    const { localBytes } = config;
+    startTiering(data, { store, localBytes, signal: this.#closing.signal });
+    const isSupported = (): boolean => this.#replica?.levelRefusal(TIERING_LEVEL) === undefined;
     this.#writer = new ArchiveWriter({
       store,
       observer,
@@ -80,6 +84,8 @@ export class Archiving {
       intervalMs: config.archiveInterval,
       retentionMs: config.archiveRetention,
       scrubBytesPerSecond: config.scrubBytesPerSecond,
+      reliance: relianceOf(data),
+      beginsTiering: localBytes > 0 ? isSupported : undefined,
       // The next start from an empty directory would lack all that this server acknowledges from now on.
       onLost: config.archiveRestore ? this.#guard.onLost : undefined,
     });

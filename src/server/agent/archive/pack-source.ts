@@ -7,7 +7,10 @@ import type { DataLog } from "../data-log.ts";
 
 /** The log of a data directory as the source of an archive. `barrier` is a read barrier of its cluster. */
 export function packSourceOf(
-  { log, directory }: DataLog,
+  {
+    log,
+    directory,
+  }: Pick<DataLog, "log"> & { readonly directory: Pick<DataLog["directory"], "meta"> },
   barrier: (signal?: AbortSignal) => Promise<void>,
 ): PackSource {
   return logSource(log, {

@@ -3,6 +3,7 @@ import {
   abortOpenTransactions,
   appendLaterErasures,
   checkPacksListed,
+  checkTakeOver,
   commandText,
   configurationAtEnd,
   describeArchive,
@@ -15,7 +16,14 @@ import {
   takeOver,
   takeOverForStart,
 } from "#storage/archive";
-import type { Head, ObjectStore, Progress, RestorePlan, RestoreTarget } from "#storage/archive";
+import type {
+  CommandOptions,
+  Head,
+  ObjectStore,
+  Progress,
+  RestorePlan,
+  RestoreTarget,
+} from "#storage/archive";
 import {
   invalid,
   keepAlive,
@@ -44,6 +52,8 @@ export interface RestoreDirectoryOptions {
   readonly target?: RestoreTarget | undefined;
   /** Makes the new cluster the owner of a continuous archive, so that it can continue it. Only for the end. */
   readonly takeOver?: boolean | undefined;
+  /** Allows the take-over of an archive that has the only copy of its cluster's older records. */
+  readonly force?: boolean | undefined;
   /** Accepts a target before a lost part of the archive, although that part may have erased records. */
   readonly allowLostErasures?: boolean | undefined;
   readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
@@ -60,6 +70,8 @@ export interface RestoredDirectory {
   readonly appendedAt: number;
   /** The size of the log's segments. */
   readonly sizeBytes: number;
+  /** The part of it that is only in the archive; absent if there is none. */
+  readonly coldBytes?: number;
 }
 
 /**
@@ -83,14 +95,16 @@ export async function restoreDataDirectory(
     throw invalid(text);
   }
   // A take-over stops the former owner, which may be the only one that can repair the archive.
-  if (options.takeOver === true)
+  if (options.takeOver === true) {
+    checkTakeOver(store, checked.view.head, options.force);
     await checkPacksListed({ ...access, view: checked.view }, checked.firstIndex);
+  }
   return create(offlineSettings(dataDir), { offline: true, observer }, async (data) => {
     const { clusterId } = data.directory.meta;
     let plan = checked;
     if (options.takeOver === true) {
       // The former owner may have added entries until this moment.
-      const view = await takeOver({ ...access, owner: clusterId });
+      const view = await takeOver({ ...access, owner: clusterId, isForced: options.force });
       plan = await planRestore({ ...access, view, target });
     }
     const { index, appendedAt } = await restoreLog({
@@ -98,13 +112,16 @@ export async function restoreDataDirectory(
       plan,
       log: data.log,
       continuesArchive: options.takeOver === true,
+      leavesCold: options.takeOver === true && (await bindIfOnlyCopy(data, plan)),
       onStart: options.onStart,
       onProgress,
     });
     await makeOnlyVoter(data);
     const nowMs = systemClock.now();
     await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
-    return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
+    const { coldBytes } = data.log.tiering.status;
+    const sizes = { sizeBytes: data.log.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
+    return { clusterId, index, appendedAt, ...sizes };
   });
 }
 
@@ -150,6 +167,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       ...access,
       plan,
       log: data.log,
+      leavesCold: await bindIfOnlyCopy(data, plan),
       onStart: ({ totalBytes: bytes, neededBytes, freeBytes }) => {
         const sizes = { bytes, needed_bytes: neededBytes, free_bytes: freeBytes };
         observer.log("info", "archive.restoring", { index: plan.index, ...sizes });
@@ -159,11 +177,19 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
   }).finally(release);
 }
 
+/** Returns whether the log may have cold segments. */
+async function bindIfOnlyCopy({ directory }: DataLog, { view }: RestorePlan): Promise<boolean> {
+  if (view.head.isOnlyCopy) await directory.setColdArchive(String(view.head.archiveId));
+  return view.head.isOnlyCopy;
+}
+
 /**
  * For all steps of a restore, so that they share their downloads. A failed request is repeated for a
  * minute, which must not look like a hanging process.
  */
-function accessTo(options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">) {
+export function accessTo(
+  options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">,
+): CommandOptions {
   const { store, observer, signal } = options;
   const onRetry = ({ code, message: reason }: ProglogError): void =>
     observer?.log("warn", "archive.failed", { task: "restore", code, reason });
@@ -197,7 +223,8 @@ export async function nameRestored(
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
   // An earlier version has run here without choosing, and other servers know these names.
-  if (others.length > 0) {
+  // A directory without a cluster was prepared for a join.
+  if (others.length > 0 || directory.meta.clusterId === "") {
     await directory.name(directory.meta);
     return;
   }
@@ -223,7 +250,7 @@ export interface TakenOver {
  * `CONFIGURATION` unless its log has the archive's last entry.
  */
 export async function takeOverArchive(
-  options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "observer" | "signal">,
+  options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "force" | "observer" | "signal">,
 ): Promise<TakenOver> {
   const { dataDir, observer } = options;
   const reading = { mustExist: true, readOnly: true, offline: true, observer };
@@ -237,12 +264,13 @@ export async function takeOverArchive(
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
   const source = packSourceOf(data, () => Promise.resolve());
-  const { nextIndex } = await takeOver({ ...accessTo(options), owner: clusterId, log: source });
+  const claimant = { owner: clusterId, log: source, isForced: options.force };
+  const { nextIndex } = await takeOver({ ...accessTo(options), ...claimant });
   return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
 }
 
 /** Lets `fill` write a new log. The directory gets its identity after that log is durable. */
-async function create<T>(
+export async function create<T>(
   settings: DataLogSettings,
   options: DataLogOptions,
   fill: (data: DataLog) => Promise<T>,

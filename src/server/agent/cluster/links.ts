@@ -1,7 +1,14 @@
 import type { Socket } from "node:net";
 import { connect } from "node:tls";
 import type { TLSSocket } from "node:tls";
-import { FEATURE_LEVEL_MAX, membersOf, NO_MEMBERS, onAbort, ProglogError } from "#base";
+import {
+  FEATURE_LEVEL_MAX,
+  membersOf,
+  misconfigured,
+  NO_MEMBERS,
+  onAbort,
+  ProglogError,
+} from "#base";
 import type { ConfigurationMember, Observer } from "#base";
 import { logWire } from "#storage/log";
 import type { DataDirectory } from "#storage/log";
@@ -24,6 +31,7 @@ import type {
   Protocol,
   Refused,
 } from "#cluster/transport";
+import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts, PeerSecurity } from "../dependencies.ts";
 import * as limits from "../limits.ts";
 import type { PeerAddresses } from "./peer-addresses.ts";
@@ -207,6 +215,8 @@ export class Links {
   }
 
   async #join(clusterId: string): Promise<void> {
+    if (this.#directory.meta.coldArchive !== undefined)
+      await checkPrepared(this.#directory, clusterId);
     await this.#directory.joinCluster(clusterId);
     // These connections were opened without a cluster, and servers do not send log messages on them.
     this.links.renewLearned();
@@ -220,6 +230,16 @@ export class Links {
     if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;
     if (this.#replica?.status.leader === hello.from.replicaId) this.#options.onFailure(error);
   }
+}
+
+/** Raft would take the entries of another cluster for its own wherever their terms agree. */
+async function checkPrepared(directory: DataDirectory, clusterId: string): Promise<void> {
+  const owner = new TextDecoder().decode(await directory.readSmallFile(PREPARED_FOR_FILE));
+  if (owner === clusterId) return;
+  throw misconfigured(
+    `this server has taken its log from the archive of the cluster ${owner}, and the cluster ${clusterId} has added it: ` +
+      `empty ${directory.path}, and start with the --archive of the other servers`,
+  );
 }
 
 function isFromLeader(message: PeerMessage): boolean {

@@ -1,11 +1,14 @@
 /** What protects an archive from which servers read records that they have evicted. */
 import { misconfigured } from "#base";
 import type { ProglogError } from "#base";
+import * as limits from "../limits.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import { rebuildSteps } from "../stores/advice.ts";
 import type { Place } from "../stores/advice.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
-import type { Catalog } from "./catalog.ts";
+import { commandPorts } from "./catalog.ts";
+import type { Catalog, CommandOptions } from "./catalog.ts";
+import { readHeadSummary } from "./head.ts";
 import type { HeadSummary } from "./head.ts";
 
 /** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
@@ -32,6 +35,12 @@ export async function readOnlyCopyId({ store, signal }: ReadAccess): Promise<num
   const object = await store.get(ID_KEY, { signal });
   const id = object && Number(new TextDecoder().decode(await bytesOf(object, ID_BYTES_MAX)));
   return Number.isSafeInteger(id) && id !== 0 ? id : undefined;
+}
+
+/** The first bytes of `head`, with a short patience for failures. */
+export function peekHead(options: CommandOptions): Promise<HeadSummary | undefined> {
+  const { store, signal } = commandPorts({ giveUpAfterMs: limits.coldRetriesMsMax, ...options });
+  return readHeadSummary(store, { signal });
 }
 
 /** Why this is not the archive with the id; undefined if it is, or if there is no id. */

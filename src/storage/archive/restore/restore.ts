@@ -16,6 +16,7 @@ import { removedIn } from "../packs/cleanup.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
+import { resetCold } from "../tiering/cold-start.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
 import type { ArchivePoint } from "./damage.ts";
@@ -33,6 +34,8 @@ export interface RestoreOptions extends ReadOptions {
    * tail, as its server did, because the next pack must have them for earlier targets.
    */
   readonly continuesArchive?: boolean | undefined;
+  /** Makes cold segments of all packs but the last. Only for the owner of an archive that is an only copy. */
+  readonly leavesCold?: boolean | undefined;
   /** Called before the first entry is written. */
   readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
   readonly onProgress?: ((progress: Progress) => void) | undefined;
@@ -70,12 +73,26 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
   const removed = removedIn(state);
   const wholeFromIndex = continuesArchive ? plan.view.head.packsEnd : Infinity;
   const rows = links.map(({ row }) => row);
+  const coldCount =
+    options.leavesCold === true ? rows.findLastIndex(({ kind }) => kind === "pack") : 0;
+  const cold = rows.splice(0, coldCount);
+  const indexBytes = cold.reduce((sum, row) => sum - row.sectionBytes.log, sizeOf(cold));
+  const first = rows[0] as Row;
+  const rest = { ...plan, firstIndex: first.before.index, totalBytes: sizeOf(rows) };
   const wholeBytes = sizeOf(rows.filter(({ after }) => after.index > wholeFromIndex));
-  const neededBytes = Math.min(plan.totalBytes, bytesWithout(removed, rows) + wholeBytes);
+  const neededBytes =
+    indexBytes + Math.min(rest.totalBytes, bytesWithout(removed, rows) + wholeBytes);
   const { freeBytes, reserveBytes } = log.space;
-  options.onStart?.({ totalBytes: plan.totalBytes, neededBytes, freeBytes, reserveBytes });
+  options.onStart?.({
+    totalBytes: indexBytes + rest.totalBytes,
+    neededBytes,
+    freeBytes,
+    reserveBytes,
+  });
   try {
-    await new Restore(options, reading, { isRemoved: isRemovedIn(removed), wholeFromIndex }).run();
+    if (coldCount > 0) await withAdvice(reading, () => resetCold(reading, log, [...cold, first]));
+    const leftOut = { isRemoved: isRemovedIn(removed), wholeFromIndex };
+    await new Restore({ ...options, plan: rest }, reading, leftOut).run();
   } catch (error) {
     if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
     const message = `the disk is full: this restore needs about ${neededBytes} bytes; free some space, or use another directory`;
@@ -104,6 +121,7 @@ class Restore {
     this.#options = options;
     this.#reading = reading;
     this.#leftOut = leftOut;
+    if (options.log.lastIndex > 0) this.#next = options.log.lastIndex + 1;
   }
 
   async run(): Promise<void> {

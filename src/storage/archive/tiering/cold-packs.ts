@@ -1,6 +1,6 @@
 import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
-import type { Cursor, PrefixMarker } from "#storage/log";
+import type { ColdSource, Cursor, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { NO_OWNER, readHead, readHeadSummary } from "../catalog/head.ts";
@@ -31,7 +31,7 @@ export interface ColdPacksOptions extends CommandOptions {
  * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
  * archive answers and lacks the entries.
  */
-export class ColdPacks {
+export class ColdPacks implements ColdSource {
   readonly #options: ColdPacksOptions;
   readonly #clock: Clock;
   readonly #ports: CatalogPorts;

@@ -37,7 +37,7 @@ export class PackIndexes {
     if (!this.#kept.delete(key)) index.catch(() => this.#kept.delete(key));
     this.#kept.set(key, index);
     const [oldest = key] = this.#kept.keys();
-    if (this.#kept.size > limits.coldIndexesMax) this.#kept.delete(oldest);
+    if (this.#kept.size > limits.packIndexesMax) this.#kept.delete(oldest);
     return index;
   }
 }

@@ -1,0 +1,76 @@
+/** Connects the cold segments of a log with its archive. */
+import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
+import type { CommandOptions, HeadSummary, ObjectStore, Reliance } from "#storage/archive";
+import { keepAlive, misconfigured, systemClock } from "#base";
+import type { Observer } from "#base";
+import type { DataDirectory, Log } from "#storage/log";
+import * as limits from "../limits.ts";
+import { failureWithin } from "./failure-within.ts";
+import { packSourceOf } from "./pack-source.ts";
+
+export interface TieredLog {
+  readonly log: Log;
+  readonly directory: Pick<DataDirectory, "path" | "meta" | "setColdArchive">;
+}
+
+export function relianceOf({ log, directory }: TieredLog): Reliance {
+  return {
+    get archiveId() {
+      return log.tiering.isCold(0, Infinity) ? directory.meta.coldArchive : undefined;
+    },
+    isCold: (fromIndex, toIndex) => log.tiering.isCold(fromIndex, toIndex),
+  };
+}
+
+/** With `localBytes` 0, the log fetches its cold segments back. With `Infinity`, it only reads them. */
+export function startTiering(
+  data: TieredLog,
+  { localBytes, ...options }: CommandOptions & { readonly localBytes: number },
+): void {
+  const source = new ColdPacks({
+    ...options,
+    log: packSourceOf(data, () => Promise.resolve()),
+    reliance: relianceOf(data),
+    storeArchiveId: (archiveId) => data.directory.setColdArchive(archiveId),
+  });
+  data.log.tiering.start({ source, localBytes });
+}
+
+/**
+ * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or another one.
+ * With a store that is down or empty, the server starts: it still has its newer records.
+ */
+export async function checkColdArchive(
+  data: TieredLog,
+  store: ObjectStore | undefined,
+  observer: Observer,
+): Promise<void> {
+  const { archiveId } = relianceOf(data);
+  if (archiveId === undefined) return;
+  if (store === undefined) {
+    throw misconfigured(
+      `the older records of ${data.directory.path} are only in its archive: start with the former --archive. ` +
+        "To do without one, first run with --local-bytes 0 until the server has no cold bytes",
+    );
+  }
+  const head = await headAtStart(store, observer);
+  const wrong = head && wrongArchive(store, head, archiveId);
+  if (wrong !== undefined) throw wrong;
+}
+
+/** Undefined if there is none, or if the store does not return it soon. */
+export async function headAtStart(
+  store: ObjectStore,
+  observer: Observer,
+): Promise<HeadSummary | undefined> {
+  let head: HeadSummary | undefined;
+  // The waits between retries do not keep the process alive.
+  const release = keepAlive();
+  const failure = await failureWithin(systemClock, limits.archiveAdmissionMsMax, async (signal) => {
+    head = await peekHead({ store, signal });
+  }).finally(release);
+  if (failure === undefined) return head;
+  const reason = `the server starts without having read ${store.location}: ${failure.message}`;
+  observer.log("warn", "archive.failed", { task: "head", code: failure.code, reason });
+  return undefined;
+}
