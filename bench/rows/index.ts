@@ -35,6 +35,7 @@ export type RowName =
   | "tail-latency"
   | "topics-produce"
   | "topics-read"
+  | "topics-wide"
   | "topics-open"
   | "topics-many"
   | "topics-reclaim"
@@ -177,6 +178,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "a small topic in 1 GB and (--full) 10 GB of others, against reads of the files",
     load: () => import("./topics/topics-read.ts"),
     minutesMax: 10,
+  },
+  "topics-wide": {
+    title: "reading 1,024 partitions, against 32 with the same records",
+    load: () => import("./topics/topics-wide.ts"),
+    minutesMax: 2,
   },
   "topics-open": {
     title: "opening 1 GB or (--full) 10 GB with 10,000 topics, against a log without topics",

@@ -250,6 +250,16 @@ const ROWS: Record<
       log("Consume", consumeRequest(0, orders)),
       log("ConsumeStream", consumeRequest(0, orders)),
       log("ConsumeBatches", consumeRequest(0, orders)),
+      log(
+        "ConsumeTopic",
+        api.encodeConsumeTopicRequest({
+          log: "orders",
+          offsets: [],
+          endOffsets: [],
+          resumed: [],
+          decode: false,
+        }),
+      ),
       http("GET /v1/records?topic=orders&offset=0"),
       http("GET /v1/records?topic=orders&partition=all"),
       log("Work", api.encodeWorkRequest(WORK)),

@@ -38,7 +38,7 @@ test("10,000 keys land in the same partitions as with kafkajs", async () => {
   assert.deepEqual(await places("ours"), await places("theirs"));
 });
 
-test("1,024 partitions are written compressed and followed with few streams, each key in order", async (t) => {
+test("1,024 partitions are written compressed and followed with one stream, each key in order", async (t) => {
   await using server = await startTestServer({ topics: [{ name: "wide", partitions: 1_024 }] });
   const topic = server.client().topic("wide", { partition: "all" });
   const [keysCount, count] = [200, 1_000];
@@ -73,7 +73,7 @@ test("1,024 partitions are written compressed and followed with few streams, eac
     await producer.send({ key: String(at % keysCount), value: `${at} ${"x".repeat(200)}` });
   }
   await Promise.all([producer.flush(), following]);
-  assert.ok(openMax > 1 && openMax <= limits.topicStreamsMax, `${openMax} streams`);
+  assert.equal(openMax, 1);
 });
 
 test("long partitions are read in turns, and do not delay a short one", async () => {

@@ -125,11 +125,13 @@ export const producerCompressionsMax = 2;
 export const partitionCountMs = 30_000;
 /** A reader waits so long for the number that the leader confirms, then uses that of any server. */
 export const partitionCountTimeoutMs = 2_000;
-/** Partitions of a whole topic that are read at once. With more, a follower polls for new records. */
+/** If a server refuses the stream of a whole topic, its partitions are read separately for this time. */
+export const topicFallbackMs = 30_000;
+/** The partitions that are then read at once. */
 export const topicStreamsMax = 32;
 /** The data that those streams request together. Each may exceed its share by one batch. */
 export const topicStreamsBytesMax: number = 32 * MiB;
-/** The pause between such polls: ten times the duration of the last one, within these bounds. */
+/** The pause between polls for their ends: ten times the duration of the last one, within these bounds. */
 export const topicPollMsMin = 50;
 export const topicPollMsMax = 1_000;
 export const topicPollPausePerDuration = 10;

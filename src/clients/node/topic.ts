@@ -268,7 +268,7 @@ export class Topic {
     const range = await reader.resolve(withFields(options, { signal }));
     const { topic, partition } = reader;
     const progress = { topic, partition, position: range.from, end: range.end };
-    for await (const batches of reader.batches(range)) yield { progress, batches };
+    for await (const batches of reader.batches(range)) yield [{ progress, batches }];
   }
 
   #reader(): PartitionReader {

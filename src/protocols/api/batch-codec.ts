@@ -220,6 +220,8 @@ export interface ConsumeBatchResponse {
   readonly highWatermark: number;
   /** Undefined for `default`. */
   readonly topicEpoch?: number | undefined;
+  /** Default: 0. */
+  readonly partition?: number;
 }
 
 /** Allocates once and copies each batch once. */
@@ -227,32 +229,40 @@ export function encodeConsumeBatchResponse(
   batches: readonly Uint8Array[],
   highWatermark: number,
   topicEpoch: number = 0,
+  partition: number = 0,
 ): Buffer {
   let length = 0;
   for (const batch of batches) length += batch.length;
   const writer = new ProtoWriter(
     lengthDelimitedSize(1, length) +
       varintFieldSize(2, highWatermark) +
-      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch),
+      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch) +
+      varintFieldSize(21, partition),
   );
   writer.open(1, length);
   for (const batch of batches) writer.raw(batch);
   writer.varintField(2, highWatermark);
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
+  writer.varintField(21, partition);
   return writer.finish();
 }
 
+const NO_BATCHES = new Uint8Array();
+
 export function decodeConsumeBatchResponse(bytes: Uint8Array): ConsumeBatchResponse {
-  let batches: Uint8Array = new Uint8Array();
+  let batches: Uint8Array = NO_BATCHES;
   let highWatermark = 0;
   let topicEpoch: number | undefined;
+  let partition = 0;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     if (reader.field === 1) batches = reader.bytes();
     else if (reader.field === 2) highWatermark = reader.safeUint64("high_watermark");
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
+    else if (reader.field === 21) partition = reader.uint32();
     else reader.skip();
   }
+  if (partition > 0) return { batches, highWatermark, topicEpoch, partition };
   return topicEpoch === undefined
     ? { batches, highWatermark }
     : { batches, highWatermark, topicEpoch };

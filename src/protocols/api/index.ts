@@ -48,5 +48,6 @@ export * from "./status.ts";
 export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
 export * from "./topic-codec.ts";
 export * from "./schedule-codec.ts";
+export * from "./whole-topic-codec.ts";
 export * from "./work-request-codec.ts";
 export * from "./work-response-codec.ts";

@@ -22,6 +22,7 @@ export interface GetOffsetsRequest extends RequestedTopic {
   readonly timestampMs: number | undefined;
   /** Include everything that was acknowledged before the request began. */
   readonly linearizable?: boolean | undefined;
+  readonly allPartitions?: boolean | undefined;
 }
 
 /** The offsets of one partition. The epoch is undefined for `default`. */
@@ -68,6 +69,7 @@ export function decodeGetOffsetsRequest(bytes: Uint8Array): GetOffsetsRequest {
     log,
     partition,
     linearizable: consistency === Consistency.LINEARIZABLE,
+    ...(request.allPartitions && { allPartitions: true }),
   };
 }
 
@@ -75,8 +77,13 @@ function consistencyOf(linearizable: boolean): Consistency {
   return linearizable ? Consistency.LINEARIZABLE : Consistency.STALE;
 }
 
-export function encodeGetOffsetsResponse(offsets: TopicOffsets, linearizable = false): Buffer {
-  return encode(GetOffsetsResponseSchema, { ...offsets, consistency: consistencyOf(linearizable) });
+export function encodeGetOffsetsResponse(
+  offsets: TopicOffsets,
+  linearizable = false,
+  partitions: readonly TopicOffsets[] = [],
+): Buffer {
+  const consistency = consistencyOf(linearizable);
+  return encode(GetOffsetsResponseSchema, { ...offsets, consistency, partitions });
 }
 
 export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {

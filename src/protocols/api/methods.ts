@@ -19,6 +19,7 @@ export type LogMethodName =
   | "GetServers"
   | "ProduceBatches"
   | "ConsumeBatches"
+  | "ConsumeTopic"
   | "CreateProducer"
   | "GetOffsets"
   | "ProduceGroups"
@@ -74,6 +75,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   WorkStream: method("WorkStream", true, true),
   Search: method("Search", false, false),
   Schedule: method("Schedule", false, false),
+  ConsumeTopic: method("ConsumeTopic", false, true),
 });
 
 /** The methods of `cluster.v1.Cluster`. */

@@ -1,21 +1,14 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
 import { AnswerPlace, checkOffsets, isBehind, tailsOf } from "#server/service";
-import type {
-  PartitionTails,
-  ReadRequest,
-  RecordFormat,
-  TailFormat,
-  Tails,
-  TailSink,
-  TailStream,
-} from "#server/service";
+import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
 import { openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
+type Source = Pick<TailStream, "resume" | "close">;
 
 interface StreamOptions {
   readonly format: TailFormat;
@@ -30,11 +23,11 @@ export const CONSUME_RESPONSES: RecordFormat = Object.freeze({
 
 /** Implements ConsumeStream and ConsumeBatches: records from an offset on, including new ones. */
 export function consumeStream(all: Tails, call: Call, options: StreamOptions): void {
-  void follow(all, call, new CallSink(call, options));
+  void follow(all, call, new CallSink(call, options.statusOf), options.format);
 }
 
 /** It awaits nothing unless this server must first catch up. */
-async function follow(all: Tails, call: Call, sink: CallSink): Promise<void> {
+async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat): Promise<void> {
   try {
     const signal = lazySignalOf(call);
     const decoded = decodeConsumeRequest(call.request);
@@ -45,7 +38,10 @@ async function follow(all: Tails, call: Call, sink: CallSink): Promise<void> {
     if (request.minOffset !== undefined && isBehind(tails.log, request)) {
       await tails.waitFor(request.minOffset, signal(), subjectOf(call));
     }
-    if (!call.cancelled) sink.follow(tails.viewFor(request.decode, access), request);
+    if (call.cancelled) return;
+    const { offset, maxRecords, maxBytes } = request;
+    const options = { subject: subjectOf(call), format, offset, maxRecords, maxBytes };
+    sink.follow(tails.viewFor(request.decode, access).follow(sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
   }
@@ -55,25 +51,22 @@ async function follow(all: Tails, call: Call, sink: CallSink): Promise<void> {
 const SHORT_BYTES_MAX = 16 * 1024;
 
 /** Writes a stream of the log to a call. It must be small, because there may be ten thousand. */
-class CallSink implements TailSink {
+export class CallSink implements TailSink {
   readonly #call: Call;
-  readonly #options: StreamOptions;
-  #stream: TailStream | undefined;
+  readonly #statusOf: StatusOf;
+  #stream: Source | undefined;
   /** Bytes written since the call's buffer was last empty. */
   #bytes = 0;
   #listens = false;
   #place: AnswerPlace | undefined;
 
-  constructor(call: Call, options: StreamOptions) {
+  constructor(call: Call, statusOf: StatusOf) {
     this.#call = call;
-    this.#options = options;
+    this.#statusOf = statusOf;
   }
 
-  follow(tails: PartitionTails, request: ReadRequest): void {
-    const { format } = this.#options;
-    const { offset, maxRecords, maxBytes } = request;
-    const subject = subjectOf(this.#call);
-    const stream = tails.follow(this, { subject, format, offset, maxRecords, maxBytes });
+  /** Resumes the stream when there is room, and closes it with the call. */
+  follow(stream: Source): void {
     this.#stream = stream;
     this.#call.on("cancelled", () => {
       stream.close();
@@ -95,13 +88,19 @@ class CallSink implements TailSink {
   }
 
   write(chunk: Buffer): boolean {
+    const room = this.send(chunk);
+    this.releaseRoom();
+    return room;
+  }
+
+  /** Like `write`, but the stream keeps the room that it has reserved. */
+  protected send(chunk: Buffer): boolean {
     // The call's buffer limits the number of messages, not their bytes.
     if (this.#call.writableLength === 0) this.#bytes = 0;
     this.#bytes += chunk.length;
     const isFull = this.#bytes >= limits.streamBufferBytesMax;
     const isShort = this.#bytes <= SHORT_BYTES_MAX;
     const room = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
-    this.#place?.release();
     if (isFull) return false;
     if (!room && !this.#listens) {
       this.#listens = true;
@@ -115,7 +114,7 @@ class CallSink implements TailSink {
   }
 
   fail(caught: unknown): void {
-    this.#call.emit("error", this.#options.statusOf(caught, this.#call));
+    this.#call.emit("error", this.#statusOf(caught, this.#call));
   }
 
   #writeCounted(chunk: Buffer, isFull: boolean): boolean {

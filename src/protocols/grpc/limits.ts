@@ -11,6 +11,10 @@ export const streamInflatedBytesMax: number = 64 * MiB;
 
 /** Answers of a stream in the socket's buffer: the size of one write. */
 export const streamWindowBytes: number = 64 * KiB;
+/** The stream of a topic gathers batches into one message up to this size, while it has more to read. */
+export const topicMessageBytes: number = 64 * KiB;
+/** Slow reads delay the batches that it has gathered at most so long. */
+export const topicMessageDelayMsMax = 20;
 /** Unanswered requests per stream. */
 export const streamInFlightMax = 1_024;
 /** The same in bytes. Large enough that the next group fills while one is written. */

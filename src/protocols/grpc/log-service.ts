@@ -13,7 +13,7 @@ import {
   encodeProduceAllResponse,
   encodeSearchResponse,
 } from "#protocols/api";
-import type { LogMethodName } from "#protocols/api";
+import type { LogMethodName, Offsets, TopicOffsets } from "#protocols/api";
 import {
   invalid,
   partitionEnds,
@@ -29,11 +29,12 @@ import {
   listTopics,
   offsetsOf,
   offsetsSince,
+  partitionsFrom,
   searchRecords,
   tailsOf,
   targetOf,
 } from "#server/service";
-import type { TailFormat, Tails, WorkCalls } from "#server/service";
+import type { PartitionReader, TailFormat, Tails, WorkCalls } from "#server/service";
 import {
   CallOrigin,
   counted,
@@ -46,6 +47,7 @@ import {
 } from "./calls.ts";
 import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
+import { consumeTopic } from "./consume-topic.ts";
 import * as limits from "./limits.ts";
 import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
@@ -130,6 +132,7 @@ export class LogService {
       }),
       ConsumeStream: consuming(CONSUME_RESPONSES),
       ConsumeBatches: consuming(BATCHES),
+      ConsumeTopic: (call: ReadCall) => void consumeTopic(this.#tails, call, statusOf),
       ProduceAll: unary(statusOf, (request, call) => this.#produceAll(request, call)),
       ListTopics: unary(statusOf, async (request, call) => {
         this.#checkOpen();
@@ -221,14 +224,13 @@ export class LogService {
     const request = decodeGetOffsetsRequest(bytes);
     const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.access, signal);
     const { timestampMs, linearizable } = request;
-    const topicEpoch = topicEpochOf(log.topicId);
     const offsets =
       timestampMs === undefined
         ? offsetsOf(log)
         : await offsetsSince(log, timestampMs, { subject: subjectOf(call), signal: signal() });
-    const { visibleEnd } = partitionEnds(log);
-    const more = { topicEpoch, visibleEnd, lastErasure: log.lastErasure };
-    return encodeGetOffsetsResponse(withFields(offsets, more), linearizable);
+    const all = request.allPartitions === true ? partitionsFrom(this.#tails.topics, log, 0) : [];
+    const partitions = all.map((each) => withState(offsetsOf(each), each));
+    return encodeGetOffsetsResponse(withState(offsets, log), linearizable, partitions);
   }
 
   /**
@@ -244,4 +246,10 @@ export class LogService {
     );
     return encodeGetServersResponse(withFields(listed, { servers }));
   }
+}
+
+function withState(offsets: Offsets, log: PartitionReader): TopicOffsets {
+  const { visibleEnd } = partitionEnds(log);
+  const topicEpoch = topicEpochOf(log.topicId);
+  return withFields(offsets, { topicEpoch, visibleEnd, lastErasure: log.lastErasure });
 }

@@ -23,19 +23,13 @@ import {
   type TopicPartition,
   withFields,
 } from "#base";
-import type { OwnEnd } from "#clients/core";
+import type { OwnEnd, Position } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { OffsetsOptions, ReadOptions, RecordsOptions } from "../options.ts";
 import { warn } from "../warnings.ts";
-import {
-  type BatchSource,
-  countRecords,
-  type LastBatch,
-  readBatches,
-  type ReadRange,
-} from "./read-batches.ts";
+import { type BatchSource, countRecords, readBatches, type ReadRange } from "./read-batches.ts";
 import type { ReadRecord } from "./read-record.ts";
 
 /** A range, and the committed records that it leaves out. */
@@ -71,15 +65,30 @@ export class PartitionReader implements TopicPartition {
   }
 
   async offsets(options: OffsetsOptions): Promise<Offsets> {
+    return publicOffsets(await this.storedOffsets(options));
+  }
+
+  /** The same, with what else a read must know. */
+  async storedOffsets(options: OffsetsOptions): Promise<TopicOffsets> {
     const known = await this.offsetsOfOneServer(options);
     const isLinearizable = options.consistency === "linearizable";
-    const { next: end, stable } = isLinearizable ? await this.#linearizableEnd(options) : known;
+    const {
+      next: end,
+      stable,
+      visibleEnd,
+    } = isLinearizable ? await this.#linearizableEnd(options) : known;
     const next = Math.max(known.next, end);
     // The server cannot tell the time of records that it does not have: the first of them is the
     // answer.
     const isAsked = options.timestampMs !== undefined && next > known.next;
     const atTimestamp = known.atTimestamp ?? (isAsked ? known.next : undefined);
-    return { lowest: known.lowest, next, atTimestamp, ...(stable !== undefined && { stable }) };
+    return {
+      lowest: known.lowest,
+      next,
+      atTimestamp,
+      visibleEnd,
+      ...(stable !== undefined && { stable }),
+    };
   }
 
   /** The offsets of one server's copy. */
@@ -100,7 +109,7 @@ export class PartitionReader implements TopicPartition {
 
   /** A whole read, which reports at its end what it has left out. */
   batches(range: ResolvedRange): BatchSource {
-    const batches = this.part(range);
+    const batches = readBatches(this.#calls, range);
     return range.heldBack.length === 0 ? batches : this.#reporting(batches, range);
   }
 
@@ -113,12 +122,6 @@ export class PartitionReader implements TopicPartition {
     if (left > 0) reportIncomplete(this.topic, range.heldBack, range, warn);
   }
 
-  /** A part of a read. */
-  part(range: ReadRange, last?: LastBatch): BatchSource {
-    const { connection, timeoutMs, followRetry, retry } = this.#calls;
-    return readBatches(connection, range, range.follow ? followRetry : retry, timeoutMs, last);
-  }
-
   /** Converts a position to offsets. Calls the server only if necessary. */
   async resolve(options: RecordsOptions): Promise<ResolvedRange> {
     checkRecords(options);
@@ -128,36 +131,14 @@ export class PartitionReader implements TopicPartition {
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
-    const { lowest, next, stable, atTimestamp, topicEpoch } = offsets;
-    let latest: PartitionEnds = offsets;
-    // The server may not have the records yet that another server acknowledged to this client.
-    const own = this.#ownEnd;
-    const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
-    // A read ends before an open transaction, unless it needs records behind it.
-    let readEnd = Math.max(stable ?? next, ownNext, (options.minOffset ?? -1) + 1);
-    let logEnd = Math.max(next, readEnd);
-    // Records acknowledged to other clients matter only in these two cases, which need a
-    // linearizable read.
-    const isShort = typeof from === "number" && from > logEnd;
+    const needed = Math.max(writtenEnd(this.#ownEnd, offsets), (options.minOffset ?? -1) + 1);
+    // Records acknowledged to other clients matter only in these two cases.
+    const isShort = typeof from === "number" && from > Math.max(offsets.next, needed);
     const isLinearizable = options.consistency === "linearizable";
-    if (isShort || isLinearizable) {
-      latest = await this.#linearizableEnd(options);
-      logEnd = Math.max(logEnd, latest.next);
-      readEnd = isLinearizable ? logEnd : Math.max(readEnd, latest.stable ?? latest.next);
-    }
-    let start: number;
-    if (typeof from === "number") start = from;
-    else if (from === "start") start = lowest;
-    else if (from === "end") start = readEnd;
-    // If the server has no record since then, the first record that it lacks may be the one.
-    else start = atTimestamp ?? next;
-    if (start > logEnd || start < lowest) {
-      throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
-    }
-    const range = this.#range(options, start, follow ? Infinity : readEnd, topicEpoch);
-    // A read from the end asks for no record that exists.
-    const position = from === "end" ? Infinity : Math.max(start, range.end);
-    const heldBack = heldRange(this.partition, latest, position);
+    const latest = isShort || isLinearizable ? await this.#linearizableEnd(options) : offsets;
+    const known = { partition: this.partition, offsets, latest, needed };
+    const { start, end, heldBack } = boundsOf(known, from, options);
+    const range = this.#range(options, start, end, offsets.topicEpoch);
     return withFields(range, { heldBack, onIncomplete });
   }
 
@@ -203,4 +184,52 @@ export class PartitionReader implements TopicPartition {
       signal: options.signal,
     };
   }
+}
+
+export function publicOffsets({ lowest, next, atTimestamp, stable }: TopicOffsets): Offsets {
+  return { lowest, next, atTimestamp, ...(stable !== undefined && { stable }) };
+}
+
+/** The server may not have the records yet that another server acknowledged to this client. */
+export function writtenEnd(own: OwnEnd, { topicEpoch }: TopicOffsets): number {
+  return own.topicEpoch === topicEpoch ? own.next : 0;
+}
+
+interface KnownOffsets {
+  readonly partition: number;
+  readonly offsets: TopicOffsets;
+  /** From a later, linearizable call, if there was one. */
+  readonly latest: PartitionEnds;
+  /** The read must include the records below this offset. */
+  readonly needed: number;
+}
+
+/** Where a read begins and ends, and what it leaves out. */
+export function boundsOf(
+  { partition, offsets, latest, needed }: KnownOffsets,
+  from: Position,
+  { follow, consistency }: Pick<RecordsOptions, "follow" | "consistency">,
+): { start: number; end: number; heldBack: HeldRange[] } {
+  if (typeof from === "number" && follow === true)
+    return { start: from, end: Infinity, heldBack: [] };
+  const { lowest, next, stable = next, atTimestamp } = offsets;
+  const logEnd = Math.max(next, needed, latest.next);
+  // A read ends before an open transaction, unless it needs records behind it.
+  const readEnd =
+    consistency === "linearizable"
+      ? logEnd
+      : Math.max(stable, needed, latest.stable ?? latest.next);
+  let start: number;
+  if (typeof from === "number") start = from;
+  else if (from === "start") start = lowest;
+  else if (from === "end") start = readEnd;
+  // If the server has no record since then, the first record that it lacks may be the one.
+  else start = atTimestamp ?? next;
+  if (start > logEnd || start < lowest) {
+    throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
+  }
+  const end = follow === true ? Infinity : readEnd;
+  // A read from the end asks for no record that exists.
+  const position = from === "end" ? Infinity : Math.max(start, end);
+  return { start, end, heldBack: heldRange(partition, latest, position) };
 }

@@ -1,5 +1,6 @@
 import {
   abortError,
+  batchBaseOffset,
   checkBatchChecksum,
   isCompressed,
   onAbort,
@@ -20,13 +21,13 @@ export interface PartitionProgress extends TopicPartition {
   readonly end: number;
 }
 
-/** The batches of one message of a server. */
-export interface Message {
+/** The batches of one partition in a message of a server. */
+export interface Part {
   readonly progress: PartitionProgress;
   readonly batches: readonly Uint8Array[];
 }
 
-export type MessageSource = AsyncGenerator<Message, void, undefined>;
+export type MessageSource = AsyncGenerator<readonly Part[], void, undefined>;
 
 type Signals = Pick<RecordsOptions, "signal" | "closeSignal">;
 
@@ -55,6 +56,8 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   /** The records of the next batch if it is compressed. They are decompressed before it is opened. */
   #inflated: Uint8Array | undefined;
   #messages: MessageSource | undefined;
+  #parts: readonly Part[] = [];
+  #nextPart = 0;
   #progress: PartitionProgress = { topic: "", partition: 0, position: 0, end: 0 };
   #batches: readonly Uint8Array[] = [];
   #nextBatch = 0;
@@ -129,9 +132,8 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
           this.#forget();
           return DONE;
         }
-        this.#progress = message.value.progress;
-        this.#batches = message.value.batches;
-        this.#nextBatch = 0;
+        this.#parts = message.value;
+        this.#nextPart = 0;
       }
     } catch (error) {
       if (this.#isReturned) return DONE;
@@ -166,31 +168,25 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   /** Stops reading, and drops the records that have not been returned. */
   #stopNow(reason?: Error): void {
     this.#forget();
-    this.#dropBatches();
-    this.#stop.abort(reason);
-  }
-
-  #dropBatches(): void {
+    this.#parts = [];
     this.#batches = [];
     this.#inflated = undefined;
     this.#isOpen = false;
+    this.#stop.abort(reason);
   }
 
   /** The next record of the received batches. */
   #take(): ReadRecord | undefined {
     const cursor = this.#cursor;
-    while (!this.#isOpen || !cursor.next()) {
-      const batch = this.#batches[this.#nextBatch];
+    while (!this.#isOpen || !cursor.next() || cursor.offset >= this.#progress.end) {
+      this.#isOpen = false;
+      const batch = this.#peekBatch();
       if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined))
         return undefined;
       this.#nextBatch += 1;
       this.#openBatch(batch);
     }
     const progress = this.#progress;
-    if (cursor.offset >= progress.end) {
-      this.#dropBatches();
-      return undefined;
-    }
     const makers = this.#makers;
     const record =
       this.#returnedCount < PLAIN_RECORDS
@@ -202,9 +198,23 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     return record;
   }
 
+  /** The next batch that begins before the end of its partition. */
+  #peekBatch(): Uint8Array | undefined {
+    for (;;) {
+      const batch = this.#batches[this.#nextBatch];
+      if (batch !== undefined && batchBaseOffset(batch) < this.#progress.end) return batch;
+      const part = this.#parts[this.#nextPart];
+      if (part === undefined) return undefined;
+      this.#nextPart += 1;
+      this.#progress = part.progress;
+      this.#batches = part.batches;
+      this.#nextBatch = 0;
+    }
+  }
+
   /** Decompresses the next batch. Returns false if there is no such batch. */
   async #inflateNext(): Promise<boolean> {
-    const batch = this.#batches[this.#nextBatch];
+    const batch = this.#peekBatch();
     if (batch === undefined) return false;
     checkBatchChecksum(batch, readBatchHeader(batch));
     this.#inflated = (await inflateBatch(batch)).records;
@@ -212,7 +222,6 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   }
 
   #openBatch(batch: Uint8Array): void {
-    this.#isOpen = false;
     const header = this.#cursor.open(batch);
     this.#inflated = undefined;
     // The producer made this checksum, so it covers the whole way of the record.

@@ -4,9 +4,9 @@ import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
-import { Silence } from "./silence.ts";
+import { leaderHas, Silence } from "./silence.ts";
 
-const RANGE = { log: "orders", follow: true, minOffset: undefined, signal: undefined };
+const RANGE = { log: "orders", minOffset: undefined, signal: undefined };
 
 /** A stream that waits for offset 7, and a leader that has these offsets. */
 function waiting(t: TestContext, offsets: object, silentStreams = 0, moves = 0) {
@@ -15,8 +15,9 @@ function waiting(t: TestContext, offsets: object, silentStreams = 0, moves = 0) 
   const connection = { unary } as unknown as Connection;
   const told: number[] = [];
   const options = { patienceMs: 1_000, silentStreams, moves };
-  const silence = new Silence(connection, RANGE, options, (ms) => void told.push(ms));
-  silence.begin(7);
+  const read = { follow: true, leaderHasMore: () => leaderHas(connection, RANGE, 7) };
+  const silence = new Silence(read, options, (ms) => void told.push(ms));
+  silence.begin();
   const pass = async (...steps: readonly number[]): Promise<void> => {
     for (const ms of steps) {
       t.mock.timers.tick(ms);

@@ -7,9 +7,14 @@ import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 interface WatchedRange extends RequestedTopic {
-  readonly follow: boolean;
   readonly minOffset: number | undefined;
   readonly signal: AbortSignal | undefined;
+}
+
+export interface Watched {
+  readonly follow: boolean;
+  /** Like `leaderHas`, for the records at which the stream waits. */
+  leaderHasMore(): Promise<boolean | undefined>;
 }
 
 interface SilenceOptions {
@@ -26,8 +31,7 @@ interface SilenceOptions {
  * leader is asked.
  */
 export class Silence {
-  readonly #connection: Connection;
-  readonly #range: WatchedRange;
+  readonly #read: Watched;
   readonly #limitMs: number;
   readonly #unreadyMs: number;
   readonly #onTooLong: () => void;
@@ -35,24 +39,22 @@ export class Silence {
   #beganMs = 0;
 
   constructor(
-    connection: Connection,
-    range: WatchedRange,
+    read: Watched,
     { patienceMs, silentStreams, moves }: SilenceOptions,
     onTooLong: (silentMs: number) => void,
   ) {
-    this.#connection = connection;
-    this.#range = range;
+    this.#read = read;
     this.#onTooLong = () => onTooLong(this.#limitMs);
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
-    this.#limitMs = range.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
+    this.#limitMs = read.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
   }
 
-  /** The reader waits for this offset from now on. */
-  begin(offset: number): void {
+  /** The reader waits from now on. */
+  begin(): void {
     this.#beganMs = performance.now();
-    this.#wait(offset);
+    this.#wait();
   }
 
   /** Whether the stream has waited long enough to leave a server that is not ready. */
@@ -65,8 +67,8 @@ export class Silence {
     return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;
   }
 
-  #wait(offset: number): void {
-    const due = this.#range.follow ? () => void this.#check(offset) : this.#onTooLong;
+  #wait(): void {
+    const due = this.#read.follow ? () => void this.#check() : this.#onTooLong;
     this.#timer = setTimeout(due, this.#limitMs);
   }
 
@@ -76,13 +78,13 @@ export class Silence {
     this.#timer = undefined;
   }
 
-  async #check(offset: number): Promise<void> {
+  async #check(): Promise<void> {
     const timer = this.#timer;
-    const exists = await leaderHas(this.#connection, this.#range, offset);
+    const exists = await this.#read.leaderHasMore();
     if (timer !== this.#timer) return;
     // A record that was appended just now may be on its way.
     if (exists === true) this.#timer = setTimeout(this.#onTooLong, limits.followSilenceMsMin);
-    else this.#wait(offset);
+    else this.#wait();
   }
 }
 

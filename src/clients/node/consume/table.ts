@@ -12,7 +12,7 @@ import {
 import type { Calls } from "../calls.ts";
 import { describeTopic } from "../topics/administration.ts";
 import { warn } from "../warnings.ts";
-import { PartitionReader } from "./partition-reader.ts";
+import { topicOffsets } from "./topic-offsets.ts";
 import { TopicStream } from "./topic-stream.ts";
 
 /** `Topic.table` over gRPC. */
@@ -37,14 +37,9 @@ export async function tableOf(
 }
 
 async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<TopicEnds> {
-  const [length, topic] = await Promise.all([
-    calls.counts.forRead(log, { signal, consistency: "linearizable" }),
+  const [offsets, topic] = await Promise.all([
+    topicOffsets(calls, { log }, { signal, consistency: "linearizable" }),
     log === DEFAULT_TOPIC ? undefined : describeTopic(calls, log, { signal }),
   ]);
-  const offsets = await Promise.all(
-    Array.from({ length }, (_, partition) =>
-      new PartitionReader(calls, { log, partition }).offsetsOfOneServer({ signal }, true),
-    ),
-  );
   return topicEndsOf(offsets, offsets[0]?.topicEpoch, topic);
 }

@@ -1,8 +1,9 @@
+import { decodeConsumeTopicResponse, encodeConsumeTopicRequest } from "#protocols/api";
+import type { RequestedTopic, TopicOffsets } from "#protocols/api";
 import {
-  batchEndOffset,
-  Deque,
+  DEFAULT_TOPIC,
+  type HeldRange,
   invalid,
-  onAbort,
   pause,
   ProglogError,
   reportIncomplete,
@@ -12,20 +13,23 @@ import {
 } from "#base";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
+import { decodeAnswer } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import type { TopicRecordsOptions } from "../options.ts";
 import { Backoff } from "../retry.ts";
 import { listTopic } from "../topics/partition-counts.ts";
 import { warn } from "../warnings.ts";
-import { PartitionReader, type ResolvedRange } from "./partition-reader.ts";
-import type { BatchSource, LastBatch } from "./read-batches.ts";
+import { boundsOf, PartitionReader, writtenEnd } from "./partition-reader.ts";
+import { BatchCursor, MAY_BE_HELD, readBatches } from "./read-batches.ts";
 import { TOPIC_RECORDS } from "./read-record.ts";
 import {
-  type Message,
   type MessageSource,
+  type Part,
   type PartitionProgress,
   RecordStream,
 } from "./record-stream.ts";
+import { type ResumableRead, resumedStream } from "./resumed-stream.ts";
+import { topicOffsets } from "./topic-offsets.ts";
 
 /** The records of all partitions of a topic. */
 export class TopicStream extends RecordStream {
@@ -47,253 +51,228 @@ export class TopicStream extends RecordStream {
   }
 }
 
-interface Partition {
-  readonly reader: PartitionReader;
-  readonly range: ResolvedRange;
-  readonly progress: PartitionProgress;
-  readonly last: LastBatch;
-  /** The offset after the batches that have arrived. */
-  next: number;
-  /** Records are known to exist up to this offset. */
-  knownEnd: number;
-  /** It has a stream, or waits for one. */
-  isBusy: boolean;
+interface Partition extends PartitionProgress {
+  readonly cursor: BatchCursor;
 }
-
-/** One stream of one partition. */
-interface Turn {
-  readonly partition: Partition;
-  readonly batches: BatchSource;
-  /** It reads records that exist, so it ends without new ones. */
-  readonly isFinite: boolean;
-}
-
-/** What to do with the outcome of a call. */
-type Step = () => Message | undefined;
 
 /**
- * Reads all partitions of a topic, with bounded memory and streams.
- *
- * Partitions take turns. A turn is a stream that ends after its share of `limits.topicStreamsBytesMax`,
- * and messages are returned in the order of their arrival, so no partition delays the others. Up to
- * `limits.topicStreamsMax` partitions wait for new records in their streams. With more, one request
- * polls the ends of all, and only partitions with new records get a turn.
- *
- * Outcomes of calls are handled only when the next message is requested, so a reader that pauses starts
- * no calls.
+ * Reads all partitions of a topic with one stream. Servers up to version 0.3.0 do not have that stream,
+ * and others can lack the room for it. Then each partition gets short streams of its own, and `follow`
+ * polls for new records.
  */
-class WholeTopicReader {
+class WholeTopicReader implements ResumableRead<Part[]> {
+  readonly method = "ConsumeTopic";
+  readonly follow: boolean;
+  signal: AbortSignal | undefined;
   readonly #calls: Calls;
-  readonly #topic: string;
   readonly #options: TopicRecordsOptions;
-  readonly #stop = new AbortController();
+  /** All calls name the epoch, so that they fail if another topic gets the name. */
+  #target: RequestedTopic;
   readonly #partitions: Partition[] = [];
-  readonly #waiting = new Deque<Partition>();
-  readonly #turns = new Set<Turn>();
-  #finiteCount = 0;
-  readonly #steps = new Deque<Step>();
-  #wake: (() => void) | undefined;
-  /** All calls name it, so that they fail if another topic gets the name. */
-  #topicEpoch: number | undefined;
-  /** The highest number of partitions that was reported. */
+  readonly #heldBack: HeldRange[] = [];
+  /** The number of partitions that a server has reported. */
   #count = 0;
-  #isGrowing = false;
-  #isPolling = false;
-  #pollPauseMs = 0;
+  #fallbackUntilMs = 0;
+  #pollAtMs = 0;
 
   /** Without `topicEpoch`, it reads the topic that has the name when reading begins. */
-  constructor(calls: Calls, topic: string, options: TopicRecordsOptions, topicEpoch?: number) {
-    this.#topicEpoch = topicEpoch;
+  constructor(calls: Calls, log: string, options: TopicRecordsOptions, topicEpoch?: number) {
+    this.follow = options.follow ?? false;
     this.#calls = calls;
-    this.#topic = topic;
+    this.#target = { log, topicEpoch };
     this.#options = options;
   }
 
   get position(): number[] {
     const { from } = this.#options;
     if (this.#partitions.length === 0 && isList(from)) return [...from];
-    return this.#partitions.map(({ progress }) => progress.position);
+    return this.#partitions.map(({ position }) => position);
   }
 
   async *messages(signal: AbortSignal): MessageSource {
-    const { follow = false, limit } = this.#options;
-    const forget = onAbort(signal, (error) => {
-      this.#stop.abort(error);
-      this.#fail(error);
-    });
-    let unwatch: (() => void) | undefined;
-    try {
-      await this.#begin();
-      if (limit === 0) return;
-      if (follow) {
-        unwatch = this.#calls.counts.watch(this.#topic, (count) => {
-          this.#push(() => {
-            this.#reported(count);
-            return undefined;
-          });
-        });
-      }
-      for (;;) {
-        this.#startCalls();
-        if (!follow && this.#turns.size === 0) break;
-        if (this.#steps.length === 0) await new Promise<void>((resolve) => (this.#wake = resolve));
-        const message = this.#steps.shift()?.();
-        if (message !== undefined) yield message;
-      }
-      const heldBack = this.#partitions.flatMap(({ range }) => range.heldBack);
-      reportIncomplete(this.#topic, heldBack, this.#options, warn);
-    } finally {
-      forget();
-      unwatch?.();
-      this.#stop.abort();
-      await Promise.allSettled(Array.from(this.#turns, ({ batches }) => batches.return()));
-    }
-  }
-
-  async #begin(): Promise<void> {
-    const { from = "start", limit, consistency, onIncomplete } = this.#options;
+    const { from = "start", limit, onIncomplete } = this.#options;
     checkFrom(from);
     checkRecords({ limit, onIncomplete });
-    const log = this.#topic;
-    const options = { consistency, signal: this.#stop.signal };
-    // The epoch comes first: if it still holds afterwards, the number is of the same topic.
-    const linearizable = consistency === "linearizable";
-    this.#topicEpoch = (
-      await this.#readerOf(0).offsetsOfOneServer(options, linearizable)
-    ).topicEpoch;
-    this.#count = await this.#calls.counts.forRead(log, options);
-    if (isList(from) && from.length > this.#count) {
-      throw unknownPartition({ topic: log, partition: from.length - 1 }, this.#count);
+    this.signal = signal;
+    await this.#addPartitions(from);
+    if (limit === 0) return;
+    const first = this.#partitions[0] as Partition;
+    // It never grows, and no list of topics has its end.
+    if (first.topic === DEFAULT_TOPIC) yield* this.#readOne(first, first.end);
+    while (this.#partitions.some(isUnfinished)) {
+      if (this.#hasGrown) await this.#addPartitions("start", this.#count);
+      yield* this.#isRefused ? this.#readSeparately() : resumedStream(this.#calls, this);
     }
-    this.#add(await this.#open(from));
+    reportIncomplete(first.topic, this.#heldBack, this.#options, warn);
+  }
+
+  get #hasGrown(): boolean {
+    return this.#count > this.#partitions.length;
+  }
+
+  get #isRefused(): boolean {
+    return performance.now() < this.#fallbackUntilMs;
   }
 
   /** Finds the ranges of the partitions that are not read yet. */
-  #open(from: NonNullable<TopicRecordsOptions["from"]>): Promise<Partition[]> {
-    const { follow, consistency, decode } = this.#options;
-    const { signal } = this.#stop;
-    const topic = this.#topic;
-    const first = this.#partitions.length;
-    const opened = Array.from(
-      { length: this.#count - first },
-      async (_, at): Promise<Partition> => {
-        const partition = first + at;
-        const reader = this.#readerOf(partition);
-        const start = isList(from) ? (from[partition] ?? "start") : from;
-        const range = await reader
-          .resolve({ from: start, follow, consistency, decode, signal })
-          .catch((error: unknown) => Promise.reject(inPartition(error, partition)));
-        const progress = { topic, partition, position: range.from, end: range.end };
-        const knownEnd = range.follow ? range.from : range.end;
-        return { reader, range, progress, last: {}, next: range.from, knownEnd, isBusy: false };
-      },
-    );
-    return Promise.all(opened);
-  }
-
-  #readerOf(partition: number): PartitionReader {
-    const target = { log: this.#topic, partition, topicEpoch: this.#topicEpoch };
-    return new PartitionReader(this.#calls, target);
-  }
-
-  #add(partitions: readonly Partition[]): void {
-    this.#partitions.push(...partitions);
-    for (const partition of partitions) this.#offer(partition);
-  }
-
-  #reported(count: number): void {
-    this.#count = Math.max(this.#count, count);
-  }
-
-  /** Whether streams wait for new records. */
-  get #hasOpenEnds(): boolean {
-    return this.#options.follow === true && this.#partitions.length <= limits.topicStreamsMax;
-  }
-
-  #offer(partition: Partition): void {
-    if (partition.isBusy || !(this.#hasOpenEnds || partition.next < partition.knownEnd)) return;
-    partition.isBusy = true;
-    this.#waiting.push(partition);
-  }
-
-  #startCalls(): void {
-    // Streams that have waited since the topic had fewer partitions do not count: they may never end.
-    while (this.#waiting.length > 0 && this.#finiteCount < limits.topicStreamsMax) {
-      this.#startTurn(this.#waiting.shift() as Partition);
-    }
-    if (!this.#isGrowing && this.#count > this.#partitions.length) {
-      this.#isGrowing = true;
-      this.#await(this.#open("start"), (partitions) => {
-        this.#isGrowing = false;
-        this.#add(partitions);
-      });
-    }
-    if (!this.#isPolling && this.#options.follow === true && !this.#hasOpenEnds) {
-      this.#isPolling = true;
-      this.#await(this.#poll(), (listed) => {
-        this.#isPolling = false;
-        if (listed !== undefined) this.#polled(listed);
-      });
-    }
-  }
-
-  #startTurn(partition: Partition): void {
-    const isFinite = !this.#hasOpenEnds;
-    const sharesCount = Math.min(this.#partitions.length, limits.topicStreamsMax);
-    const range = withFields(partition.range, {
-      from: partition.next,
-      end: isFinite ? partition.knownEnd : Infinity,
-      // The range already includes what a linearizable read must see.
-      linearizable: false,
-      bytesMax: Math.floor(limits.topicStreamsBytesMax / sharesCount),
-    });
-    const turn = { partition, isFinite, batches: partition.reader.part(range, partition.last) };
-    this.#turns.add(turn);
-    if (isFinite) this.#finiteCount += 1;
-    this.#receive(turn);
-  }
-
-  #receive(turn: Turn): void {
-    const { partition } = turn;
-    const { progress } = partition;
-    const received = turn.batches
-      .next()
-      .catch((error: unknown) => Promise.reject(inPartition(error, progress.partition)));
-    this.#await(received, ({ value: batches }) => {
-      if (batches !== undefined) {
-        partition.next = batchEndOffset(batches.at(-1) as Uint8Array);
-        this.#receive(turn);
-        return { progress, batches };
+  async #addPartitions(from: Start, countMin?: number): Promise<void> {
+    const { log } = this.#target;
+    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const ask = (consistency = this.#options.consistency): Promise<TopicOffsets[]> =>
+      topicOffsets(
+        this.#calls,
+        this.#target,
+        { consistency, timestampMs, signal: this.signal },
+        countMin,
+      );
+    const neededIn = (offsets: TopicOffsets, partition: number): number =>
+      writtenEnd(this.#calls.ownEnd({ log, partition }), offsets);
+    let all = await ask();
+    this.#target = { log, topicEpoch: all[0]?.topicEpoch };
+    if (isList(from)) {
+      if (from.length > all.length) {
+        throw unknownPartition({ topic: log, partition: from.length - 1 }, all.length);
       }
-      this.#turns.delete(turn);
-      if (turn.isFinite) this.#finiteCount -= 1;
-      partition.isBusy = false;
-      this.#offer(partition);
-      return undefined;
+      const isShort = (offsets: TopicOffsets, at: number): boolean =>
+        (from[at] ?? 0) > Math.max(offsets.next, neededIn(offsets, at));
+      if (!this.follow && all.some(isShort)) all = await ask("linearizable");
+    }
+    const known = this.#partitions.length;
+    const added = all.slice(known).map((offsets, at): Partition => {
+      const partition = known + at;
+      try {
+        const { start, end, heldBack } = boundsOf(
+          { partition, offsets, latest: offsets, needed: neededIn(offsets, partition) },
+          isList(from) ? (from[partition] ?? "start") : from,
+          this.#options,
+        );
+        this.#heldBack.push(...heldBack);
+        return { topic: log, partition, position: start, end, cursor: new BatchCursor(start) };
+      } catch (error) {
+        throw inPartition(error, partition);
+      }
     });
+    this.#partitions.push(...added);
   }
 
-  /** Undefined if the answering server is behind. Rejects if the topic is gone. */
-  async #poll(): Promise<TopicInfo | undefined> {
-    const { connection, followRetry } = this.#calls;
-    const { signal } = this.#stop;
-    const backoff = new Backoff(followRetry);
-    await pause(this.#pollPauseMs, signal);
+  // The methods of `ResumableRead`.
+
+  isDone(): boolean {
+    return this.#hasGrown || this.#isRefused || !this.#partitions.some(isUnfinished);
+  }
+
+  request(): Buffer {
+    const all = this.#partitions;
+    return encodeConsumeTopicRequest(
+      withFields(this.#target, {
+        offsets: all.map(({ cursor }) => cursor.next),
+        endOffsets: this.follow ? [] : all.map(({ end }) => end),
+        resumed: all.filter(({ cursor }) => cursor.resume()).map(({ partition }) => partition),
+        decode: this.#options.decode === true,
+      }),
+    );
+  }
+
+  take(message: Buffer): Part[] | undefined {
+    const { parts, partitionCount } = decodeAnswer(decodeConsumeTopicResponse, message);
+    this.#count = partitionCount;
+    const taken: Part[] = [];
+    for (const { partition = 0, batches: bytes } of parts) {
+      const progress = this.#partitions[partition];
+      // The next stream reads an added partition, when its start is known.
+      if (progress === undefined) continue;
+      try {
+        const batches = progress.cursor.take(bytes, this.#options.decode === true);
+        if (batches.length > 0) taken.push({ progress, batches });
+      } catch (error) {
+        throw inPartition(error, partition);
+      }
+    }
+    return taken.length > 0 || this.#hasGrown ? taken : undefined;
+  }
+
+  acceptsEnd(error?: ProglogError): boolean {
+    if (error === undefined) return false;
+    if (error.code === "UNKNOWN_METHOD" || error.details["limit"] === "waiting_reads") {
+      this.#fallbackUntilMs = performance.now() + limits.topicFallbackMs;
+      return true;
+    }
+    return this.#partitions[Number(error.details["partition"])]?.cursor.forgetsLast(error) === true;
+  }
+
+  overdue(silentMs: number): string {
+    if (this.follow) return `the new records for ${silentMs} ms`;
+    const { partition, cursor } = this.#partitions.find(isUnfinished) as Partition;
+    return `offset ${cursor.next} of partition ${partition} for ${silentMs} ms${MAY_BE_HELD}`;
+  }
+
+  leaderHasMore(): Promise<boolean | undefined> {
+    return this.#listedEnds().then(
+      (ends) => ends?.some((end, at) => end > (this.#partitions[at]?.cursor.next ?? 0)),
+      () => undefined,
+    );
+  }
+
+  /** The offsets up to which the partitions can be read. Undefined if the list does not have the topic. */
+  async #listedEnds(): Promise<number[] | undefined> {
+    const { log, topicEpoch } = this.#target;
+    const options = { signal: this.signal, timeoutMs: limits.attemptTimeoutMs };
+    const listed = await listTopic(this.#calls.connection, log, options);
+    if (listed === undefined || epochOf(listed) !== topicEpoch) return undefined;
+    return listed.partitions.map(({ next, stable = next }) => stable);
+  }
+
+  /** Gives one turn to each partition that has records. */
+  async *#readSeparately(): MessageSource {
+    const ends = this.follow ? await this.#poll() : this.#partitions.map(({ end }) => end);
+    this.#count = ends.length;
+    const isDue = ({ partition, cursor }: Partition): boolean =>
+      cursor.next < (ends[partition] ?? 0);
+    const due = this.#partitions.filter(isDue);
+    while (due.length > 0) {
+      const turns = due.splice(0, limits.topicStreamsMax).map(async (each, _, { length }) => {
+        const bytesMax = Math.floor(limits.topicStreamsBytesMax / length);
+        const all: Part[] = [];
+        const turn = this.#readOne(each, ends[each.partition] as number, bytesMax);
+        for await (const parts of turn) all.push(...parts);
+        return all;
+      });
+      yield (await Promise.all(turns)).flat();
+    }
+  }
+
+  async *#readOne(progress: Partition, end: number, bytesMax?: number): MessageSource {
+    const { partition, cursor } = progress;
+    const { follow, signal } = this;
+    const { decode } = this.#options;
+    const range = { partition, from: cursor.next, end, bytesMax, follow, signal, decode };
+    // The range already includes what the read must see.
+    const target = withFields(this.#target, { linearizable: false, minOffset: undefined });
+    try {
+      for await (const batches of readBatches(this.#calls, withFields(target, range), cursor)) {
+        yield [{ progress, batches }];
+      }
+    } catch (error) {
+      throw inPartition(error, partition);
+    }
+  }
+
+  /** Empty if the answering server is behind. Rejects if the topic is gone. */
+  async #poll(): Promise<number[]> {
+    const { signal } = this;
+    const backoff = new Backoff(this.#calls.followRetry);
+    await pause(Math.max(0, this.#pollAtMs - performance.now()), signal);
     for (;;) {
       try {
         const beganMs = performance.now();
-        const listed = await listTopic(connection, this.#topic, {
-          signal,
-          timeoutMs: limits.attemptTimeoutMs,
-        });
+        const ends = await this.#listedEnds();
         const pauseMs = limits.topicPollPausePerDuration * (performance.now() - beganMs);
-        this.#pollPauseMs = Math.min(
-          Math.max(pauseMs, limits.topicPollMsMin),
-          limits.topicPollMsMax,
-        );
-        if (listed !== undefined && epochOf(listed) === this.#topicEpoch) return listed;
-        await this.#partitions[0]?.reader.offsetsOfOneServer({ signal });
-        return undefined;
+        this.#pollAtMs =
+          performance.now() +
+          Math.min(Math.max(pauseMs, limits.topicPollMsMin), limits.topicPollMsMax);
+        if (ends !== undefined) return ends;
+        await new PartitionReader(this.#calls, this.#target).offsetsOfOneServer({ signal });
+        return [];
       } catch (caught) {
         const error = ProglogError.from(caught);
         if (!error.retryable || backoff.failed(error)) throw error;
@@ -301,41 +280,19 @@ class WholeTopicReader {
       }
     }
   }
+}
 
-  #polled({ partitions }: TopicInfo): void {
-    this.#reported(partitions.length);
-    for (const [at, partition] of this.#partitions.entries()) {
-      // A turn that waited for an open transaction would take the stream of another partition.
-      const { next = 0, stable = next } = partitions[at] ?? {};
-      partition.knownEnd = Math.max(partition.knownEnd, stable);
-      this.#offer(partition);
-    }
-  }
+type Start = NonNullable<TopicRecordsOptions["from"]>;
 
-  #await<T>(call: Promise<T>, then: (value: T) => Message | undefined): void {
-    call.then(
-      (value) => this.#push(() => then(value)),
-      (error: unknown) => this.#fail(error),
-    );
-  }
-
-  #fail(error: unknown): void {
-    this.#push(() => {
-      throw error;
-    });
-  }
-
-  #push(step: Step): void {
-    this.#steps.push(step);
-    this.#wake?.();
-  }
+function isUnfinished({ cursor, end }: Partition): boolean {
+  return cursor.next < end;
 }
 
 function isList(from: unknown): from is readonly number[] {
   return Array.isArray(from);
 }
 
-function checkFrom(from: NonNullable<TopicRecordsOptions["from"]>): void {
+function checkFrom(from: Start): void {
   if (isList(from)) {
     for (const offset of from) checkOffset(offset, 'each offset in "from"');
   } else if (from !== "start" && from !== "end" && !(from instanceof Date)) {

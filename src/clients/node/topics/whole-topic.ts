@@ -3,7 +3,6 @@ import {
   ALL_PARTITIONS,
   partitionOfKey,
   type ProducerRecord,
-  reading,
   rejected,
   type SearchOptions,
   withFields,
@@ -23,9 +22,10 @@ import {
 import { checkAppend } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
-import { PartitionReader } from "../consume/partition-reader.ts";
+import { publicOffsets } from "../consume/partition-reader.ts";
 import { search, type SearchPages } from "../consume/search.ts";
 import { tableOf } from "../consume/table.ts";
+import { topicOffsets } from "../consume/topic-offsets.ts";
 import { TopicStream } from "../consume/topic-stream.ts";
 import * as limits from "../limits.ts";
 import type {
@@ -137,15 +137,9 @@ export class WholeTopic {
   /** Like `Topic.offsets`, for each partition, in the order of their numbers. */
   offsets(options: OffsetsOptions = {}): Promise<PartitionOffsets[]> {
     warnings.ofOptions("offsets()", options, OFFSETS_OPTIONS);
-    const log = this.name;
-    return reading(async () => {
-      const length = await this.#calls.counts.forRead(log, options);
-      const all = Array.from({ length }, async (_, partition) => {
-        const reader = new PartitionReader(this.#calls, { log, partition });
-        return { partition, ...(await reader.offsets(options)) };
-      });
-      return Promise.all(all);
-    });
+    return topicOffsets(this.#calls, { log: this.name }, options).then((all) =>
+      all.map((offsets, partition) => ({ partition, ...publicOffsets(offsets) })),
+    );
   }
 
   /** The topic with JSON values, without validation. */

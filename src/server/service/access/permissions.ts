@@ -78,6 +78,7 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   Consume: "consume",
   ConsumeStream: "consume",
   ConsumeBatches: "consume",
+  ConsumeTopic: "consume",
   Search: "consume",
   // Its outputs need `produce` for their topics.
   Work: "consume",

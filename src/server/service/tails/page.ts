@@ -171,13 +171,17 @@ export class BatchPage implements Page {
   constructor(
     batches: readonly Uint8Array[],
     offset: number,
-    { highWatermark, topicId }: Pick<PartitionReader, "highWatermark" | "topicId">,
+    {
+      highWatermark,
+      topicId,
+      partition,
+    }: Pick<PartitionReader, "highWatermark" | "topicId" | "partition">,
   ) {
     const last = batches[batches.length - 1];
     assert(last !== undefined, "a read below the stable offset returns a batch");
     this.startOffset = offset;
     this.endOffset = batchEndOffset(last);
-    this.#chunk = encodeConsumeBatchResponse(batches, highWatermark, topicId);
+    this.#chunk = encodeConsumeBatchResponse(batches, highWatermark, topicId, partition);
     this.bytes = this.#chunk.length + CHUNK_OVERHEAD_BYTES;
   }
 

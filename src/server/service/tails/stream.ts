@@ -85,6 +85,8 @@ export interface TailOptions {
   readonly maxBytes?: number;
   /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
   readonly isOneRead?: boolean;
+  /** False if the client does not compare the first batch with one that it has: see `cutRun`. */
+  readonly mayRepeat?: boolean;
 }
 
 /**
@@ -100,6 +102,7 @@ export class TailStream extends TailEntry implements TailReader {
   #offset: number;
   #endOffset: number;
   readonly #isOneRead: boolean;
+  readonly #mayRepeat: boolean;
   #recordsLeft: number;
   #bytesLeft: number;
   /** In this turn. */
@@ -122,6 +125,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#offset = options.offset;
     this.#endOffset = options.endOffset ?? Infinity;
     this.#isOneRead = options.isOneRead ?? false;
+    this.#mayRepeat = options.mayRepeat ?? true;
     this.#recordsLeft = options.maxRecords || Infinity;
     this.#bytesLeft = options.maxBytes || Infinity;
   }
@@ -279,7 +283,7 @@ export class TailStream extends TailEntry implements TailReader {
     const { kind } = this.format;
     const isFirst = this.#pageKey < 0;
     // The client may have the earlier records from a server on the other side of a switch.
-    let needsCut = kind === "batches" && isFirst && log.isCompacted === true;
+    let needsCut = kind === "batches" && isFirst && this.#mayRepeat && log.isCompacted === true;
     const known = needsCut || read !== undefined ? undefined : this.#knownPage();
     if (known !== undefined) return this.#enter(known);
     const run = needsCut ? undefined : (read ?? this.#runInMemory());

@@ -3,7 +3,7 @@ import type { ProglogError } from "#base";
 import { failureOf } from "../failures.ts";
 import type { PartitionReader } from "../topics.ts";
 import { inPartition, partitionsFrom } from "../whole-topic.ts";
-import type { RecordFormat } from "./page.ts";
+import type { TailFormat } from "./page.ts";
 import type { TailOptions, TailSink, TailStream } from "./stream.ts";
 import type { ChangeListener, ChangeWatch, Tails } from "./tails.ts";
 
@@ -16,6 +16,8 @@ export interface TopicSink extends TailSink {
    * throws, the stream fails with the error.
    */
   onPartitions(count: number, moreBytes: number): void;
+  /** No partition has more to write for now. */
+  onIdle?(): void;
 }
 
 export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
@@ -28,9 +30,11 @@ export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
    * them, it waits for new records, also in partitions that are added.
    */
   readonly endOffsets: readonly number[] | undefined;
-  /** Over all partitions; 0: no limit. */
+  /** Over all partitions; 0: no limit. Only for formats of records. */
   readonly maxRecords: number;
-  readonly formatOf: (partition: PartitionReader) => RecordFormat;
+  readonly formatOf: (partition: PartitionReader) => TailFormat;
+  /** Partitions whose first turn begins one offset earlier, if that still exists. */
+  readonly resumed?: readonly number[];
 }
 
 /** A partition of the stream. */
@@ -51,6 +55,7 @@ export class TopicStream implements ChangeListener {
   readonly #sink: TopicSink;
   readonly #endOffsets: readonly number[] | undefined;
   readonly #formatOf: TopicStreamOptions["formatOf"];
+  readonly #resumed: Set<number>;
   readonly #sources: Source[] = [];
   readonly #offsets: number[] = [];
   /** The partitions that have records, in the order of their turns. */
@@ -76,6 +81,7 @@ export class TopicStream implements ChangeListener {
     this.#sink = sink;
     this.#endOffsets = options.endOffsets;
     this.#formatOf = options.formatOf;
+    this.#resumed = new Set(options.resumed);
     this.#recordsLeft = options.maxRecords || Infinity;
     try {
       this.#takeShare(1);
@@ -185,7 +191,10 @@ export class TopicStream implements ChangeListener {
   #next(): void {
     if (this.#turn !== undefined) return;
     const [partition] = this.#queue;
-    if (partition === undefined) return;
+    if (partition === undefined) {
+      this.#sink.onIdle?.();
+      return;
+    }
     if (this.#roundTurns === 0) {
       this.#roundTurns = this.#queue.size;
       this.#roundRecords = Math.ceil(this.#recordsLeft / this.#roundTurns);
@@ -194,10 +203,13 @@ export class TopicStream implements ChangeListener {
     this.#queue.delete(partition);
     const { log, endOffset } = this.#sources[partition] as Source;
     this.#releasePlace();
+    const offset = this.#offsets[partition] as number;
+    const mayRepeat = this.#resumed.delete(partition) && offset > log.lowestOffset;
     const options = {
       subject: this.subject,
       format: this.#formatOf(log),
-      offset: this.#offsets[partition] as number,
+      offset: mayRepeat ? offset - 1 : offset,
+      mayRepeat,
       endOffset,
       maxRecords: Math.min(this.#roundRecords, this.#recordsLeft),
       isOneRead: true,

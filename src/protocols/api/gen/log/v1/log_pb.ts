@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file log/v1/log.proto.
  */
 export const file_log_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0i1AEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYGCABKA1CEgoQX2V4cGVjdGVkX29mZnNldCJECgxQcm9kdWNlR3JvdXASCgoCaWQYASABKAQSKAoIcmVxdWVzdHMYAiADKAsyFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QiSAoSUHJvZHVjZUdyb3VwUmVzdWx0EgoKAmlkGAEgASgEEiYKB3Jlc3VsdHMYAiADKAsyFS5sb2cudjEuUHJvZHVjZVJlc3VsdCJgCg1Qcm9kdWNlUmVzdWx0EikKCHJlc3BvbnNlGAEgASgLMhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZRIOCgZzdGF0dXMYAiABKAwSFAoMbm90X2FwcGVuZGVkGAMgASgIIm0KD1Byb2R1Y2VSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSDAoEdGVybRgKIAEoBBIUCgx0aW1lc3RhbXBfbXMYCyABKAMSEQoJZHVwbGljYXRlGAwgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIvgBCg5Db25zdW1lUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhcKCm1pbl9vZmZzZXQYDCABKARIAIgBARITCgttYXhfcmVjb3JkcxgNIAEoBBIRCgltYXhfYnl0ZXMYDiABKAQSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBBIOCgZkZWNvZGUYHiABKAhCDQoLX21pbl9vZmZzZXQiMQoPQ29uc3VtZVJlc3BvbnNlEh4KBnJlY29yZBgCIAEoCzIOLmxvZy52MS5SZWNvcmQiEwoRR2V0U2VydmVyc1JlcXVlc3QirwEKBlNlcnZlchIKCgJpZBgBIAEoCRIQCghycGNfYWRkchgCIAEoCRIRCglpc19sZWFkZXIYAyABKAgSGgoEcm9sZRgKIAEoDjIMLmxvZy52MS5Sb2xlEhsKDmhpZ2hfd2F0ZXJtYXJrGAsgASgESACIAQESEQoJaHR0cF9hZGRyGAwgASgJEhUKDWZzeW5jX3JlbGF4ZWQYDSABKAhCEQoPX2hpZ2hfd2F0ZXJtYXJrIlcKEkdldFNlcnZlcnNSZXNwb25zZRIfCgdzZXJ2ZXJzGAEgAygLMg4ubG9nLnYxLlNlcnZlchISCgpjbHVzdGVyX2lkGAogASgJEgwKBHRlcm0YCyABKAQizQEKE1Byb2R1Y2VCYXRjaFJlcXVlc3QSDQoFYmF0Y2gYASABKAwSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEhEKCXBhcnRpdGlvbhgUIAEoDRIOCgZjcmVhdGUYFSABKAgSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIo4BCglQYXJ0aXRpb24SDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBITCgZzdGFibGUYBCABKARIAIgBARIvCgpjb21wYWN0aW9uGAUgASgLMhsubG9nLnYxLlBhcnRpdGlvbkNvbXBhY3Rpb25CCQoHX3N0YWJsZSKbAQoTUGFydGl0aW9uQ29tcGFjdGlvbhIPCgdyZWNvcmRzGAEgASgEEhQKDHdhaXRpbmdfZnJvbRgCIAEoBBIVCg13YWl0aW5nX2J5dGVzGAMgASgEEisKCmxhc3Rfcm91bmQYBCABKAsyFy5sb2cudjEuQ29tcGFjdGlvblJvdW5kEhkKEWRlZmVycmVkX3VudGlsX21zGAUgASgEImgKD0NvbXBhY3Rpb25Sb3VuZBIPCgd0aW1lX21zGAEgASgEEhQKDGtlcHRfcmVjb3JkcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSFQoNcmVtb3ZlZF9ieXRlcxgEIAEoBCLgAQoFVG9waWMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRItCghzZXR0aW5ncxgDIAMoCzIbLmxvZy52MS5Ub3BpYy5TZXR0aW5nc0VudHJ5EiUKCnBhcnRpdGlvbnMYBCADKAsyES5sb2cudjEuUGFydGl0aW9uEh8KEmNvbXBhY3Rpb25fZW5hYmxlZBgFIAEoCEgAiAEBGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIVChNfY29tcGFjdGlvbl9lbmFibGVkIkEKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDSKPAQoSTGlzdFRvcGljc1Jlc3BvbnNlEh0KBnRvcGljcxgBIAMoCzINLmxvZy52MS5Ub3BpYxIMCgRtb3JlGAIgASgIEhkKEXJlY2xhaW1hYmxlX2J5dGVzGAMgASgEEhcKD3JlY2xhaW1lZF9ieXRlcxgEIAEoBBIYChBwZW5kaW5nX2VyYXN1cmVzGAUgASgNIlQKFENvbnN1bWVCYXRjaFJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSFgoOaGlnaF93YXRlcm1hcmsYAiABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiMgoVQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjMKFkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2USCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0itwEKEUdldE9mZnNldHNSZXF1ZXN0EhkKDHRpbWVzdGFtcF9tcxgBIAEoA0gAiAEBEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg8KDV90aW1lc3RhbXBfbXMi/QEKEkdldE9mZnNldHNSZXNwb25zZRIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBIZCgxhdF90aW1lc3RhbXAYAyABKARIAIgBARIoCgtjb25zaXN0ZW5jeRgEIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRITCgZzdGFibGUYBSABKARIAYgBARIYCgt2aXNpYmxlX2VuZBgGIAEoBEgCiAEBEhQKDGxhc3RfZXJhc3VyZRgHIAEoBBITCgt0b3BpY19lcG9jaBgUIAEoBEIPCg1fYXRfdGltZXN0YW1wQgkKB19zdGFibGVCDgoMX3Zpc2libGVfZW5kIpMCCgtXb3JrUmVxdWVzdBINCgVncm91cBgBIAEoCRIOCgZ3b3JrZXIYAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoCRIjCgdyZXN1bHRzGAQgAygLMhIubG9nLnYxLldvcmtSZXN1bHQSEgoKbWF4X2xlYXNlcxgFIAEoDRITCgtydW5fcmVjb3JkcxgGIAEoDRIPCgd3YWl0X21zGAcgASgNEiYKCHNldHRpbmdzGAggASgLMhQubG9nLnYxLldvcmtTZXR0aW5ncxIYCgttYXhfcmVjb3JkcxgJIAEoDUgAiAEBEgsKA2xvZxgKIAEoCRITCgt0b3BpY19lcG9jaBgWIAEoBEIOCgxfbWF4X3JlY29yZHMigQUKDFdvcmtTZXR0aW5ncxIuCglmcm9tX2VkZ2UYASABKA4yGS5sb2cudjEuV29ya1NldHRpbmdzLkVkZ2VIABIbChFmcm9tX3RpbWVzdGFtcF9tcxgCIAEoA0gAEjQKDGZyb21fb2Zmc2V0cxgDIAEoCzIcLmxvZy52MS5Xb3JrU2V0dGluZ3MuT2Zmc2V0c0gAEikKBW9yZGVyGAQgASgOMhoubG9nLnYxLldvcmtTZXR0aW5ncy5PcmRlchISCghhdHRlbXB0cxgFIAEoDUgBEhwKEnVubGltaXRlZF9hdHRlbXB0cxgGIAEoCEgBEhkKDGRlbGF5X21zX21pbhgHIAEoDUgCiAEBEhkKDGRlbGF5X21zX21heBgIIAEoDUgDiAEBEhUKCGxlYXNlX21zGAkgASgNSASIAQESHAoPcmF0ZV9wZXJfc2Vjb25kGAogASgBSAWIAQESHgoRZ3JvdXBfY29uY3VycmVuY3kYCyABKA1IBogBARoaCgdPZmZzZXRzEg8KB29mZnNldHMYASADKAQiJAoERWRnZRIOCgpFREdFX1NUQVJUEAASDAoIRURHRV9FTkQQASJSCgVPcmRlchIVChFPUkRFUl9VTlNQRUNJRklFRBAAEg0KCU9SREVSX0tFWRABEhMKD09SREVSX1BBUlRJVElPThACEg4KCk9SREVSX05PTkUQA0IGCgRmcm9tQg8KDWF0dGVtcHRfbGltaXRCDwoNX2RlbGF5X21zX21pbkIPCg1fZGVsYXlfbXNfbWF4QgsKCV9sZWFzZV9tc0ISChBfcmF0ZV9wZXJfc2Vjb25kQhQKEl9ncm91cF9jb25jdXJyZW5jeSK2AgoKV29ya1Jlc3VsdBINCgVsZWFzZRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSKwoHb3V0Y29tZRgDIAEoDjIaLmxvZy52MS5Xb3JrUmVzdWx0Lk91dGNvbWUSFQoIZGVsYXlfbXMYBCABKA1IAIgBARINCgVlcnJvchgFIAEoCRIjCgdvdXRwdXRzGAYgAygLMhIubG9nLnYxLldvcmtPdXRwdXQigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhAKDE9VVENPTUVfRE9ORRABEhAKDE9VVENPTUVfRkFJTBACEhIKDk9VVENPTUVfUkVKRUNUEAMSEwoPT1VUQ09NRV9SRUxFQVNFEAQSEgoOT1VUQ09NRV9FWFRFTkQQBUILCglfZGVsYXlfbXMiiAEKCldvcmtPdXRwdXQSHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBInCgdkZWxheWVkGAIgASgLMhYubG9nLnYxLlNjaGVkdWxlQ2hhbmdlEgsKA2xvZxgKIAEoCRIWCglwYXJ0aXRpb24YFCABKA1IAIgBAUIMCgpfcGFydGl0aW9uIsMBCgxXb3JrUmVzcG9uc2USHQoGbGVhc2VzGAEgAygLMg0ubG9nLnYxLkxlYXNlEiQKB3JlZnVzZWQYAiADKAsyEy5sb2cudjEuV29ya1JlZnVzYWwSEwoLbGFnX3JlY29yZHMYAyABKAQSIwoJaGVsZF9iYWNrGAQgASgLMhAubG9nLnYxLkhlbGRCYWNrEh8KBXdhaXRzGAUgAygLMhAubG9nLnYxLldvcmtXYWl0EhMKC3RvcGljX2Vwb2NoGBQgASgEIisKCFdvcmtXYWl0Eg4KBnJlYXNvbhgBIAEoCRIPCgdtZXNzYWdlGAIgASgJImgKCEhlbGRCYWNrEiYKBnJhbmdlcxgBIAMoCzIWLmxvZy52MS5IZWxkQmFjay5SYW5nZRo0CgVSYW5nZRIRCglwYXJ0aXRpb24YASABKA0SDAoEZnJvbRgCIAEoBBIKCgJ0bxgDIAEoBCJqCgVMZWFzZRINCgVsZWFzZRgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKA0SDwoHYXR0ZW1wdBgEIAEoDRIfCgdyZWNvcmRzGAUgAygLMg4ubG9nLnYxLlJlY29yZCKeAQoLV29ya1JlZnVzYWwSDQoFbGVhc2UYASABKAkSDAoEY29kZRgCIAEoCRIPCgdtZXNzYWdlGAMgASgJEjEKB2RldGFpbHMYBCADKAsyIC5sb2cudjEuV29ya1JlZnVzYWwuRGV0YWlsc0VudHJ5Gi4KDERldGFpbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIugECg1TZWFyY2hSZXF1ZXN0EgwKBHRleHQYASABKAkSEwoLaWdub3JlX2Nhc2UYAiABKAgSKwoGZmllbGRzGAMgAygOMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuRmllbGQSKQoEZnJvbRgEIAEoCzIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkJvdW5kEicKAnRvGAUgASgLMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuQm91bmQSFAoMbmV3ZXN0X2ZpcnN0GAYgASgIEhMKC21heF9yZWNvcmRzGAcgASgNEhgKEG1heF9yZWNvcmRfYnl0ZXMYCCABKA0SCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhEKCXBhcnRpdGlvbhgUIAEoDRITCgt0b3BpY19lcG9jaBgWIAEoBBIWCg5hbGxfcGFydGl0aW9ucxgYIAEoCBIOCgZkZWNvZGUYHiABKAgakwEKBUJvdW5kEikKBGVkZ2UYASABKA4yGS5sb2cudjEuV29ya1NldHRpbmdzLkVkZ2VIABIQCgZvZmZzZXQYAiABKARIABIWCgx0aW1lc3RhbXBfbXMYAyABKANIABIvCgdvZmZzZXRzGAQgASgLMhwubG9nLnYxLldvcmtTZXR0aW5ncy5PZmZzZXRzSABCBAoCYXQiUQoFRmllbGQSFQoRRklFTERfVU5TUEVDSUZJRUQQABINCglGSUVMRF9LRVkQARIPCgtGSUVMRF9WQUxVRRACEhEKDUZJRUxEX0hFQURFUlMQAyLLAgoOU2VhcmNoUmVzcG9uc2USJAoHcmVjb3JkcxgBIAMoCzITLmxvZy52MS5Gb3VuZFJlY29yZBIMCgRmcm9tGAIgAygEEgoKAnRvGAMgAygEEgsKA2VuZBgEIAMoBBIQCghzZWFyY2hlZBgFIAEoBBIRCglyZW1haW5pbmcYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIwCgpzdG9wcGVkX2J5GAggASgOMhwubG9nLnYxLlNlYXJjaFJlc3BvbnNlLkxpbWl0EiMKCWhlbGRfYmFjaxgJIAEoCzIQLmxvZy52MS5IZWxkQmFjaxITCgt0b3BpY19lcG9jaBgUIAEoBCJKCgVMaW1pdBIOCgpMSU1JVF9OT05FEAASEAoMTElNSVRfQU5TV0VSEAESDwoLTElNSVRfQllURVMQAhIOCgpMSU1JVF9USU1FEAMicQoLRm91bmRSZWNvcmQSHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBIRCglwYXJ0aXRpb24YAiABKA0SEgoKc2l6ZV9ieXRlcxgDIAEoBBILCgNjdXQYBCABKAgSDgoGZXJhc2VkGAUgASgIIlcKD1NjaGVkdWxlUmVxdWVzdBInCgdjaGFuZ2VzGAEgAygLMhYubG9nLnYxLlNjaGVkdWxlQ2hhbmdlEgsKA2xvZxgKIAEoCRIOCgZjcmVhdGUYFSABKAgijgIKDlNjaGVkdWxlQ2hhbmdlEh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSDgoGY2FuY2VsGAIgASgIEgoKAmlkGAMgASgJEhUKCGRlbGF5X21zGAQgASgESACIAQESEgoFYXRfbXMYBSABKARIAYgBARIMCgRjcm9uGAYgASgJEhEKCXRpbWVfem9uZRgHIAEoCRIRCglkZWR1cGVfaWQYCCABKAkSFgoJZGVkdXBlX21zGAkgASgESAKIAQESFgoJcGFydGl0aW9uGBQgASgNSAOIAQFCCwoJX2RlbGF5X21zQggKBl9hdF9tc0IMCgpfZGVkdXBlX21zQgwKCl9wYXJ0aXRpb24iOwoQU2NoZWR1bGVSZXNwb25zZRInCgdyZXN1bHRzGAEgAygLMhYubG9nLnYxLlNjaGVkdWxlUmVzdWx0Ij4KDlNjaGVkdWxlUmVzdWx0EgoKAmlkGAEgASgJEg0KBWF0X21zGAIgASgEEhEKCWR1cGxpY2F0ZRgDIAEoCCoqCgtDb25zaXN0ZW5jeRIJCgVTVEFMRRAAEhAKDExJTkVBUklaQUJMRRABKh4KBFJvbGUSCQoFVk9URVIQABILCgdMRUFSTkVSEAEy1ggKA0xvZxI8CgdQcm9kdWNlEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAEjwKB0NvbnN1bWUSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgASRAoNQ29uc3VtZVN0cmVhbRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiADABEkYKDVByb2R1Y2VTdHJlYW0SFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgAoATABEkUKCkdldFNlcnZlcnMSGS5sb2cudjEuR2V0U2VydmVyc1JlcXVlc3QaGi5sb2cudjEuR2V0U2VydmVyc1Jlc3BvbnNlIgASUQoOUHJvZHVjZUJhdGNoZXMSGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdBocLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSIAKAEwARJKCg5Db25zdW1lQmF0Y2hlcxIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBocLmxvZy52MS5Db25zdW1lQmF0Y2hSZXNwb25zZSIAMAESUQoOQ3JlYXRlUHJvZHVjZXISHS5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0Gh4ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2UiABJFCgpHZXRPZmZzZXRzEhkubG9nLnYxLkdldE9mZnNldHNSZXF1ZXN0GhoubG9nLnYxLkdldE9mZnNldHNSZXNwb25zZSIAEkcKDVByb2R1Y2VHcm91cHMSFC5sb2cudjEuUHJvZHVjZUdyb3VwGhoubG9nLnYxLlByb2R1Y2VHcm91cFJlc3VsdCIAKAEwARJFCgpQcm9kdWNlQWxsEhkubG9nLnYxLlByb2R1Y2VBbGxSZXF1ZXN0GhoubG9nLnYxLlByb2R1Y2VBbGxSZXNwb25zZSIAEkUKCkxpc3RUb3BpY3MSGS5sb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaGi5sb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgASMwoEV29yaxITLmxvZy52MS5Xb3JrUmVxdWVzdBoULmxvZy52MS5Xb3JrUmVzcG9uc2UiABI9CgpXb3JrU3RyZWFtEhMubG9nLnYxLldvcmtSZXF1ZXN0GhQubG9nLnYxLldvcmtSZXNwb25zZSIAKAEwARI5CgZTZWFyY2gSFS5sb2cudjEuU2VhcmNoUmVxdWVzdBoWLmxvZy52MS5TZWFyY2hSZXNwb25zZSIAEj8KCFNjaGVkdWxlEhcubG9nLnYxLlNjaGVkdWxlUmVxdWVzdBoYLmxvZy52MS5TY2hlZHVsZVJlc3BvbnNlIgBiBnByb3RvMw");
+  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0i1AEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYGCABKA1CEgoQX2V4cGVjdGVkX29mZnNldCJECgxQcm9kdWNlR3JvdXASCgoCaWQYASABKAQSKAoIcmVxdWVzdHMYAiADKAsyFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QiSAoSUHJvZHVjZUdyb3VwUmVzdWx0EgoKAmlkGAEgASgEEiYKB3Jlc3VsdHMYAiADKAsyFS5sb2cudjEuUHJvZHVjZVJlc3VsdCJgCg1Qcm9kdWNlUmVzdWx0EikKCHJlc3BvbnNlGAEgASgLMhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZRIOCgZzdGF0dXMYAiABKAwSFAoMbm90X2FwcGVuZGVkGAMgASgIIm0KD1Byb2R1Y2VSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSDAoEdGVybRgKIAEoBBIUCgx0aW1lc3RhbXBfbXMYCyABKAMSEQoJZHVwbGljYXRlGAwgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIvgBCg5Db25zdW1lUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhcKCm1pbl9vZmZzZXQYDCABKARIAIgBARITCgttYXhfcmVjb3JkcxgNIAEoBBIRCgltYXhfYnl0ZXMYDiABKAQSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBBIOCgZkZWNvZGUYHiABKAhCDQoLX21pbl9vZmZzZXQiMQoPQ29uc3VtZVJlc3BvbnNlEh4KBnJlY29yZBgCIAEoCzIOLmxvZy52MS5SZWNvcmQiEwoRR2V0U2VydmVyc1JlcXVlc3QirwEKBlNlcnZlchIKCgJpZBgBIAEoCRIQCghycGNfYWRkchgCIAEoCRIRCglpc19sZWFkZXIYAyABKAgSGgoEcm9sZRgKIAEoDjIMLmxvZy52MS5Sb2xlEhsKDmhpZ2hfd2F0ZXJtYXJrGAsgASgESACIAQESEQoJaHR0cF9hZGRyGAwgASgJEhUKDWZzeW5jX3JlbGF4ZWQYDSABKAhCEQoPX2hpZ2hfd2F0ZXJtYXJrIlcKEkdldFNlcnZlcnNSZXNwb25zZRIfCgdzZXJ2ZXJzGAEgAygLMg4ubG9nLnYxLlNlcnZlchISCgpjbHVzdGVyX2lkGAogASgJEgwKBHRlcm0YCyABKAQizQEKE1Byb2R1Y2VCYXRjaFJlcXVlc3QSDQoFYmF0Y2gYASABKAwSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEhEKCXBhcnRpdGlvbhgUIAEoDRIOCgZjcmVhdGUYFSABKAgSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIo4BCglQYXJ0aXRpb24SDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBITCgZzdGFibGUYBCABKARIAIgBARIvCgpjb21wYWN0aW9uGAUgASgLMhsubG9nLnYxLlBhcnRpdGlvbkNvbXBhY3Rpb25CCQoHX3N0YWJsZSKbAQoTUGFydGl0aW9uQ29tcGFjdGlvbhIPCgdyZWNvcmRzGAEgASgEEhQKDHdhaXRpbmdfZnJvbRgCIAEoBBIVCg13YWl0aW5nX2J5dGVzGAMgASgEEisKCmxhc3Rfcm91bmQYBCABKAsyFy5sb2cudjEuQ29tcGFjdGlvblJvdW5kEhkKEWRlZmVycmVkX3VudGlsX21zGAUgASgEImgKD0NvbXBhY3Rpb25Sb3VuZBIPCgd0aW1lX21zGAEgASgEEhQKDGtlcHRfcmVjb3JkcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSFQoNcmVtb3ZlZF9ieXRlcxgEIAEoBCLgAQoFVG9waWMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRItCghzZXR0aW5ncxgDIAMoCzIbLmxvZy52MS5Ub3BpYy5TZXR0aW5nc0VudHJ5EiUKCnBhcnRpdGlvbnMYBCADKAsyES5sb2cudjEuUGFydGl0aW9uEh8KEmNvbXBhY3Rpb25fZW5hYmxlZBgFIAEoCEgAiAEBGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIVChNfY29tcGFjdGlvbl9lbmFibGVkIkEKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDSKPAQoSTGlzdFRvcGljc1Jlc3BvbnNlEh0KBnRvcGljcxgBIAMoCzINLmxvZy52MS5Ub3BpYxIMCgRtb3JlGAIgASgIEhkKEXJlY2xhaW1hYmxlX2J5dGVzGAMgASgEEhcKD3JlY2xhaW1lZF9ieXRlcxgEIAEoBBIYChBwZW5kaW5nX2VyYXN1cmVzGAUgASgNImcKFENvbnN1bWVCYXRjaFJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSFgoOaGlnaF93YXRlcm1hcmsYAiABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQSEQoJcGFydGl0aW9uGBUgASgNIn4KE0NvbnN1bWVUb3BpY1JlcXVlc3QSDwoHb2Zmc2V0cxgBIAMoBBITCgtlbmRfb2Zmc2V0cxgCIAMoBBIPCgdyZXN1bWVkGAMgAygNEgsKA2xvZxgKIAEoCRITCgt0b3BpY19lcG9jaBgWIAEoBBIOCgZkZWNvZGUYHiABKAgiXAoUQ29uc3VtZVRvcGljUmVzcG9uc2USKwoFcGFydHMYASADKAsyHC5sb2cudjEuQ29uc3VtZUJhdGNoUmVzcG9uc2USFwoPcGFydGl0aW9uX2NvdW50GAIgASgNIjIKFUNyZWF0ZVByb2R1Y2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSIzChZDcmVhdGVQcm9kdWNlclJlc3BvbnNlEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgNIs8BChFHZXRPZmZzZXRzUmVxdWVzdBIZCgx0aW1lc3RhbXBfbXMYASABKANIAIgBARILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBBIWCg5hbGxfcGFydGl0aW9ucxgeIAEoCEIPCg1fdGltZXN0YW1wX21zIq0CChJHZXRPZmZzZXRzUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSGQoMYXRfdGltZXN0YW1wGAMgASgESACIAQESKAoLY29uc2lzdGVuY3kYBCABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEwoGc3RhYmxlGAUgASgESAGIAQESGAoLdmlzaWJsZV9lbmQYBiABKARIAogBARIUCgxsYXN0X2VyYXN1cmUYByABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQSLgoKcGFydGl0aW9ucxgeIAMoCzIaLmxvZy52MS5HZXRPZmZzZXRzUmVzcG9uc2VCDwoNX2F0X3RpbWVzdGFtcEIJCgdfc3RhYmxlQg4KDF92aXNpYmxlX2VuZCKTAgoLV29ya1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGd29ya2VyGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAkSIwoHcmVzdWx0cxgEIAMoCzISLmxvZy52MS5Xb3JrUmVzdWx0EhIKCm1heF9sZWFzZXMYBSABKA0SEwoLcnVuX3JlY29yZHMYBiABKA0SDwoHd2FpdF9tcxgHIAEoDRImCghzZXR0aW5ncxgIIAEoCzIULmxvZy52MS5Xb3JrU2V0dGluZ3MSGAoLbWF4X3JlY29yZHMYCSABKA1IAIgBARILCgNsb2cYCiABKAkSEwoLdG9waWNfZXBvY2gYFiABKARCDgoMX21heF9yZWNvcmRzIoEFCgxXb3JrU2V0dGluZ3MSLgoJZnJvbV9lZGdlGAEgASgOMhkubG9nLnYxLldvcmtTZXR0aW5ncy5FZGdlSAASGwoRZnJvbV90aW1lc3RhbXBfbXMYAiABKANIABI0Cgxmcm9tX29mZnNldHMYAyABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIABIpCgVvcmRlchgEIAEoDjIaLmxvZy52MS5Xb3JrU2V0dGluZ3MuT3JkZXISEgoIYXR0ZW1wdHMYBSABKA1IARIcChJ1bmxpbWl0ZWRfYXR0ZW1wdHMYBiABKAhIARIZCgxkZWxheV9tc19taW4YByABKA1IAogBARIZCgxkZWxheV9tc19tYXgYCCABKA1IA4gBARIVCghsZWFzZV9tcxgJIAEoDUgEiAEBEhwKD3JhdGVfcGVyX3NlY29uZBgKIAEoAUgFiAEBEh4KEWdyb3VwX2NvbmN1cnJlbmN5GAsgASgNSAaIAQEaGgoHT2Zmc2V0cxIPCgdvZmZzZXRzGAEgAygEIiQKBEVkZ2USDgoKRURHRV9TVEFSVBAAEgwKCEVER0VfRU5EEAEiUgoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABINCglPUkRFUl9LRVkQARITCg9PUkRFUl9QQVJUSVRJT04QAhIOCgpPUkRFUl9OT05FEANCBgoEZnJvbUIPCg1hdHRlbXB0X2xpbWl0Qg8KDV9kZWxheV9tc19taW5CDwoNX2RlbGF5X21zX21heEILCglfbGVhc2VfbXNCEgoQX3JhdGVfcGVyX3NlY29uZEIUChJfZ3JvdXBfY29uY3VycmVuY3kitgIKCldvcmtSZXN1bHQSDQoFbGVhc2UYASABKAkSDgoGb2Zmc2V0GAIgASgEEisKB291dGNvbWUYAyABKA4yGi5sb2cudjEuV29ya1Jlc3VsdC5PdXRjb21lEhUKCGRlbGF5X21zGAQgASgNSACIAQESDQoFZXJyb3IYBSABKAkSIwoHb3V0cHV0cxgGIAMoCzISLmxvZy52MS5Xb3JrT3V0cHV0IoMBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIQCgxPVVRDT01FX0ZBSUwQAhISCg5PVVRDT01FX1JFSkVDVBADEhMKD09VVENPTUVfUkVMRUFTRRAEEhIKDk9VVENPTUVfRVhURU5EEAVCCwoJX2RlbGF5X21zIogBCgpXb3JrT3V0cHV0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSJwoHZGVsYXllZBgCIAEoCzIWLmxvZy52MS5TY2hlZHVsZUNoYW5nZRILCgNsb2cYCiABKAkSFgoJcGFydGl0aW9uGBQgASgNSACIAQFCDAoKX3BhcnRpdGlvbiLDAQoMV29ya1Jlc3BvbnNlEh0KBmxlYXNlcxgBIAMoCzINLmxvZy52MS5MZWFzZRIkCgdyZWZ1c2VkGAIgAygLMhMubG9nLnYxLldvcmtSZWZ1c2FsEhMKC2xhZ19yZWNvcmRzGAMgASgEEiMKCWhlbGRfYmFjaxgEIAEoCzIQLmxvZy52MS5IZWxkQmFjaxIfCgV3YWl0cxgFIAMoCzIQLmxvZy52MS5Xb3JrV2FpdBITCgt0b3BpY19lcG9jaBgUIAEoBCIrCghXb3JrV2FpdBIOCgZyZWFzb24YASABKAkSDwoHbWVzc2FnZRgCIAEoCSJoCghIZWxkQmFjaxImCgZyYW5nZXMYASADKAsyFi5sb2cudjEuSGVsZEJhY2suUmFuZ2UaNAoFUmFuZ2USEQoJcGFydGl0aW9uGAEgASgNEgwKBGZyb20YAiABKAQSCgoCdG8YAyABKAQiagoFTGVhc2USDQoFbGVhc2UYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgNEg8KB2F0dGVtcHQYBCABKA0SHwoHcmVjb3JkcxgFIAMoCzIOLmxvZy52MS5SZWNvcmQingEKC1dvcmtSZWZ1c2FsEg0KBWxlYXNlGAEgASgJEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCRIxCgdkZXRhaWxzGAQgAygLMiAubG9nLnYxLldvcmtSZWZ1c2FsLkRldGFpbHNFbnRyeRouCgxEZXRhaWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLoBAoNU2VhcmNoUmVxdWVzdBIMCgR0ZXh0GAEgASgJEhMKC2lnbm9yZV9jYXNlGAIgASgIEisKBmZpZWxkcxgDIAMoDjIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkZpZWxkEikKBGZyb20YBCABKAsyGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5Cb3VuZBInCgJ0bxgFIAEoCzIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkJvdW5kEhQKDG5ld2VzdF9maXJzdBgGIAEoCBITCgttYXhfcmVjb3JkcxgHIAEoDRIYChBtYXhfcmVjb3JkX2J5dGVzGAggASgNEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFgoOYWxsX3BhcnRpdGlvbnMYGCABKAgSDgoGZGVjb2RlGB4gASgIGpMBCgVCb3VuZBIpCgRlZGdlGAEgASgOMhkubG9nLnYxLldvcmtTZXR0aW5ncy5FZGdlSAASEAoGb2Zmc2V0GAIgASgESAASFgoMdGltZXN0YW1wX21zGAMgASgDSAASLwoHb2Zmc2V0cxgEIAEoCzIcLmxvZy52MS5Xb3JrU2V0dGluZ3MuT2Zmc2V0c0gAQgQKAmF0IlEKBUZpZWxkEhUKEUZJRUxEX1VOU1BFQ0lGSUVEEAASDQoJRklFTERfS0VZEAESDwoLRklFTERfVkFMVUUQAhIRCg1GSUVMRF9IRUFERVJTEAMiywIKDlNlYXJjaFJlc3BvbnNlEiQKB3JlY29yZHMYASADKAsyEy5sb2cudjEuRm91bmRSZWNvcmQSDAoEZnJvbRgCIAMoBBIKCgJ0bxgDIAMoBBILCgNlbmQYBCADKAQSEAoIc2VhcmNoZWQYBSABKAQSEQoJcmVtYWluaW5nGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSMAoKc3RvcHBlZF9ieRgIIAEoDjIcLmxvZy52MS5TZWFyY2hSZXNwb25zZS5MaW1pdBIjCgloZWxkX2JhY2sYCSABKAsyEC5sb2cudjEuSGVsZEJhY2sSEwoLdG9waWNfZXBvY2gYFCABKAQiSgoFTGltaXQSDgoKTElNSVRfTk9ORRAAEhAKDExJTUlUX0FOU1dFUhABEg8KC0xJTUlUX0JZVEVTEAISDgoKTElNSVRfVElNRRADInEKC0ZvdW5kUmVjb3JkEh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSEQoJcGFydGl0aW9uGAIgASgNEhIKCnNpemVfYnl0ZXMYAyABKAQSCwoDY3V0GAQgASgIEg4KBmVyYXNlZBgFIAEoCCJXCg9TY2hlZHVsZVJlcXVlc3QSJwoHY2hhbmdlcxgBIAMoCzIWLmxvZy52MS5TY2hlZHVsZUNoYW5nZRILCgNsb2cYCiABKAkSDgoGY3JlYXRlGBUgASgIIo4CCg5TY2hlZHVsZUNoYW5nZRIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEg4KBmNhbmNlbBgCIAEoCBIKCgJpZBgDIAEoCRIVCghkZWxheV9tcxgEIAEoBEgAiAEBEhIKBWF0X21zGAUgASgESAGIAQESDAoEY3JvbhgGIAEoCRIRCgl0aW1lX3pvbmUYByABKAkSEQoJZGVkdXBlX2lkGAggASgJEhYKCWRlZHVwZV9tcxgJIAEoBEgCiAEBEhYKCXBhcnRpdGlvbhgUIAEoDUgDiAEBQgsKCV9kZWxheV9tc0IICgZfYXRfbXNCDAoKX2RlZHVwZV9tc0IMCgpfcGFydGl0aW9uIjsKEFNjaGVkdWxlUmVzcG9uc2USJwoHcmVzdWx0cxgBIAMoCzIWLmxvZy52MS5TY2hlZHVsZVJlc3VsdCI+Cg5TY2hlZHVsZVJlc3VsdBIKCgJpZBgBIAEoCRINCgVhdF9tcxgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAgqKgoLQ29uc2lzdGVuY3kSCQoFU1RBTEUQABIQCgxMSU5FQVJJWkFCTEUQASoeCgRSb2xlEgkKBVZPVEVSEAASCwoHTEVBUk5FUhABMqUJCgNMb2cSPAoHUHJvZHVjZRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiABI8CgdDb25zdW1lEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAEkQKDUNvbnN1bWVTdHJlYW0SFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgAwARJGCg1Qcm9kdWNlU3RyZWFtEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAKAEwARJFCgpHZXRTZXJ2ZXJzEhkubG9nLnYxLkdldFNlcnZlcnNSZXF1ZXN0GhoubG9nLnYxLkdldFNlcnZlcnNSZXNwb25zZSIAElEKDlByb2R1Y2VCYXRjaGVzEhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QaHC5sb2cudjEuUHJvZHVjZUJhdGNoUmVzcG9uc2UiACgBMAESSgoOQ29uc3VtZUJhdGNoZXMSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaHC5sb2cudjEuQ29uc3VtZUJhdGNoUmVzcG9uc2UiADABElEKDkNyZWF0ZVByb2R1Y2VyEh0ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVxdWVzdBoeLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlc3BvbnNlIgASRQoKR2V0T2Zmc2V0cxIZLmxvZy52MS5HZXRPZmZzZXRzUmVxdWVzdBoaLmxvZy52MS5HZXRPZmZzZXRzUmVzcG9uc2UiABJHCg1Qcm9kdWNlR3JvdXBzEhQubG9nLnYxLlByb2R1Y2VHcm91cBoaLmxvZy52MS5Qcm9kdWNlR3JvdXBSZXN1bHQiACgBMAESRQoKUHJvZHVjZUFsbBIZLmxvZy52MS5Qcm9kdWNlQWxsUmVxdWVzdBoaLmxvZy52MS5Qcm9kdWNlQWxsUmVzcG9uc2UiABJFCgpMaXN0VG9waWNzEhkubG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0GhoubG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIAEjMKBFdvcmsSEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgASPQoKV29ya1N0cmVhbRITLmxvZy52MS5Xb3JrUmVxdWVzdBoULmxvZy52MS5Xb3JrUmVzcG9uc2UiACgBMAESOQoGU2VhcmNoEhUubG9nLnYxLlNlYXJjaFJlcXVlc3QaFi5sb2cudjEuU2VhcmNoUmVzcG9uc2UiABI/CghTY2hlZHVsZRIXLmxvZy52MS5TY2hlZHVsZVJlcXVlc3QaGC5sb2cudjEuU2NoZWR1bGVSZXNwb25zZSIAEk0KDENvbnN1bWVUb3BpYxIbLmxvZy52MS5Db25zdW1lVG9waWNSZXF1ZXN0GhwubG9nLnYxLkNvbnN1bWVUb3BpY1Jlc3BvbnNlIgAwAWIGcHJvdG8z");
 
 /**
  * @generated from message log.v1.Header
@@ -915,6 +915,13 @@ export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
    * @generated from field: uint64 topic_epoch = 20;
    */
   topicEpoch: bigint;
+
+  /**
+   * Absent up to version 0.3.0.
+   *
+   * @generated from field: uint32 partition = 21;
+   */
+  partition: number;
 };
 
 /**
@@ -923,6 +930,82 @@ export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
  */
 export const ConsumeBatchResponseSchema: GenMessage<ConsumeBatchResponse> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 23);
+
+/**
+ * @generated from message log.v1.ConsumeTopicRequest
+ */
+export type ConsumeTopicRequest = Message<"log.v1.ConsumeTopicRequest"> & {
+  /**
+   * The first offset of each partition.
+   *
+   * @generated from field: repeated uint64 offsets = 1;
+   */
+  offsets: bigint[];
+
+  /**
+   * For each of these, the offset before which the stream ends; the last batch may reach beyond it. Empty: the
+   * stream continues with new records, and reads all further partitions from their start.
+   *
+   * @generated from field: repeated uint64 end_offsets = 2;
+   */
+  endOffsets: bigint[];
+
+  /**
+   * Partitions that the client has read before. When one has new records, they follow the batch with the
+   * offset before them, if that still exists. By comparing it, the client can detect a restored log.
+   *
+   * @generated from field: repeated uint32 resumed = 3;
+   */
+  resumed: number[];
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+
+  /**
+   * These two are as in ConsumeRequest.
+   *
+   * @generated from field: uint64 topic_epoch = 22;
+   */
+  topicEpoch: bigint;
+
+  /**
+   * @generated from field: bool decode = 30;
+   */
+  decode: boolean;
+};
+
+/**
+ * Describes the message log.v1.ConsumeTopicRequest.
+ * Use `create(ConsumeTopicRequestSchema)` to create a new message.
+ */
+export const ConsumeTopicRequestSchema: GenMessage<ConsumeTopicRequest> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 24);
+
+/**
+ * @generated from message log.v1.ConsumeTopicResponse
+ */
+export type ConsumeTopicResponse = Message<"log.v1.ConsumeTopicResponse"> & {
+  /**
+   * @generated from field: repeated log.v1.ConsumeBatchResponse parts = 1;
+   */
+  parts: ConsumeBatchResponse[];
+
+  /**
+   * The number of partitions that the stream reads. If it grows, there can be a message without parts.
+   *
+   * @generated from field: uint32 partition_count = 2;
+   */
+  partitionCount: number;
+};
+
+/**
+ * Describes the message log.v1.ConsumeTopicResponse.
+ * Use `create(ConsumeTopicResponseSchema)` to create a new message.
+ */
+export const ConsumeTopicResponseSchema: GenMessage<ConsumeTopicResponse> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 25);
 
 /**
  * @generated from message log.v1.CreateProducerRequest
@@ -947,7 +1030,7 @@ export type CreateProducerRequest = Message<"log.v1.CreateProducerRequest"> & {
  * Use `create(CreateProducerRequestSchema)` to create a new message.
  */
 export const CreateProducerRequestSchema: GenMessage<CreateProducerRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 24);
+  messageDesc(file_log_v1_log, 26);
 
 /**
  * @generated from message log.v1.CreateProducerResponse
@@ -969,7 +1052,7 @@ export type CreateProducerResponse = Message<"log.v1.CreateProducerResponse"> & 
  * Use `create(CreateProducerResponseSchema)` to create a new message.
  */
 export const CreateProducerResponseSchema: GenMessage<CreateProducerResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 25);
+  messageDesc(file_log_v1_log, 27);
 
 /**
  * @generated from message log.v1.GetOffsetsRequest
@@ -1004,6 +1087,13 @@ export type GetOffsetsRequest = Message<"log.v1.GetOffsetsRequest"> & {
    * @generated from field: uint64 topic_epoch_min = 23;
    */
   topicEpochMin: bigint;
+
+  /**
+   * Also return `partitions`. Servers up to version 0.3.0 ignore it.
+   *
+   * @generated from field: bool all_partitions = 30;
+   */
+  allPartitions: boolean;
 };
 
 /**
@@ -1011,7 +1101,7 @@ export type GetOffsetsRequest = Message<"log.v1.GetOffsetsRequest"> & {
  * Use `create(GetOffsetsRequestSchema)` to create a new message.
  */
 export const GetOffsetsRequestSchema: GenMessage<GetOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 26);
+  messageDesc(file_log_v1_log, 28);
 
 /**
  * @generated from message log.v1.GetOffsetsResponse
@@ -1072,6 +1162,13 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
    * @generated from field: uint64 topic_epoch = 20;
    */
   topicEpoch: bigint;
+
+  /**
+   * All partitions of the topic at one moment, without `at_timestamp` and `consistency`.
+   *
+   * @generated from field: repeated log.v1.GetOffsetsResponse partitions = 30;
+   */
+  partitions: GetOffsetsResponse[];
 };
 
 /**
@@ -1079,7 +1176,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
  * Use `create(GetOffsetsResponseSchema)` to create a new message.
  */
 export const GetOffsetsResponseSchema: GenMessage<GetOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 27);
+  messageDesc(file_log_v1_log, 29);
 
 /**
  * @generated from message log.v1.WorkRequest
@@ -1170,7 +1267,7 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
  * Use `create(WorkRequestSchema)` to create a new message.
  */
 export const WorkRequestSchema: GenMessage<WorkRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 28);
+  messageDesc(file_log_v1_log, 30);
 
 /**
  * `from` and `order` are stored with a new group. The others apply to the leases and results of
@@ -1273,7 +1370,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
  * Use `create(WorkSettingsSchema)` to create a new message.
  */
 export const WorkSettingsSchema: GenMessage<WorkSettings> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 29);
+  messageDesc(file_log_v1_log, 31);
 
 /**
  * One for each partition.
@@ -1292,7 +1389,7 @@ export type WorkSettings_Offsets = Message<"log.v1.WorkSettings.Offsets"> & {
  * Use `create(WorkSettings_OffsetsSchema)` to create a new message.
  */
 export const WorkSettings_OffsetsSchema: GenMessage<WorkSettings_Offsets> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 29, 0);
+  messageDesc(file_log_v1_log, 31, 0);
 
 /**
  * @generated from enum log.v1.WorkSettings.Edge
@@ -1318,7 +1415,7 @@ export type WorkSettings_Edge = (typeof WorkSettings_Edge)[keyof typeof WorkSett
  * Describes the enum log.v1.WorkSettings.Edge.
  */
 export const WorkSettings_EdgeSchema: GenEnum<WorkSettings_Edge> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 29, 0);
+  enumDesc(file_log_v1_log, 31, 0);
 
 /**
  * Which records wait for each other.
@@ -1360,7 +1457,7 @@ export type WorkSettings_Order = (typeof WorkSettings_Order)[keyof typeof WorkSe
  * Describes the enum log.v1.WorkSettings.Order.
  */
 export const WorkSettings_OrderSchema: GenEnum<WorkSettings_Order> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 29, 1);
+  enumDesc(file_log_v1_log, 31, 1);
 
 /**
  * @generated from message log.v1.WorkResult
@@ -1408,7 +1505,7 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
  * Use `create(WorkResultSchema)` to create a new message.
  */
 export const WorkResultSchema: GenMessage<WorkResult> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 30);
+  messageDesc(file_log_v1_log, 32);
 
 /**
  * What happened to the record at `offset`. The records of the lease below it are done.
@@ -1470,7 +1567,7 @@ export type WorkResult_Outcome = (typeof WorkResult_Outcome)[keyof typeof WorkRe
  * Describes the enum log.v1.WorkResult.Outcome.
  */
 export const WorkResult_OutcomeSchema: GenEnum<WorkResult_Outcome> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 30, 0);
+  enumDesc(file_log_v1_log, 32, 0);
 
 /**
  * A record that is appended together with its result, and therefore once.
@@ -1510,7 +1607,7 @@ export type WorkOutput = Message<"log.v1.WorkOutput"> & {
  * Use `create(WorkOutputSchema)` to create a new message.
  */
 export const WorkOutputSchema: GenMessage<WorkOutput> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 31);
+  messageDesc(file_log_v1_log, 33);
 
 /**
  * @generated from message log.v1.WorkResponse
@@ -1556,7 +1653,7 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 32);
+  messageDesc(file_log_v1_log, 34);
 
 /**
  * Why records of the group are not delivered. Servers up to version 0.3.0 never send it.
@@ -1584,7 +1681,7 @@ export type WorkWait = Message<"log.v1.WorkWait"> & {
  * Use `create(WorkWaitSchema)` to create a new message.
  */
 export const WorkWaitSchema: GenMessage<WorkWait> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 33);
+  messageDesc(file_log_v1_log, 35);
 
 /**
  * What a read leaves out because of open transactions. Servers up to version 0.3.0 never send it.
@@ -1605,7 +1702,7 @@ export type HeldBack = Message<"log.v1.HeldBack"> & {
  * Use `create(HeldBackSchema)` to create a new message.
  */
 export const HeldBackSchema: GenMessage<HeldBack> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 34);
+  messageDesc(file_log_v1_log, 36);
 
 /**
  * @generated from message log.v1.HeldBack.Range
@@ -1634,7 +1731,7 @@ export type HeldBack_Range = Message<"log.v1.HeldBack.Range"> & {
  * Use `create(HeldBack_RangeSchema)` to create a new message.
  */
 export const HeldBack_RangeSchema: GenMessage<HeldBack_Range> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 34, 0);
+  messageDesc(file_log_v1_log, 36, 0);
 
 /**
  * @generated from message log.v1.Lease
@@ -1679,7 +1776,7 @@ export type Lease = Message<"log.v1.Lease"> & {
  * Use `create(LeaseSchema)` to create a new message.
  */
 export const LeaseSchema: GenMessage<Lease> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 35);
+  messageDesc(file_log_v1_log, 37);
 
 /**
  * A result that was not applied as it was sent. The worker no longer has the lease.
@@ -1715,7 +1812,7 @@ export type WorkRefusal = Message<"log.v1.WorkRefusal"> & {
  * Use `create(WorkRefusalSchema)` to create a new message.
  */
 export const WorkRefusalSchema: GenMessage<WorkRefusal> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 36);
+  messageDesc(file_log_v1_log, 38);
 
 /**
  * @generated from message log.v1.SearchRequest
@@ -1813,7 +1910,7 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
  * Use `create(SearchRequestSchema)` to create a new message.
  */
 export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 37);
+  messageDesc(file_log_v1_log, 39);
 
 /**
  * A place in each searched partition.
@@ -1860,7 +1957,7 @@ export type SearchRequest_Bound = Message<"log.v1.SearchRequest.Bound"> & {
  * Use `create(SearchRequest_BoundSchema)` to create a new message.
  */
 export const SearchRequest_BoundSchema: GenMessage<SearchRequest_Bound> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 37, 0);
+  messageDesc(file_log_v1_log, 39, 0);
 
 /**
  * @generated from enum log.v1.SearchRequest.Field
@@ -1900,7 +1997,7 @@ export type SearchRequest_Field = (typeof SearchRequest_Field)[keyof typeof Sear
  * Describes the enum log.v1.SearchRequest.Field.
  */
 export const SearchRequest_FieldSchema: GenEnum<SearchRequest_Field> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 37, 0);
+  enumDesc(file_log_v1_log, 39, 0);
 
 /**
  * Lists have one offset for each searched partition.
@@ -1976,7 +2073,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
  * Use `create(SearchResponseSchema)` to create a new message.
  */
 export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 38);
+  messageDesc(file_log_v1_log, 40);
 
 /**
  * @generated from enum log.v1.SearchResponse.Limit
@@ -2016,7 +2113,7 @@ export type SearchResponse_Limit = (typeof SearchResponse_Limit)[keyof typeof Se
  * Describes the enum log.v1.SearchResponse.Limit.
  */
 export const SearchResponse_LimitSchema: GenEnum<SearchResponse_Limit> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 38, 0);
+  enumDesc(file_log_v1_log, 40, 0);
 
 /**
  * @generated from message log.v1.FoundRecord
@@ -2057,7 +2154,7 @@ export type FoundRecord = Message<"log.v1.FoundRecord"> & {
  * Use `create(FoundRecordSchema)` to create a new message.
  */
 export const FoundRecordSchema: GenMessage<FoundRecord> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 39);
+  messageDesc(file_log_v1_log, 41);
 
 /**
  * @generated from message log.v1.ScheduleRequest
@@ -2090,7 +2187,7 @@ export type ScheduleRequest = Message<"log.v1.ScheduleRequest"> & {
  * Use `create(ScheduleRequestSchema)` to create a new message.
  */
 export const ScheduleRequestSchema: GenMessage<ScheduleRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 40);
+  messageDesc(file_log_v1_log, 42);
 
 /**
  * A record needs `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`, or both.
@@ -2168,7 +2265,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
  * Use `create(ScheduleChangeSchema)` to create a new message.
  */
 export const ScheduleChangeSchema: GenMessage<ScheduleChange> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 41);
+  messageDesc(file_log_v1_log, 43);
 
 /**
  * @generated from message log.v1.ScheduleResponse
@@ -2187,7 +2284,7 @@ export type ScheduleResponse = Message<"log.v1.ScheduleResponse"> & {
  * Use `create(ScheduleResponseSchema)` to create a new message.
  */
 export const ScheduleResponseSchema: GenMessage<ScheduleResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 42);
+  messageDesc(file_log_v1_log, 44);
 
 /**
  * @generated from message log.v1.ScheduleResult
@@ -2218,7 +2315,7 @@ export type ScheduleResult = Message<"log.v1.ScheduleResult"> & {
  * Use `create(ScheduleResultSchema)` to create a new message.
  */
 export const ScheduleResultSchema: GenMessage<ScheduleResult> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 43);
+  messageDesc(file_log_v1_log, 45);
 
 /**
  * @generated from enum log.v1.Consistency
@@ -2447,6 +2544,16 @@ export const Log: GenService<{
     methodKind: "unary";
     input: typeof ScheduleRequestSchema;
     output: typeof ScheduleResponseSchema;
+  },
+  /**
+   * Reads whole record batches from all partitions of a topic, which take turns. Not up to version 0.3.0.
+   *
+   * @generated from rpc log.v1.Log.ConsumeTopic
+   */
+  consumeTopic: {
+    methodKind: "server_streaming";
+    input: typeof ConsumeTopicRequestSchema;
+    output: typeof ConsumeTopicResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_log_v1_log, 0);

@@ -1,0 +1,111 @@
+import { hasErrorInfo, type LogMethodName } from "#protocols/api";
+import { type ErrorCode, ProglogError } from "#base";
+import type { Calls } from "../calls.ts";
+import { serverOf } from "../connection/connection.ts";
+import type { Routing } from "../connection/route.ts";
+import { Backoff } from "../retry.ts";
+import { Silence, type Watched } from "./silence.ts";
+
+/** A read that knows its position, so that one stream after another can serve it. */
+export interface ResumableRead<T> extends Watched {
+  readonly method: LogMethodName;
+  readonly signal: AbortSignal | undefined;
+  isDone(): boolean;
+  /** The request for the next stream. */
+  request(): Buffer;
+  /** Moves the position. Returns undefined if the message has nothing new. */
+  take(message: Buffer): T | undefined;
+  /** The stream has ended, with this error if any. Returns true if that is no failure. */
+  acceptsEnd(error?: ProglogError): boolean;
+  /** What has not arrived in this time, for an error message. */
+  overdue(silentMs: number): string;
+}
+
+/**
+ * Opens streams until the read is done.
+ *
+ * A stream that waits leaves a server that is not ready, if another one is. It also leaves a server
+ * that sends nothing for the client's `timeoutMs` although the records exist. Without `follow`, reading
+ * fails if there is no leader for that long.
+ */
+export async function* resumedStream<T>(
+  { connection, retry, followRetry, timeoutMs: patienceMs }: Calls,
+  read: ResumableRead<T>,
+): AsyncGenerator<T, void, undefined> {
+  const backoff = new Backoff(read.follow ? followRetry : retry);
+  let progressedMs = performance.now();
+  let silentStreams = 0;
+  let moves = 0;
+  while (!read.isDone()) {
+    const routing: Routing = {
+      onUnready: () => {
+        if (silence.mayLeave) call.destroy(SERVER_NOT_READY);
+      },
+    };
+    const { call, release } = connection.readStream(read.method, read.request(), read, routing);
+    const beganMs = performance.now();
+    let hasEnded = false;
+    let failure: ProglogError;
+    const silence = new Silence(read, { patienceMs, silentStreams, moves }, (silentMs) => {
+      silentStreams += 1;
+      const message = `${serverOf(call)} has not sent ${read.overdue(silentMs)}`;
+      routing.avoidServer?.();
+      call.destroy(new ProglogError("UNAVAILABLE", message));
+    });
+    try {
+      silence.begin();
+      for await (const message of call as AsyncIterable<Buffer>) {
+        const taken = read.take(message);
+        if (taken === undefined) continue;
+        silence.end();
+        silentStreams = moves = 0;
+        backoff.reset();
+        yield taken;
+        if (read.isDone()) return;
+        progressedMs = performance.now();
+        silence.begin();
+      }
+      if (read.acceptsEnd()) continue;
+      hasEnded = true;
+      throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
+    } catch (caught) {
+      silence.end();
+      if (caught === SERVER_NOT_READY) {
+        moves = silence.wasLongReady ? 0 : moves + 1;
+        continue;
+      }
+      const error = connection.errorOf(caught, read.signal);
+      if (read.acceptsEnd(error)) continue;
+      // Without this, occasional restarts over months would use up the attempts. A long-lived
+      // stream counts as progress.
+      if (read.follow && performance.now() - beganMs > patienceMs) backoff.reset();
+      const isOverdue = !read.follow && performance.now() - progressedMs > patienceMs;
+      const isLeaderless = error.code === "NOT_LEADER" && isOverdue;
+      if (read.follow && (hasEnded || isEndedByProxy(caught, error))) {
+        // Proxies end calls that are quiet. That is no failure if there was no record to send.
+        const isQuiet = read.leaderHasMore().then((has) => {
+          if (has === false) backoff.reset();
+          return has === false;
+        });
+        if (backoff.failed(error) && !(await isQuiet)) throw error;
+      } else if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
+      failure = error;
+    } finally {
+      silence.end();
+      release();
+    }
+    await backoff.wait(failure, read.signal);
+  }
+}
+
+/** Ends a stream that continues on another server. Programs never get it. */
+const SERVER_NOT_READY = new Error("the server is not ready");
+
+/** What the statuses of a proxy's time limits become: 502 to 504, a reset stream, a closed connection. */
+const OF_PROXIES: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
+
+/** Whether a stream that had begun ended with a status that no server of proglog has sent. */
+function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): boolean {
+  if (caught instanceof ProglogError || notAppended) return false;
+  return OF_PROXIES.includes(code) && !hasErrorInfo(caught);
+}

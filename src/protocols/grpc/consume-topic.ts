@@ -1,0 +1,111 @@
+import type { ServerWritableStream } from "@grpc/grpc-js";
+import { decodeConsumeTopicRequest, encodeConsumeTopicResponse } from "#protocols/api";
+import { BATCHES, findPartitions, TopicStream } from "#server/service";
+import type { Tails, TopicSink } from "#server/service";
+import { signalOf } from "./calls.ts";
+import type { StatusOf } from "./calls.ts";
+import { CallSink } from "./consume-stream.ts";
+import * as limits from "./limits.ts";
+import { type OpenCall, openCallOf, subjectOf } from "./open-call.ts";
+
+type Call = ServerWritableStream<Buffer, Buffer>;
+
+/** Implements ConsumeTopic. */
+export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf): Promise<void> {
+  const sink = new GatheringSink(call, statusOf);
+  try {
+    const request = decodeConsumeTopicRequest(call.request);
+    const { log, topicEpoch, offsets, resumed } = request;
+    const access = openCallOf(call)?.access;
+    access?.check(log);
+    const partition = Math.max(0, offsets.length - 1);
+    const all = await findPartitions(tails, { log, topicEpoch, partition }, signalOf(call));
+    if (call.cancelled) return;
+    const endOffsets = request.endOffsets.length > 0 ? request.endOffsets : undefined;
+    if (endOffsets?.every((end, at) => end <= (offsets[at] as number)) === true) {
+      sink.end();
+      return;
+    }
+    const partitions = all
+      .slice(0, endOffsets?.length)
+      .map((each) => (request.decode ? tails.decoded(each, access) : each));
+    const subject = subjectOf(call);
+    const formatOf = (): typeof BATCHES => BATCHES;
+    const options = { subject, partitions, offsets, endOffsets, resumed, maxRecords: 0, formatOf };
+    sink.followTopic(new TopicStream(tails, sink, options));
+  } catch (caught) {
+    if (!call.cancelled) sink.fail(caught);
+  }
+}
+
+/** Puts the small chunks of many partitions into one message: a message costs a client as much as 100 records. */
+class GatheringSink extends CallSink implements TopicSink {
+  readonly #open: OpenCall | undefined;
+  #parts: Buffer[] = [];
+  #bytes = 0;
+  #timer: NodeJS.Timeout | undefined;
+  #count = 0;
+  #sentCount = 0;
+  /** The stream learns of it only at its next `write`, because it must finish a read that has begun. */
+  #isFull = false;
+
+  constructor(call: Call, statusOf: StatusOf) {
+    super(call, statusOf);
+    this.#open = openCallOf(call);
+  }
+
+  followTopic(stream: TopicStream): void {
+    this.follow({
+      resume: () => {
+        this.#isFull = false;
+        stream.resume();
+      },
+      close: () => {
+        clearTimeout(this.#timer);
+        stream.close();
+      },
+    });
+  }
+
+  onPartitions(count: number, moreBytes: number): void {
+    this.#count = count;
+    this.#open?.hold(moreBytes);
+  }
+
+  onIdle(): void {
+    if (this.#bytes > 0 || this.#count > this.#sentCount) this.#flush();
+  }
+
+  override write(chunk: Buffer): boolean {
+    // The largest chunk fills a message.
+    if (this.#bytes > 0 && chunk.length >= limits.topicMessageBytes) this.#flush();
+    this.#parts.push(chunk);
+    this.#bytes += chunk.length;
+    this.#open?.hold(chunk.length);
+    if (this.#bytes >= limits.topicMessageBytes) this.#flush();
+    else this.#timer ??= setTimeout(() => this.#flush(), limits.topicMessageDelayMsMax);
+    this.releaseRoom();
+    return !this.#isFull;
+  }
+
+  override end(): void {
+    this.onIdle();
+    super.end();
+  }
+
+  override fail(caught: unknown): void {
+    if (this.#bytes > 0) this.#flush();
+    super.fail(caught);
+  }
+
+  #flush(): void {
+    const message = encodeConsumeTopicResponse(this.#parts, this.#count);
+    clearTimeout(this.#timer);
+    this.#open?.hold(-this.#bytes);
+    this.#timer = undefined;
+    this.#parts = [];
+    this.#bytes = 0;
+    this.#sentCount = this.#count;
+    this.#isFull = !this.send(message);
+  }
+}
