@@ -197,7 +197,12 @@ class WholeTopicReader implements ResumableRead<Part[]> {
       this.#fallbackUntilMs = performance.now() + limits.topicFallbackMs;
       return true;
     }
-    return this.#partitions[Number(error.details["partition"])]?.cursor.forgetsLast(error) === true;
+    const named = this.#partitions[Number(error.details["partition"])];
+    if (named === undefined) return false;
+    if (named.cursor.forgetsLast(error)) return true;
+    // Over gRPC, this error has a fixed text.
+    if (error.code === "OFFSET_OUT_OF_RANGE") throw inPartition(error, named.partition);
+    return false;
   }
 
   overdue(silentMs: number): string {
