@@ -9,7 +9,7 @@ import * as api from "../../src/protocols/api/index.ts";
 import { decode, encode } from "../../src/protocols/api/messages.ts";
 import * as schemas from "../../src/protocols/api/schemas.ts";
 import { Tails } from "../../src/server/service/index.ts";
-import { checkWideReads } from "../support/wide-reads.ts";
+import { checkWideReads } from "./wide-reads.ts";
 
 const ALL = { partition: "all" } as const;
 const { readStream } = Connection.prototype as { readStream: Connection["readStream"] };

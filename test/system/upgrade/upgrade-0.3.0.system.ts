@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type * as clients from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
-import { checkWideReads } from "../../support/wide-reads.ts";
+import { checkWideReads } from "../../client/wide-reads.ts";
 import { needsClients } from "../kafka/kafka-clients.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 import { COMPACTION_FLAGS } from "../support/compaction.ts";
