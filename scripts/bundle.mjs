@@ -47,6 +47,9 @@ const LIBRARIES = [
   "zstddec",
 ];
 
+/** Large parsers whose local names are shortened, because only their messages reach users. */
+const RENAMED = ["@peculiar/x509", "casbin", "re2js", "yaml"].map(libraryFile);
+
 /** The files that libraries read with `@grpc/proto-loader`. */
 const PROTO_FILES = [
   "grpc-health-check/proto/health/v1/health.proto",
@@ -263,16 +266,17 @@ async function buildCommonJs(options) {
     const replaced = text.replace(/(?<![\w$.])require\("([^"]+)"\)/g, (call, name) =>
       isBuiltin(name) ? `(globalThis.process.getBuiltinModule?.("${name}") ?? ${call})` : call,
     );
-    write(file, await shortened(replaced));
+    write(file, await shortened(replaced, file));
   }
   return result;
 }
 
 /** Names stay, for stack traces, and so do the comments that name the file behind each part. */
-async function shortened(text) {
+async function shortened(text, file) {
   const marked = text.replace(/^\/\/ (\S+\.[cm]?[jt]s)$/gm, "//! $1");
-  return (await transform(marked, { minifyWhitespace: true, minifySyntax: true, lineLimit: 200 }))
-    .code;
+  const minifyIdentifiers = RENAMED.some((name) => file === path.join(out, `${name}.js`));
+  const options = { minifyWhitespace: true, minifySyntax: true, minifyIdentifiers, lineLimit: 200 };
+  return (await transform(marked, options)).code;
 }
 
 /** Leaves one import in the output, with the path that it has there. */
@@ -355,9 +359,8 @@ const results = await Promise.all([
     plugins: [importing(/^#base$/, "../base/index.js")],
   }),
   // On its own, because an application's bundler for web pages must find none of Node's modules.
-  build({
+  buildCommonJs({
     ...forPages,
-    format: "cjs",
     entryPoints: ["src/clients/browser/index.ts"],
     outfile: path.join(out, "clients", "browser", "index.js"),
   }),
