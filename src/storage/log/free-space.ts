@@ -86,6 +86,9 @@ export class SpaceGuard {
   }
 }
 
+/** A follower can fill its disk while the archive is down, and must write these before it can evict. */
+const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
+
 /**
  * A disk on which existing bytes can be overwritten even if the file system is full.
  *
@@ -95,7 +98,8 @@ export class SpaceGuard {
  *
  * Therefore the file `sparePath` reserves space. If overwriting or truncating a file fails with
  * `ENOSPC`, a part of the spare file is freed and the call is repeated. The spare file is restored
- * when there is space for appends again. A write that extends a file fails as on any other disk.
+ * when there is space for appends again. A write that extends a file fails as on any other disk,
+ * unless an eviction needs it.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
@@ -103,7 +107,7 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
     idleFileClosers: below.idleFileClosers,
     open: async (path, mode) => {
       const file = await below.open(path, mode);
-      return mode === "read" ? file : overwritableFile(file, spare);
+      return mode === "read" ? file : overwritableFile(file, spare, EVICTION_FILE.test(path));
     },
     list: (directory) => below.list(directory),
     makeDirectory: (directory) => below.makeDirectory(directory),
@@ -189,11 +193,11 @@ class SpareFile {
   }
 }
 
-function overwritableFile(file: DiskFile, spare: SpareFile): DiskFile {
+function overwritableFile(file: DiskFile, spare: SpareFile, mayGrow: boolean): DiskFile {
   /** Repeats a call that changes no byte after `end`, as long as spare space can be freed for it. */
   const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
     call().catch(async (first: unknown) => {
-      if (!isDiskFull(first) || end > (await file.size())) throw first;
+      if (!isDiskFull(first) || (!mayGrow && end > (await file.size()))) throw first;
       let error = first;
       while (isDiskFull(error) && (await spare.free())) {
         try {

@@ -62,6 +62,14 @@ export class Fetcher {
     return chunk !== undefined && chunk.from <= index ? chunk : undefined;
   }
 
+  /** The first entry from this one on that no chunk has or will have. */
+  firstMissing(index: number): number {
+    let next = index;
+    for (let at = this.#placeOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
+      next = (this.#chunks[at] as Chunk).to;
+    return next;
+  }
+
   /** The end of a lost range that overlaps these entries. */
   lostEnd(from: number, to: number = from + 1): number | undefined {
     for (const [end, first] of this.#lost) if (first < to && from < end) return end;
@@ -85,10 +93,14 @@ export class Fetcher {
       limits.subjectAheadBytesMax - bytesOf(own),
     );
     for (const span of spans) {
-      if (this.chunkWith(span.from) !== undefined) continue;
-      roomBytes -= span.bytes + CHUNK_MEMORY_BYTES;
-      if (roomBytes < 0) return;
-      this.#begin(span, demand);
+      for (
+        let from = this.firstMissing(span.from);
+        from < span.to;
+        from = this.firstMissing(from)
+      ) {
+        if (roomBytes < span.bytes || this.lostEnd(from) !== undefined) return;
+        roomBytes -= this.#begin(span, demand, from)?.bytes ?? Infinity;
+      }
     }
   }
 
@@ -102,7 +114,8 @@ export class Fetcher {
     this.#lostAskedAtMs = nowMs;
     for (const [end, from] of this.#lost) {
       if (end <= firstIndex) this.#lost.delete(end);
-      else this.fetchAhead([{ from, to: from + 1, bytes: 0 }], { subject: "", aheadBytes: 0 });
+      else if (this.chunkWith(from) === undefined)
+        this.#begin({ from, to: from + 1, bytes: 0 }, { subject: "", aheadBytes: 0 });
     }
   }
 
@@ -194,14 +207,15 @@ export class Fetcher {
     }
   }
 
-  /** Undefined if too many requests wait. */
-  #begin({ from, to, bytes }: Span, { subject, aheadBytes }: Demand): Chunk | undefined {
+  /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
+  #begin(span: Span, { subject, aheadBytes }: Demand, from = span.from): Chunk | undefined {
     if (!this.#turns.mayWait(turnOf(subject), limits.waitingFetchesMax)) return undefined;
     const place = this.#placeOf(from);
+    const to = Math.min(span.to, this.#chunks[place]?.from ?? Infinity);
     const chunk: Chunk = {
       from,
-      to: Math.min(to, this.#chunks[place]?.from ?? to),
-      bytes: bytes + CHUNK_MEMORY_BYTES,
+      to,
+      bytes: (span.bytes * (to - from)) / (span.to - span.from) + CHUNK_MEMORY_BYTES,
       subject,
       aheadBytes,
       entries: undefined,

@@ -1,5 +1,6 @@
 import { ColdRead, ProglogError, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
+import { isDiskError } from "../disk/disk-errors.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -152,25 +153,25 @@ export class ColdReads {
     try {
       for (let count = 0; count < AHEAD_SEGMENTS_MAX && segment?.isCold === true; count++) {
         let open: Span | undefined;
-        let endPosition = -Infinity;
+        // Near blocks leave no holes, so that the readers of other partitions need no requests of their own.
+        let last = { likelyTo: segment.firstIndex, position: count > 0 ? 0 : -Infinity, bytes: 0 };
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
-          for (const { from: start, likelyTo: to, position, bytes, end } of blocks) {
-            const isNear = position - endPosition <= this.#gapBytes(bytes);
-            const addedBytes = isNear ? position + bytes - endPosition : bytes;
-            const from = fetcher.chunkWith(start)?.to ?? fetcher.lostEnd(start) ?? start;
-            const before = spans.at(-1)?.to ?? 0;
-            if (from >= to) open = undefined;
-            if (open !== undefined && isNear && open.bytes < spanBytes) {
+          for (const block of blocks) {
+            const { position, bytes, end } = block;
+            const gapBytes = position - last.position - last.bytes;
+            const restBytes = segment.sizeBytes - position - bytes;
+            const isNear = gapBytes <= this.#gapBytes(bytes);
+            const addedBytes = isNear ? gapBytes + bytes : bytes;
+            const from = fetcher.firstMissing(isNear ? last.likelyTo : block.from);
+            const isAtEnd = isNear && end === Infinity && restBytes <= this.#gapBytes(bytes);
+            const to = isAtEnd ? segment.end.index : block.likelyTo;
+            if (open !== undefined && isNear && from <= open.to && open.bytes < spanBytes) {
               open.to = Math.max(open.to, to);
               open.bytes += addedBytes;
             } else if (leftBytes <= 0) return spans;
-            else if (Math.max(from, before) < to) {
-              // Without holes between the requests, the readers of other partitions need none of their own.
-              const next = isNear && open !== undefined ? before : Math.max(from, before);
-              spans.push((open = { from: next, to, bytes }));
-            }
+            else if (from < to) spans.push((open = { from, to, bytes: addedBytes }));
             leftBytes -= isNear ? addedBytes : Math.max(bytes, limits.fetchBytesMin);
-            endPosition = position + bytes;
+            last = block;
             if (end >= walk.limit && end < Infinity) return spans;
           }
         }
@@ -178,8 +179,8 @@ export class ColdReads {
         segment = segments.after(segment);
       }
     } catch (error) {
-      // The read that reaches a damaged index reports it.
-      if (!(error instanceof ProglogError)) throw error;
+      // The read that reaches a damaged or deleted index reports it.
+      if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
     }
     return spans;
   }

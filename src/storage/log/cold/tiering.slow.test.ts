@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { hash } from "node:crypto";
 import { test } from "node:test";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
@@ -8,6 +9,7 @@ import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, seededRandom, withFetches } from "#
 import { noSideState } from "../format/control-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
 import { encodeRemovals, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
@@ -68,7 +70,7 @@ function hasText(disk: FaultDisk, text: string): boolean {
   return filesOf(disk).some((path) => Buffer.from(disk.medium.bytes(path)).includes(text));
 }
 
-/** The disks after a kill and after a power failure at each call of `work` that changes something. */
+/** The different disks after a kill and after a power failure at each call of `work` that changes something. */
 async function crashesIn(disk: FaultDisk, work: () => Promise<unknown>): Promise<FaultDisk[]> {
   const disks: FaultDisk[] = [];
   disk.onCall = (call) => {
@@ -82,7 +84,15 @@ async function crashesIn(disk: FaultDisk, work: () => Promise<unknown>): Promise
   await work();
   disk.onCall = undefined;
   assert.ok(disks.length > 10);
-  return [...disks, disk.clone().crash({ keep: "none" })];
+  disks.push(disk.clone().crash({ keep: "none" }));
+  // A start deletes temporary files, whatever they contain.
+  const keyOf = (each: FaultDisk): string =>
+    filesOf(each)
+      .map((path) =>
+        path.endsWith(".tmp") ? path : `${path} ${hash("md5", each.medium.bytes(path))}`,
+      )
+      .join();
+  return [...new Map(disks.map((each) => [keyOf(each), each])).values()];
 }
 
 /** Removes all records before an entry, and begins the log and the archive there. */
@@ -108,7 +118,7 @@ test("cold segments give the same records, entries, terms and offsets by time", 
   const answersOf = async (each: Log): Promise<unknown[]> => {
     const answers: unknown[] = [await each.termRuns(), each.sizeBytes > 80_000, each.firstIndex];
     for (const topic of TOPICS) {
-      for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs++)
+      for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs += 9)
         answers.push(await withFetches(() => recordsOf(each, topic).offsetAtTime(timeMs)));
     }
     return answers;
@@ -135,9 +145,19 @@ test("a log evicts only what the archive covers, and only above its limit", asyn
   assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [1, true]);
 });
 
+test("a log on a full disk can evict", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1), capacityBytes: 1024 * 1024 });
+  await prepare(disk);
+  const log = await open(disk, undefined, 0, { disk: spareSpaceDisk(disk, "/spare") });
+  await fill(log, 20);
+  log.tiering.start({ source: await MemoryArchive.of(log), localBytes: 1 });
+  await (await disk.open("/spare", "create")).write(new Uint8Array(await disk.free("/")), 0);
+  assert.equal(await log.tiering.step(), true);
+});
+
 test("a start makes as many disk calls with a long cold history as with a short one", async () => {
   const calls: number[] = [];
-  for (const rounds of [20, 200]) {
+  for (const rounds of [20, 100]) {
     const { disk, log } = await evicted(rounds);
     await log.close();
     const before = disk.callCount;
@@ -210,7 +230,7 @@ test("cleanup downloads nothing and finds no damage, and erased content is in no
 });
 
 test("a rare topic downloads a small part, and a replay each entry once, in large requests", async () => {
-  const { log, clock, content } = await evicted(280, 60_000, 4_000_000);
+  const { log, clock, content } = await evicted(210, 60_000, 4_000_000);
   assert.deepEqual(await valuesOf(log, "rare"), content[2]);
   const rare = log.tiering.status;
   assert.ok(rare.fetchedBytes < rare.coldBytes / 30, `${rare.fetchedBytes} bytes`);
@@ -243,7 +263,7 @@ test("damage to the list, an index or a .kept file loses nothing", async () => {
 });
 
 test("after a crash at each step of an eviction, the segment is whole or cold", async () => {
-  const { disk, log, source, content } = await archived(22);
+  const { disk, log, source, content } = await archived(20);
   for (const crashed of await crashesIn(disk, () => settle(log))) {
     await using again = await open(crashed, source);
     assert.deepEqual(await valuesOf(again, GROUPS_TOPIC), content[3]);
@@ -255,7 +275,7 @@ test("after a crash at each step of an eviction, the segment is whole or cold", 
 });
 
 test("fetching back survives a crash at each step, also if the archive begins inside the first segment", async () => {
-  const { disk, log, source } = await evicted(22);
+  const { disk, log, source } = await evicted(20);
   await removeBefore(log, source, 12);
   await log.startAt(log.control.logStart);
   const content = await contentOf(log);

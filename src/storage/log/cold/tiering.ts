@@ -83,13 +83,14 @@ export class Tiering {
 
   get status(): TieringStatus {
     const sizes = { localBytes: 0, indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0 };
-    for (const { cold, sizeBytes, firstIndex, end } of this.#deps.segments.all) {
+    for (const segment of this.#deps.segments.all) {
+      const { cold, sizeBytes } = segment;
       sizes.localBytes += cold?.keptBytes ?? sizeBytes;
       if (cold === undefined) continue;
       sizes.indexBytes += cold.indexBytes;
       sizes.coldBytes += sizeBytes;
       sizes.coldSegments += 1;
-      if (this.#fetcher.lostEnd(firstIndex, end.index) !== undefined) sizes.lostSegments += 1;
+      if (this.#isLost(segment)) sizes.lostSegments += 1;
     }
     const limitBytes = this.#localBytes < Infinity ? this.#localBytes : 0;
     return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
@@ -190,6 +191,7 @@ export class Tiering {
       (each) =>
         each.isCold &&
         (isOff || each.needsFile) &&
+        !this.#isLost(each) &&
         each.end.index > log.control.logStart.index &&
         // A start takes an empty last segment for unfinished if the one before it has grown.
         (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
@@ -229,6 +231,10 @@ export class Tiering {
       0,
     );
     return bytes < this.#localBytes * limits.keptDelayedShareMax;
+  }
+
+  #isLost({ firstIndex, end }: Segment): boolean {
+    return this.#fetcher.lostEnd(firstIndex, end.index) !== undefined;
   }
 
   #mayMove(segment: Segment): boolean {

@@ -108,8 +108,6 @@ export class Reader {
 
   /** Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. */
   entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    if (this.#segments.forIndex(fromIndex)?.isCold !== true)
-      return this.#entries(fromIndex, options);
     return withFetches(() => this.#entries(fromIndex, options));
   }
 

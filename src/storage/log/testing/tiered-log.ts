@@ -78,7 +78,7 @@ export function recordsOf(log: Log, topic: string): PartitionRecords {
 /** The values of a topic, with `lost` for each offset that an error names. */
 export async function valuesOf(log: Log, topic: string, subject = ""): Promise<string[]> {
   const records = recordsOf(log, topic);
-  const options = { maxBytes: 5_000, limitOffset: records.highWatermark };
+  const options = { maxBytes: 20_000, limitOffset: records.highWatermark };
   const values: string[] = [];
   const next = (): number => records.lowestOffset + values.length;
   while (next() < options.limitOffset) {
