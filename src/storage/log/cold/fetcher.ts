@@ -249,7 +249,8 @@ export class Fetcher {
       if (last === undefined) {
         this.#chunks = this.#chunks.filter((each) => each !== chunk);
         if (this.lostEnd(chunk.from) !== undefined) return;
-        const message = `the records are only in the archive, which cannot be read now: ${errorText(error)}`;
+        // Clients must not learn the location of the archive. The server's log has the reason.
+        const message = "the records are only in the archive, which cannot be read now: try again";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = last.index + 1;
