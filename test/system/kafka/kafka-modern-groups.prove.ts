@@ -7,7 +7,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { connect } from "../../../src/clients/node/index.ts";
 import { groupHeartbeatMs } from "../../../src/groups/kafka/core/limits.ts";
-import { LIST_GROUPS } from "../../../src/protocols/kafka/messages/index.ts";
+import {
+  CONSUMER_GROUP_DESCRIBE,
+  LIST_GROUPS,
+} from "../../../src/protocols/kafka/messages/index.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
@@ -25,6 +28,8 @@ const FRANZ_CASES = 3;
 /** Each case has three groups, and the last case begins after the others. A kill follows each of these counts. */
 const FRANZ_GROUPS = [6, 9];
 const FRANZ_RECORDS = 20_000;
+/** The time in which a member fetches the offsets of its new partitions. */
+const FRANZ_FETCH_MS = 750;
 
 export const proof: Proof = {
   name: "kafka-modern-groups",
@@ -119,14 +124,14 @@ async function runFranz(cluster: ClusterProcesses, test: string): Promise<Figure
   const running = promisify(execFile)(await installFranzTests(), args, { env });
   const ended = running.catch((error: unknown) => error as { stdout: string });
   try {
-    // The tests need all servers while they create their topics. They also fail if the kill meets a member's
-    // OffsetFetch, so the first assignments should be complete.
+    // The tests need all servers while they create their topics.
     const seen = new Set<string>();
     for (const count of FRANZ_GROUPS) {
       await untilModernGroups(cluster, count, ["Stable", "Reconciling"], seen);
-      await sleep(groupHeartbeatMs / 2);
+      const leader = await cluster.leader();
+      await untilOffsetsFetched(cluster.kafkaAddresses.split(",")[leader] ?? "", [...seen]);
       assert.equal(running.child.exitCode, null, "the test has ended before the kill");
-      await killLeader(cluster);
+      await killLeader(cluster, leader);
     }
     const { stdout } = await ended;
     assert.equal(stdout.match(/--- PASS: \S+\/848/g)?.length, FRANZ_CASES);
@@ -138,8 +143,25 @@ async function runFranz(cluster: ClusterProcesses, test: string): Promise<Figure
   }
 }
 
-async function killLeader(cluster: ClusterProcesses): Promise<void> {
-  const leader = await cluster.leader();
+/**
+ * Waits until no member has got a partition for a moment. If a kill meets an OffsetFetch, franz-go dials the dead
+ * server 20 times without asking another one, and reports that it is still retrying, which fails its tests.
+ */
+async function untilOffsetsFetched(address: string, groupIds: string[]): Promise<void> {
+  using kafka = await KafkaClient.open(address);
+  let last = { text: "", sinceMs: 0 };
+  await until("the assignments rest", async () => {
+    const { groups } = await kafka.ask(CONSUMER_GROUP_DESCRIBE, 0, { groupIds });
+    const text = JSON.stringify(
+      groups.map(({ members }) => members.map((each) => each.assignment)),
+    );
+    if (text !== last.text) last = { text, sinceMs: performance.now() };
+    return performance.now() - last.sinceMs >= FRANZ_FETCH_MS || undefined;
+  });
+}
+
+async function killLeader(cluster: ClusterProcesses, known?: number): Promise<void> {
+  const leader = known ?? (await cluster.leader());
   await cluster.end(leader, "SIGKILL");
   await cluster.run(leader);
 }
