@@ -8,7 +8,7 @@ import { makeFolder } from "../support/program.ts";
 import { runCli } from "../support/server.ts";
 
 test("offline commands name cold segments, and take them neither for damage nor for empty", async (t) => {
-  const path = join(await makeFolder(t), "data");
+  const path = join(makeFolder(t), "data");
   const directory = await openDataDirectory(path);
   const log = await Log.open({
     directory: directory.logDirectory("default"),

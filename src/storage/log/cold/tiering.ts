@@ -286,7 +286,8 @@ export class Tiering {
     if (this.#stop.signal.aborted) return;
     if (hasCode(error, "STORAGE_FAILED")) {
       this.#localBytes = Infinity;
-      return onFailed(error as ProglogError);
+      onFailed(error);
+      return;
     }
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
     if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {

@@ -175,7 +175,10 @@ export class BatchFinder {
 
   async #readCold(segment: Segment, id: PartitionId, found: Found): Promise<void> {
     const cold = this.#cold;
-    if (cold === undefined) return found.end();
+    if (cold === undefined) {
+      found.end();
+      return;
+    }
     const kept = await cold.keptWith(segment, id);
     if (kept !== undefined) {
       await readSegment(kept, id, found);
