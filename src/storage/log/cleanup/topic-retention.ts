@@ -175,11 +175,18 @@ export class TopicRetention {
     const { topicId, partition: number } = partition;
     const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
     let { removedBytes } = stored;
-    for (const segment of this.#segments.all) {
-      const row = await segment.rowBefore(stored);
-      if (row === undefined) continue;
-      if (row.nextOffset > offset) break;
-      removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, stored.appendedBytes));
+    // A binary search in the segments after the creation of the topic, which passes over damaged states.
+    const left = this.#segments.all.filter(({ firstIndex }) => firstIndex > stored.topicId);
+    const hint = {};
+    while (left.length > 0) {
+      const middle = left.length >>> 1;
+      const row = await (left[middle] as Segment).rowBefore(stored, hint);
+      if (row === undefined) left.splice(middle, 1);
+      else if (row.nextOffset > offset) left.length = middle;
+      else {
+        removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, stored.appendedBytes));
+        left.splice(0, middle + 1);
+      }
     }
     return { topicId, partition: number, offset, removedBytes };
   }

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FaultDisk } from "../../../../sim/disk/index.ts";
+import { PriceList } from "../../../../test/log/price-list.ts";
+import { openOn, prepare } from "../../../../test/log/workload.ts";
+import { seededRandom } from "#base";
+
+const SEGMENTS = 30;
+
+test("a removal finds its size in a few side files, and passes over a damaged one", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  await using log = await openOn(disk, { segmentBytesMax: 8_000 });
+  const prices = await PriceList.create(log, {});
+  const sizes = [0];
+  for (let count = 0; count < SEGMENTS; count++) {
+    await prices.write("a");
+    await prices.endSegment();
+    sizes.push(prices.partition.appendedBytes);
+  }
+  const paths = new Set<string>();
+  disk.onCall = ({ path }) => void (path.endsWith(".side") && paths.add(path));
+  const bytesBefore = async (offset: number): Promise<number> =>
+    (await log.removalBefore(prices.partition, offset)).removedBytes;
+  for (const [offset, bytes] of sizes.entries()) {
+    paths.clear();
+    assert.equal(await bytesBefore(offset), bytes);
+    assert.ok(paths.size <= 8, `${paths.size} files for the offset ${offset}`);
+  }
+  const [middle = ""] = paths;
+  const file = await disk.open(middle, "write");
+  await file.write(new Uint8Array(64), 0);
+  await file.close();
+  assert.deepEqual([await bytesBefore(1), await bytesBefore(SEGMENTS)], [sizes[1], sizes.at(-1)]);
+});
