@@ -137,8 +137,9 @@ export class Search {
 
   async #searchDisk(): Promise<void> {
     const { log, signal } = this.#deps;
-    const { topicIds } = this.#sought;
-    for await (const stored of log.committedEntries.removedBatches(topicIds)) {
+    const { topicIds, kind } = this.#sought;
+    // Deleted topics and former copies can be large, and have no errors of consumers.
+    for await (const stored of log.committedEntries.removedBatches(topicIds, kind === "key")) {
       signal.throwIfAborted();
       await this.#take(stored);
       const { topicId, partition, batch, isCopy } = stored;

@@ -83,8 +83,8 @@ export class CommittedEntries {
   }
 
   /** See `removedBatches`. They can have the content of erased records. */
-  removedBatches(topicIds: readonly number[]): AsyncIterable<StoredBatch> {
-    return removedBatches(this.#deps, topicIds);
+  removedBatches(topicIds: readonly number[], withDeleted = true): AsyncIterable<StoredBatch> {
+    return removedBatches(this.#deps, topicIds, withDeleted);
   }
 
   async #markerUpTo(index: number): Promise<PrefixMarker> {

@@ -19,12 +19,13 @@ export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "
 }
 
 /**
- * The deleted and compacted batches of some topics, those of their copies, and those of deleted
+ * The deleted and compacted batches of some topics, those of their copies, and optionally those of deleted
  * topics, in no order. Damaged batches are left out. A batch can have records that are not removed.
  */
 export async function* removedBatches(
   deps: LogParts,
   topicIds: readonly number[],
+  withDeleted: boolean,
 ): AsyncGenerator<StoredBatch, void> {
   const { segments, committed } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
@@ -39,6 +40,7 @@ export async function* removedBatches(
           if (copy !== undefined) yield* batchesIn(segment, copy, lowestOffset);
         }
       }
+      if (!withDeleted) continue;
       for (const topicId of await segment.topicIds()) {
         const { table, index } = committed;
         const exists = (table.withId(topicId) ?? table.copyWithId(topicId)) !== undefined;
