@@ -50,17 +50,14 @@ export class Broker implements Companion {
       random: this.machine.random,
       schedule: (task) => void clock.after(0, task),
     });
-    // The coordinator only deletes its old records, and no consumers have names.
-    const control = {
-      ask: (_: string, { offset }: { readonly offset: number }) =>
-        replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
-    } as never;
+    // These clients change no topics, and no consumers have names.
+    const control = {} as never;
     const consumers = { table: { names: [], topicsOf: () => [] } } as never;
     const coordinator = new Coordinator({
       topics,
       transactions: topics.transactions,
       consumers,
-      control,
+      deleteBefore: (offset) => replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
       allowModernGroups: () => Promise.reject(new Error("these clients have classic groups")),
       onLeaderChange: (listener) => replica.onChange(listener),
       initialDelayMs: 0,

@@ -29,7 +29,7 @@ export function startGroups(
   observer: Observer,
   gate: Gate | undefined,
 ): AgentGroups {
-  const { replica, links, control, appendDrain } = cluster;
+  const { replica, links, appendDrain } = cluster;
   const clock = systemClock;
   const onLeaderChange = (listener: () => void): (() => void) => replica.onChange(listener);
   const consumers = new Consumers({
@@ -51,7 +51,8 @@ export function startGroups(
         topics,
         transactions,
         consumers,
-        control,
+        deleteBefore: (offset) =>
+          replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
         allowModernGroups: () =>
           replica.changeTopic({
             isOfServer: true,

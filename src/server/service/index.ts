@@ -43,7 +43,13 @@ export type {
 } from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
-export { type LeaderSession, LeaderState, type Recovery, scanTopic } from "./leader-state.ts";
+export {
+  type LeaderSession,
+  LeaderState,
+  type Recovery,
+  scanTopic,
+  StateGrowth,
+} from "./leader-state.ts";
 export { Linked, LinkedTurns } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";

@@ -158,6 +158,45 @@ export class LeaderState<State> {
 }
 
 /**
+ * The changes that the next leader would have to read. Their number counts as well as their size: changes that
+ * arrive slowly lie far apart among the records of other topics, so each of them needs a read of the disk.
+ */
+export class StateGrowth {
+  readonly #clock: Clock;
+  readonly #slackBytes: number;
+  #bytes = 0;
+  #changes = 0;
+  #sinceMs: number;
+
+  /** The changes may be larger than the state by `slackBytes`. */
+  constructor(clock: Clock, slackBytes: number) {
+    this.#clock = clock;
+    this.#slackBytes = slackBytes;
+    this.#sinceMs = clock.monotonic();
+  }
+
+  /** Counts a change that was read or appended. */
+  add(bytes: number): void {
+    this.#bytes += bytes;
+    this.#changes += 1;
+  }
+
+  /** Whether the whole state should be written again, so that the changes can be deleted. */
+  isRewriteDue(stateBytes: number): boolean {
+    if (this.#bytes > this.#slackBytes + stateBytes) return true;
+    return (
+      this.#changes > limits.stateChangesMin + stateBytes / limits.stateBytesPerChange &&
+      this.#clock.monotonic() - this.#sinceMs >= limits.stateRewritePauseMs
+    );
+  }
+
+  reset(): void {
+    this.#bytes = this.#changes = 0;
+    this.#sinceMs = this.#clock.monotonic();
+  }
+}
+
+/**
  * Passes the batches of an internal topic to `onBatch`, with the offset from which their records count.
  * Resolves with the offset of the next record.
  */

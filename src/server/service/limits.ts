@@ -90,6 +90,14 @@ export const timeSearchesWaitingPerSubjectMax = 10_000;
 export const kafkaSearchMs = 20_000;
 /** One read of the stored groups or consumers. */
 export const stateReadBytes: number = 256 * KiB;
+/**
+ * Such a state is rewritten after so many changes, and one more for each `stateBytesPerChange` of its size. That is
+ * about what a small change takes on the disk, so rewrites add about as many bytes as the changes.
+ */
+export const stateChangesMin = 128;
+export const stateBytesPerChange = 256;
+/** Within this time after a rewrite, only the size of the changes counts, because they lie close together. */
+export const stateRewritePauseMs = 5_000;
 /** Records that a search looks at in one turn of the event loop. */
 export const searchRecordsPerTurn = 20_000;
 

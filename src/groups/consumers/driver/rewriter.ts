@@ -55,14 +55,13 @@ export class Rewriter {
     const running = this.#running;
     if (running?.isWritten === true && running.from !== undefined) {
       this.#running = undefined;
-      this.#log.grownBytes = 0;
+      this.#log.growth.reset();
       const deleted = this.#deps.deleteBefore(running.from);
       running.isDeleted.resolve(deleted.then(() => true).catch(() => false));
     }
     const { groupQuota, partitionQuota, context } = this.#core;
     const values = groupQuota.total + partitionQuota.total + context.lanes.total;
-    const dueBytes = limits.stateRewriteEveryBytes + values * limits.storedValueBytes;
-    if (this.#log.grownBytes > dueBytes) void this.start();
+    if (this.#log.growth.isRewriteDue(values * limits.storedValueBytes)) void this.start();
   }
 
   close(): void {

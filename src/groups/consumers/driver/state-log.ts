@@ -9,7 +9,8 @@ import {
 import type { RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
 import type { StateRecord, StoredGroups } from "#groups/consumers/core";
-import { scanTopic } from "#server/service";
+import { scanTopic, StateGrowth } from "#server/service";
+import * as limits from "./limits.ts";
 import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
 
@@ -28,8 +29,8 @@ export class StateLog {
   exists = false;
   /** The offset of the next record. */
   next = 0;
-  /** The size of the records since the end of the latest rewrite, or of all that were read. */
-  grownBytes = 0;
+  /** The records since the end of the latest rewrite, or all that were read. */
+  readonly growth: StateGrowth;
   /**
    * While the state is read: the time of the latest record, and the sum of all steps back between records.
    * Such a step comes from a wrong clock, and must not prolong the waits that began before it.
@@ -39,6 +40,7 @@ export class StateLog {
 
   constructor(deps: Dependencies) {
     this.#deps = deps;
+    this.growth = new StateGrowth(deps.clock, limits.stateRewriteEveryBytes);
   }
 
   /** Reads everything that earlier leaders have committed. */
@@ -73,7 +75,7 @@ export class StateLog {
     await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], CHECKED);
     this.exists = true;
     this.next += 1 + errors.length;
-    this.grownBytes += batch.length;
+    this.growth.add(batch.length);
   }
 
   async #read(signal: AbortSignal): Promise<StoredGroups> {
@@ -93,7 +95,7 @@ export class StateLog {
           shiftMs: this.#setBackUntil(timestampMs),
         });
       }
-      this.grownBytes += batch.length;
+      this.growth.add(batch.length);
     });
     return stored;
   }

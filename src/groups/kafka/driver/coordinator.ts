@@ -34,7 +34,6 @@ import type {
 import { LeaderState } from "#server/service";
 import type {
   CallAccess,
-  ClusterControl,
   ConsumerControl,
   GroupClaims,
   LeaderSession,
@@ -56,7 +55,8 @@ export interface CoordinatorOptions {
   readonly consumers: ConsumerControl;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
-  readonly control: ClusterControl;
+  /** Deletes the records of `GROUPS_TOPIC` below an offset. */
+  readonly deleteBefore: (offset: number) => Promise<unknown>;
   /** Gives the existing `GROUPS_TOPIC` the `MODERN_GROUPS_SETTINGS`. Rejects if a server is too old for that. */
   readonly allowModernGroups: () => Promise<void>;
   /** The wait for further members before the first rebalance of a group. */
@@ -403,10 +403,7 @@ export class Coordinator {
     this.#groups.load();
     if (session.term !== this.#lastTerm) this.#onElected?.();
     this.#lastTerm = session.term;
-    const { topics, control, observer } = this.#options;
-    const deleteBefore = (offset: number): Promise<unknown> =>
-      control.ask("DeleteBefore", { log: GROUPS_TOPIC, offset });
-    const log = await GroupLog.open({ topics, deleteBefore, observer }, session.signal);
+    const log = await GroupLog.open(this.#options, session.signal);
     const decoded = new Map<string, ModernGroup>();
     for (const step of decodeModernGroups(log.table, decoded)) await nextTurn(step);
     session.signal.throwIfAborted();

@@ -7,11 +7,13 @@ import { encodeOffsetsEntry } from "../core/entry-codec.ts";
 import { ClusterLog } from "#cluster/replica";
 import { startTestServer } from "#clients/test-server";
 import type { TestServer } from "#clients/test-server";
+import { FakeClock } from "../../../cluster/replica/testing/harness.ts";
 import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
 
 const DEFAULT_TOPIC = { topicId: 0, partition: 0, leaderEpoch: -1 };
 const TO = { topic: GROUPS_TOPIC, partition: 0, create: true };
+const clock = new FakeClock();
 
 /** Without a Kafka port, no coordinator writes to the topic. */
 const start = (): Promise<TestServer> => startTestServer({ settings: { kafkaPort: 0 } });
@@ -21,7 +23,7 @@ function openLog(server: TestServer, events: string[] = []): Promise<GroupLog> {
   const topics = new ClusterLog(server.agent.replica, { gate, ask: () => assert.fail() });
   const observer = { log: (_level: string, event: string) => events.push(event) };
   const deleteBefore = (): Promise<void> => Promise.resolve();
-  const options = { topics, deleteBefore, observer: observer as unknown as Observer };
+  const options = { topics, deleteBefore, clock, observer: observer as unknown as Observer };
   return GroupLog.open(options, AbortSignal.timeout(30_000));
 }
 
@@ -116,4 +118,23 @@ test("the table has room again when a topic with offsets is deleted", async () =
   log.forgetDeletedTopics();
   assert.ok(log.table.shares.total < bytes);
   assert.equal(offsetsOf(log)["kept"], 7);
+});
+
+test("a table is due after many small entries and a pause, and a large table after more entries", async () => {
+  await using server = await start();
+  const log = await openLog(server);
+  const commit = (length: number): Promise<unknown> =>
+    Promise.all(Array.from({ length }, (_, at) => log.append(committed("a", at))));
+  const many = limits.stateChangesMin + 10;
+  await commit(many);
+  assert.equal(log.isTableDue, false);
+  clock.advance(limits.stateRewritePauseMs);
+  assert.equal(log.isTableDue, true);
+  await log.append(committed("b", 1, "x".repeat(limits.groupOffsetTextBytesMax)));
+  await log.writeTable();
+  await commit(many);
+  clock.advance(limits.stateRewritePauseMs);
+  assert.equal(log.isTableDue, false);
+  await commit(many);
+  assert.equal(log.isTableDue, true);
 });

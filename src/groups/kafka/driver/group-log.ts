@@ -7,10 +7,10 @@ import {
   RecordCursor,
   withFetches,
 } from "#base";
-import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "#base";
+import type { AppendAnswer, AppendStream, AppendTarget, Clock, Observer } from "#base";
 import { encodeEmptyEntry, GroupTable } from "#groups/kafka/core";
 import type { AppliedEntry } from "#groups/kafka/core";
-import { scanTopic } from "#server/service";
+import { scanTopic, StateGrowth } from "#server/service";
 import type { Topics } from "#server/service";
 import { notCoordinating } from "./errors.ts";
 import * as limits from "./limits.ts";
@@ -23,6 +23,7 @@ interface GroupLogOptions {
   readonly topics: Topics;
   /** Deletes the records of `GROUPS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
+  readonly clock: Clock;
   readonly observer: Observer;
 }
 
@@ -58,7 +59,7 @@ export class GroupLog {
   #next = 0;
   /** The offset after the last applied entry. */
   #applied = 0;
-  #bytesSinceTable = 0;
+  readonly #growth: StateGrowth;
   #inFlight = 0;
   #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
@@ -69,6 +70,7 @@ export class GroupLog {
   private constructor(options: GroupLogOptions, over: AbortSignal) {
     this.#options = options;
     this.#over = over;
+    this.#growth = new StateGrowth(options.clock, limits.groupTableEveryBytes);
   }
 
   /** Reads everything that earlier coordinators have committed. */
@@ -90,7 +92,7 @@ export class GroupLog {
 
   /** Whether `writeTable` should be called. */
   get isTableDue(): boolean {
-    return this.#bytesSinceTable > limits.groupTableEveryBytes + this.table.bytes;
+    return this.#growth.isRewriteDue(this.table.bytes);
   }
 
   /**
@@ -160,7 +162,7 @@ export class GroupLog {
   }
 
   async #writeTable(): Promise<boolean> {
-    this.#bytesSinceTable = 0;
+    this.#growth.reset();
     this.forgetDeletedTopics();
     // Encoding a full table in one turn takes longer than an election timeout.
     for (const step of this.table.prepareEncoding()) await nextTurn(step);
@@ -203,7 +205,7 @@ export class GroupLog {
       }
       this.#hasIgnored = true;
     }
-    this.#bytesSinceTable += entry.payload.length;
+    this.#growth.add(entry.payload.length);
   }
 
   async #write(value: Uint8Array, key: Uint8Array | null = null): Promise<AppendAnswer> {
