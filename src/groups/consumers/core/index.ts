@@ -45,7 +45,7 @@ export { type Due, KEY_BYTES, type Position } from "./delays/positions.ts";
 export { NEVER, Timetable } from "./delays/timetable.ts";
 export { within, without } from "./ranges.ts";
 export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";
-export { applyResult, doom, type Verdict } from "./results.ts";
+export { applyResult, doom, restartLease, type Verdict } from "./results.ts";
 export {
   type Changes,
   type Group,

@@ -66,6 +66,14 @@ export function applyResult(
   return ACCEPTED;
 }
 
+/** Lets the time of a lease begin at `fromMs`, unless it has ended. */
+export function restartLease(group: Group, text: string, fromMs: number): void {
+  const token = readToken(group, text);
+  const lane = token?.source.lanes.get(token.key);
+  if (lane?.lease === undefined || lane.lease.serial !== token?.serial) return;
+  group.context.timers.set(lane, fromMs + lane.lease.grant.leaseMs);
+}
+
 function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
   if (offset + 1 < lease.to) {
     extendLease(lane, lease);

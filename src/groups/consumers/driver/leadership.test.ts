@@ -1,7 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { withRig } from "./testing/rig.ts";
+import { CONSUMERS_TOPIC, Deferred } from "#base";
+import { GroupRecords } from "./group-records.ts";
+import * as limits from "./limits.ts";
+import { offsetsOf, resultOf, withRig } from "./testing/rig.ts";
+import type { Rig } from "./testing/rig.ts";
+
+const LEASE_MS = 2_000;
+const SHORT = { requestId: "r", settings: { leaseMs: LEASE_MS } };
+
+async function assertWholeLeaseLeft(rig: Rig): Promise<void> {
+  await rig.pass(LEASE_MS - 1);
+  assert.equal(rig.counts["expired"] ?? 0, 0);
+  await rig.pass(1);
+  assert.equal(rig.counts["expired"], 1);
+}
 
 test("a repeated call that ends during its read barrier leaves no unhandled rejection", (t) =>
   withRig(async (rig) => {
@@ -17,4 +31,60 @@ test("a repeated call that ends during its read barrier leaves no unhandled reje
     // The test runner fails a test with an unhandled rejection.
     await nextTurn();
     await nextTurn();
+  }));
+
+test("a slow commit does not use up a new lease", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    await rig.work();
+    const append = rig.topics.appendAll.bind(rig.topics);
+    const slowly: typeof append = (...all) =>
+      append(...all).finally(() => rig.clock.advance(2 * LEASE_MS));
+    t.mock.method(rig.topics, "appendAll", slowly, { times: 1 });
+    await rig.leaseOne(SHORT);
+    await assertWholeLeaseLeft(rig);
+  }));
+
+test("a slow barrier does not use up an extension", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const lease = await rig.leaseOne(SHORT);
+    const slow = new Deferred<void>();
+    const { mock } = t.mock.method(rig.topics, "readBarrier", () => slow.promise);
+    const extension = rig.report(resultOf(lease, "extend"));
+    await rig.until(() => mock.callCount() > 0);
+    await rig.pass(2 * LEASE_MS);
+    slow.resolve();
+    assert.deepEqual(await extension, []);
+    await assertWholeLeaseLeft(rig);
+  }));
+
+test("a slow read of the next leader does not use up the lease of a repeated call", (t) =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const { records } = await rig.leaseOne(SHORT);
+    await rig.failOver();
+    const slow = new Deferred<typeof records>();
+    const { mock } = t.mock.method(GroupRecords.prototype, "fetchLeased", () => slow.promise);
+    const repeated = rig.lease(SHORT);
+    await rig.until(() => mock.callCount() > 0);
+    await rig.pass(2 * LEASE_MS);
+    slow.resolve(records);
+    assert.deepEqual(offsetsOf(await repeated), [0]);
+    await assertWholeLeaseLeft(rig);
+  }));
+
+test("many small changes are rewritten, also those of a former leader", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    let lease = await rig.leaseOne();
+    for (let count = 0; count < limits.stateChangesMin; count++)
+      lease = await rig.leaseOne({ results: [resultOf(lease, "release")] });
+    await rig.failOver();
+    const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 }) ?? assert.fail();
+    assert.equal(state.lowestOffset, 0);
+    await rig.pass(limits.stateRewritePauseMs);
+    await rig.until(() => state.lowestOffset > limits.stateChangesMin);
+    await rig.failOver();
+    assert.deepEqual(await rig.report(resultOf(lease, "extend")), []);
   }));

@@ -1,5 +1,6 @@
 import { limitError, ProglogError, reported, topicEpochOf, Turns } from "#base";
 import type { Lease, LeasedRecord, WorkResponse } from "#base";
+import { restartLease } from "#groups/consumers/core";
 import type { Dispatcher, Group, Leased } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
@@ -221,10 +222,31 @@ export class Leadership {
     );
   }
 
-  #settleOf(
-    { call, group, offered, repeated }: Answer,
-    lags: Map<Group, WorkerProgress>,
-  ): () => void {
+  /**
+   * A worker can neither begin nor extend a lease while it waits for the answer with it, so a slow commit or read
+   * must not use up its time. Returns the function that lets this time begin.
+   */
+  #holdLeases({ call, group, offered, repeated }: Answer): () => void {
+    const { core, deps } = this.#options;
+    const decidedAtMs = core.context.nowMs;
+    const tokens = extendedBy(call);
+    for (const { token } of repeated ?? []) tokens.push(token);
+    const restart = (fromMs: number): void => {
+      if (group !== undefined) for (const token of tokens) restartLease(group, token, fromMs);
+    };
+    restart(decidedAtMs + limits.workTimeoutMs);
+    return () => {
+      const nowMs = deps.clock.monotonic();
+      // New leases needed no hold, because no round runs before their commit.
+      if (nowMs - decidedAtMs > limits.promptAnswerMsMax)
+        for (const { token } of offered) tokens.push(token);
+      restart(nowMs);
+    };
+  }
+
+  #settleOf(answer: Answer, lags: Map<Group, WorkerProgress>): () => void {
+    const { call, group, offered, repeated } = answer;
+    const startLeases = this.#holdLeases(answer);
     let progress: WorkerProgress = { lagRecords: 0 };
     if (group !== undefined) {
       progress = lags.get(group) ?? workerProgressOf(this.groups, group);
@@ -235,7 +257,10 @@ export class Leadership {
       return { leases, refused: call.refused, topicEpoch, ...progress };
     };
     if (group === undefined || repeated === undefined) {
-      return () => call.resolve(responseOf(offered.map((each) => leaseOf(each, each.records))));
+      return () => {
+        startLeases();
+        call.resolve(responseOf(offered.map((each) => leaseOf(each, each.records))));
+      };
     }
     const { records } = this.groups.use(group);
     const respond = async (): Promise<WorkResponse> => {
@@ -246,7 +271,9 @@ export class Leadership {
     };
     // `close` may have rejected the call, which would then ignore a promise and leave its error unhandled.
     return () => {
-      respond().then(call.resolve, (caught: unknown) => call.reject(failureOf(caught)));
+      respond()
+        .finally(startLeases)
+        .then(call.resolve, (caught: unknown) => call.reject(failureOf(caught)));
     };
   }
 }
@@ -259,6 +286,14 @@ function settleOf({ run, resolve, reject }: Command): () => void {
 /** An empty answer to a poll promises nothing. */
 function statesLeases({ call, repeated }: Answer): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
+}
+
+function extendedBy({ request, refused }: Call): string[] {
+  const tokens: string[] = [];
+  for (const { outcome, lease } of request.results) if (outcome === "extend") tokens.push(lease);
+  if (refused.length === 0) return tokens;
+  const lost = new Set(refused.map(({ lease }) => lease));
+  return tokens.filter((token) => !lost.has(token));
 }
 
 function leaseOf({ token, source, attempt }: Leased, records: readonly LeasedRecord[]): Lease {

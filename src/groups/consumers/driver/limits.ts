@@ -11,6 +11,8 @@ export const pollsMax = 20_000;
 export const queuedCallsMax = 50_000;
 /** A poll without a wait stays so long while its records are read, so that it does not miss them. */
 export const pollGraceMs = 500;
+/** A commit up to this time counts as a part of its new leases, which saves setting their timers again. */
+export const promptAnswerMsMax = 100;
 /** A poll on a follower keeps its group in use for this time. A follower asks again each second. */
 export const heldPollKnownMs = 2_000;
 /** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
