@@ -4,6 +4,7 @@
  */
 import { below } from "../../../src/base/index.ts";
 import { PAYMENTS } from "../load/ledger.ts";
+import { restAfterSearch } from "../load/pace.ts";
 import { textIn } from "../load/readers.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
@@ -31,6 +32,7 @@ async function erase(scene: Scene): Promise<void> {
     const erased = ledger.takeForErasure();
     if (erased === undefined) continue;
     const { key, partition, offset } = erased;
+    const beganMs = performance.now();
     const erasing: Promise<unknown> = isByKey
       ? operator
           .ask("EraseKey", { key }, { signal })
@@ -45,5 +47,6 @@ async function erase(scene: Scene): Promise<void> {
     ledger.checkErased(erased, textIn(record));
     journal.count(isByKey ? BY_KEY : ERASED);
     isByKey = !isByKey;
+    await restAfterSearch(beganMs, signal);
   }
 }

@@ -7,6 +7,7 @@ import type { Lab } from "../lab.ts";
 import { waitUnless } from "../wait.ts";
 import type { Histories } from "./histories.ts";
 import type { History } from "./history.ts";
+import { restAfterSearch } from "./pace.ts";
 import { RecreatedTopic } from "./recreated-topic.ts";
 
 export interface Operator {
@@ -20,6 +21,8 @@ export interface Operator {
 const KEPT_RECORDS = 50;
 const DELETION_PAUSE_MS_MAX = 3_000;
 const ERASURE_PAUSE_MS_MAX = 1_000;
+/** The leader waits up to five seconds for its search before it answers. */
+const ERASURE_TIMEOUT_MS = 7_000;
 const GENERATION_MS_MAX = 6_000;
 const ABSENCE_MS_MAX = 500;
 const AFTER_FAILURE_MS = 100;
@@ -79,8 +82,11 @@ export async function recordEraser({ lab, histories, random, signal }: Operator)
     if (from < 0) continue;
     const { topic, partition } = history;
     const erased = history.erasing(from, to);
-    await using operator = lab.operator(topic);
+    await using operator = lab.operator(topic, ERASURE_TIMEOUT_MS);
+    const beganMs = performance.now();
     await operator.ask("EraseRecords", { from, to, partition }).then(erased, () => undefined);
+    // A short run needs its first erasure soon.
+    if (history.erasedCount > 0) await restAfterSearch(beganMs, signal);
   }
 }
 

@@ -6,6 +6,7 @@ const LOOK_MS = 250;
 const UTILIZATION_MAX = 0.5;
 const STEP = 1.2;
 const FACTOR_MAX = 15;
+const REST_PER_SEARCH = 3;
 
 /**
  * Lengthens the pauses of all clients while this process is busy. They share one event loop, and if that were
@@ -28,4 +29,12 @@ export class Pace {
   rest(random: Random, msMax: number, signal: AbortSignal): Promise<void> {
     return waitUnless(below(random, msMax) * this.#factor, signal);
   }
+}
+
+/**
+ * The pause after an erasure that began at `beganMs` of `performance.now`. Each one searches all segments, so
+ * without this, the servers of a long run would do little else.
+ */
+export function restAfterSearch(beganMs: number, signal: AbortSignal): Promise<void> {
+  return waitUnless(REST_PER_SEARCH * (performance.now() - beganMs), signal);
 }
