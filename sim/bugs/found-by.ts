@@ -273,7 +273,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     by: "sim",
     subject: "consumers",
     minutes: 0.5,
-    seed: 1,
+    seed: 6,
     replicas: 3,
   },
   "late-done-rejected": { by: "sim", subject: "consumers", minutes: 0.5, seed: 10, replicas: 5 },
