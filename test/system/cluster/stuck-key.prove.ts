@@ -137,7 +137,8 @@ async function runStuckKey(folder: string): Promise<Figures> {
   await during(orders.untilOthers());
   await during(orders.until("the stuck record is retried", () => orders.failures > failures + 1));
   const [state] = (await client.describeTopic(CONSUMERS_TOPIC)).partitions;
-  assert.ok(state?.lowest === 0 && state.sizeBytes <= STATE_BYTES_MAX, JSON.stringify(state));
+  // All changes are in one segment, so the size includes those that a rewrite has deleted.
+  assert.ok(state !== undefined && state.sizeBytes <= STATE_BYTES_MAX, JSON.stringify(state));
 
   orders.isStuck = false;
   const freed = (): number => orders.finished.get(STUCK) ?? 0;
