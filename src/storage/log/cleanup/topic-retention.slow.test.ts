@@ -19,7 +19,9 @@ test("a removal finds its size in a few side files, and passes over a damaged on
     sizes.push(prices.partition.appendedBytes);
   }
   const paths = new Set<string>();
-  disk.onCall = ({ path }) => void (path.endsWith(".side") && paths.add(path));
+  disk.onCall = ({ path }) => {
+    if (path.endsWith(".side")) paths.add(path);
+  };
   const bytesBefore = async (offset: number): Promise<number> =>
     (await log.removalBefore(prices.partition, offset)).removedBytes;
   for (const [offset, bytes] of sizes.entries()) {
