@@ -32,8 +32,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "stable-offset-of-the-tail",
     file: "src/storage/log/log.ts",
-    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);",
-    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);
+    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);",
+    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);
     const get = () => Math.min(this.topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
     return Object.defineProperty(records, "stableOffset", { get });`,
     why: "an end that is not committed releases readers",
