@@ -5,6 +5,7 @@ import {
   asTransactional,
   COMPACTION_LEVEL,
   decodeBatch,
+  delayedTopicOf,
   encodeBatch,
 } from "../../src/base/index.ts";
 import type { Fields, RecordInput, TopicSettings } from "../../src/base/index.ts";
@@ -262,6 +263,34 @@ test("a round that would remove too little writes nothing, and is not repeated w
   rig.leader.running.compaction.relocate(rig.leader.running.recordsAt(TO) ?? assert.fail());
   await rig.look();
   assert.deepEqual(rig.events("removed_count"), ["finished 1"]);
+});
+
+test("pending records are marked exactly only if a sample shows a gain", async () => {
+  let heldBytes = 0;
+  const hold = (bytes: number): void => void (heldBytes = Math.max(heldBytes, bytes));
+  const memory = { bytesMax: Infinity, open: () => ({ hold, close: () => undefined }) };
+  const limits = { recentMs: 1, stepBytes: 1e6, batchBytesMax: 1e5, bytesPerSecond: 0 };
+  await using rig = await Rig.start({ limits, memory });
+  const { running } = rig.leader;
+  const to = { topic: delayedTopicOf(1), partition: 0 };
+  const settings = { "cleanup.policy": "compact", "segment.bytes": "1" };
+  await rig.cluster.wait(
+    running.changeTopic({ kind: "create", name: to.topic, settings, isOfServer: true }),
+  );
+  // Long keys fill the table of the sample with few records.
+  const write = async (parts: readonly number[]): Promise<void> => {
+    for (const part of parts) {
+      const records = Array.from({ length: 800 }, (_, at) =>
+        recordOf(`${part} ${at}=1`.padStart(1_000)),
+      );
+      await rig.cluster.wait(running.appendBatch(encodeBatch(records, { nowMs: 1 }), { to }));
+    }
+    await rig.look();
+  };
+  await write([0, 1]);
+  assert.deepEqual([rig.events(), heldBytes < 2 ** 20], [["skipped"], true]);
+  await write([0, 1, 0]);
+  assert.deepEqual(rig.events("removed_count"), ["finished 2400"]);
 });
 
 test("aborted and open records replace nothing, and a round ends before an open transaction", async () => {

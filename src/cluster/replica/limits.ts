@@ -183,6 +183,8 @@ export const compactionRetryMsMax: number = 60 * 60_000;
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
 /** The table of keys takes at most this share of the memory for clients. */
 export const compactionMemoryShare = 0.25;
+/** The table of keys that estimates the gain of a round, from about 25,000 keys. */
+export const compactionSampleBytes: number = 1 * MiB;
 /** Clients count as active for this time after an append. */
 export const compactionBusyMs = 1_000;
 /** A record above this size fits into a batch only with compression. */

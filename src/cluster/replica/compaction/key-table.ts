@@ -75,6 +75,11 @@ export class KeyTable {
     return this.#recordBytes;
   }
 
+  /** An estimate of `recordBytes` for this share and all later ones; exact in the last one. */
+  get remainingRecordBytes(): number {
+    return this.#recordBytes * ((HASHES - this.#shareFrom) / (this.#shareTo - this.#shareFrom));
+  }
+
   /** Whether no keys are left for another pass. */
   get isLastShare(): boolean {
     return this.#shareTo === HASHES;

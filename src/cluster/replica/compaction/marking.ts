@@ -130,11 +130,11 @@ export class Marking {
     return this.#table.free();
   }
 
-  /** Call this once, after the last pass. `endOffset` is the end of the last batch. */
+  /** Call this once. Before the last pass, it only estimates the sizes. `endOffset` is the end of the last batch. */
   finish(endOffset: number): Marks {
     const removed = this.#removed;
     const tally = this.#tally;
-    tally.keptBytes += this.#table.recordBytes;
+    tally.keptBytes += this.#table.remainingRecordBytes;
     tally.keptRecords = this.#recordCount - removed.count;
     tally.removedRecords = removed.count - this.#belowLowest;
     const spans: Span[] = [];

@@ -8,6 +8,7 @@ import {
   readBatchHeader,
   recordLimitOf,
   retentionOf,
+  sourceIdOfDelayed,
 } from "#base";
 import type { CompactionRound } from "#base";
 import type {
@@ -20,7 +21,7 @@ import type {
 } from "#storage/log";
 import { basisOf } from "../appends/compaction-rules.ts";
 import type { CompactionContent } from "../appends/compaction-rules.ts";
-import { recordBytesMax } from "../limits.ts";
+import { compactionSampleBytes, recordBytesMax } from "../limits.ts";
 import { CopyWriter } from "./copy-writer.ts";
 import { Copying } from "./copying.ts";
 import type { Source } from "./copying.ts";
@@ -100,6 +101,8 @@ export class Round {
   #heldBytes = 0;
   #isCutOff = false;
   #isClosed = false;
+  /** Marking only estimates the gain, in one pass with a small table: pending records often have none. */
+  #isTrial: boolean;
   #copyId: number | undefined;
   /** The first proposal that failed. */
   #refusal: ProglogError | undefined;
@@ -115,6 +118,7 @@ export class Round {
     this.#term = deps.consensus.term;
     this.#lowestOffset = partition.lowestOffset;
     this.#ownLowestOffset = partition.ownLowestOffset;
+    this.#isTrial = plan.cause === "size" && sourceIdOfDelayed(partition.topic.name) !== undefined;
   }
 
   /** A copy raises the level of the log only for a topic that allows large records. */
@@ -165,6 +169,10 @@ export class Round {
       if (isCut) this.problem = tooManyRecords(this.#deps.limits.recordsMax);
       return { outcome: this.problem === undefined ? "skipped" : "stopped" };
     }
+    if (this.#isTrial) {
+      this.#isTrial = false;
+      return this.#run();
+    }
     this.#checkSpace((extent.storedBytes * tally.keptBytes) / Math.max(1, tally.recordBytes));
     const copyId = await this.#begin();
     const firstTombstone = await this.#copy(copyId, marks, endOffset, last);
@@ -206,11 +214,12 @@ export class Round {
       expiredOffset: this.#plan.expiredOffset,
       erased: log.committedTopics.table.erasures.within(this.of, range),
     };
-    const marking = new Marking(rules, limits, random);
+    const keyTableBytesMax = this.#isTrial ? compactionSampleBytes : limits.keyTableBytesMax;
+    const marking = new Marking(rules, { ...limits, keyTableBytesMax }, random);
     try {
       await this.#pass(marking, range, extent);
       const { recordCount } = marking;
-      while (marking.needsAnotherPass) {
+      while (marking.needsAnotherPass && !this.#isTrial) {
         await this.#work(marking.nextPass());
         await this.#pass(marking, { from: range.from, to: extent.endOffset });
         if (marking.recordCount !== recordCount) throw otherRecords();
