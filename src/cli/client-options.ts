@@ -248,9 +248,15 @@ export const POSITIONS =
 export function position(text: string): Position {
   if (text === "start" || text === "end") return text;
   if (/^\d+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text);
-  const moment = parseMoment(text);
-  if (moment !== undefined) return new Date(moment);
+  const timeMs = parseMoment(text);
+  if (timeMs !== undefined) return new Date(timeMs);
   throw new InvalidArgumentError(`Give ${POSITIONS}.`);
+}
+
+export function moment(text: string): number {
+  const timeMs = parseMoment(text);
+  if (timeMs !== undefined) return timeMs;
+  throw new InvalidArgumentError("Give a time like 2026-01-31T12:00:00Z (without a zone: UTC).");
 }
 
 const TLS_FLAGS: Readonly<Record<string, string>> = {

@@ -1,6 +1,6 @@
 /** Delays, schedules and deduplication in `produce` and `topic describe`. */
-import { type Command, InvalidArgumentError, Option } from "commander";
-import { invalid, isInternalTopic, parseMoment, printable, ProglogError } from "#base";
+import { type Command, Option } from "commander";
+import { invalid, isInternalTopic, printable, ProglogError, recordBytes } from "#base";
 import type {
   Client,
   DelayedRecords,
@@ -10,6 +10,7 @@ import type {
   TopicInfo,
   WholeTopic,
 } from "#clients/node";
+import { moment } from "./client-options.ts";
 import * as limits from "./limits.ts";
 import { withUnit } from "./operator.ts";
 import { notice } from "./output/notice.ts";
@@ -17,43 +18,30 @@ import { table } from "./output/table.ts";
 import { counted } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
-export interface DelayChoice {
+const DROPPED = "the record is a duplicate, and was dropped";
+const CLOSED = "standard output was closed: the rest of the input was not read";
+
+export interface DelayChoice extends Omit<ScheduleOptions, "delayMs" | "dedupeMs" | "signal"> {
   readonly delay?: number;
-  readonly at?: number;
-  readonly cron?: string;
-  readonly timeZone?: string;
-  readonly id?: string;
-  readonly dedupeId?: string;
   readonly dedupeWindow?: number;
 }
 
 export function addDelayOptions(command: Command): void {
-  const options = [
-    new Option("--delay <duration>", "append the records after this time, like 90s or 7d")
-      .argParser(withUnit)
-      .conflicts(["at", "cron"]),
-    new Option("--at <time>", "append the records at this time (without a zone: UTC)")
-      .argParser(moment)
-      .conflicts("cron"),
-    new Option(
-      "--cron <fields>",
-      'append the record at these times, like "0 9 * * MON"; needs --id',
-    ),
-    new Option("--time-zone <name>", "for --cron, like Europe/Berlin (default: UTC)"),
-    new Option(
-      "--id <text>",
-      "replace the pending record with this id; proglog topic cancel removes it",
-    ),
-    new Option("--dedupe-id <text>", "drop the record if this id was used within the window"),
-    new Option("--dedupe-window <duration>", "for --dedupe-id (default: 1h)").argParser(withUnit),
-  ];
-  for (const option of options) command.addOption(option.conflicts("compression"));
-}
-
-function moment(text: string): number {
-  const atMs = parseMoment(text);
-  if (atMs !== undefined) return atMs;
-  throw new InvalidArgumentError("Give a time like 2026-01-31 or 2026-01-31T12:00:00+02:00.");
+  const add = (flags: string, help: string, conflicts: string[] = []): Option => {
+    const option = new Option(flags, help).conflicts([...conflicts, "compression"]);
+    command.addOption(option);
+    return option;
+  };
+  const later = "append the records after this time, like 90s or 7d";
+  add("--delay <duration>", later, ["at", "cron"]).argParser(withUnit);
+  add("--at <time>", "append the records at this time (without a zone: UTC)", ["cron"]).argParser(
+    moment,
+  );
+  add("--cron <fields>", 'append the record at these times, like "0 9 * * MON"; needs --id');
+  add("--time-zone <name>", "for --cron, like Europe/Berlin (default: UTC)");
+  add("--id <text>", "replace the pending record with this id; proglog topic cancel removes it");
+  add("--dedupe-id <text>", "drop the record if this id was used within the window");
+  add("--dedupe-window <duration>", "for --dedupe-id (default: 1h)").argParser(withUnit);
 }
 
 /** Undefined without any of the flags. */
@@ -68,39 +56,54 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   return { delayMs, at, cron, timeZone, id, dedupeId, dedupeMs } as ScheduleOptions;
 }
 
-/** Prints a line for each accepted record, with the id that cancels it. */
+/** Prints a line for each accepted record, with the id that cancels it. `failed` ends the input. */
 export async function produceScheduled(
   context: Context,
   topic: Topic | WholeTopic,
   records: AsyncIterable<RecordInput>,
   schedule: ScheduleOptions,
+  failed: AbortController,
 ): Promise<void> {
   const { signal, out } = context;
   const isSingle = (schedule.id ?? schedule.dedupeId) !== undefined;
-  for await (const record of isSingle ? await atMostOne(records) : records) {
-    const answer = await topic.produce(record, { ...schedule, signal });
-    const due =
-      answer.id === ""
-        ? "the record was appended"
-        : `${printable(answer.id)} is due at ${answer.at.toISOString()}`;
-    context.print(answer, answer.duplicate ? "the record is a duplicate, and was dropped" : due);
-    await out.flush();
-    if (out.isClosed && !isSingle)
-      throw new ProglogError(
-        "STORAGE_FAILED",
-        "standard output was closed: the rest of the input was not read",
-      );
+  const refused: number[] = [];
+  const send = async (record: RecordInput, number: number): Promise<void> => {
+    try {
+      const answer = await topic.produce(record, { ...schedule, signal });
+      for (const each of refused.splice(0)) notice(context, `record ${each} has failed`);
+      const due = answer.id && `${printable(answer.id)} is due at ${answer.at.toISOString()}`;
+      context.print(answer, answer.duplicate ? DROPPED : due || "the record was appended");
+    } catch (caught) {
+      refused.push(number);
+      failed.abort(caught);
+    }
+  };
+  // The client makes one call for the records that wait, and answers them in their order.
+  const calls: Promise<void>[] = [];
+  let [count, bytes] = [0, 0];
+  try {
+    for await (const record of isSingle ? await atMostOne(records) : records) {
+      failed.signal.throwIfAborted();
+      calls.push(send(record, ++count));
+      bytes += recordBytes(record);
+      if (bytes < limits.recordBytesMax && calls.length < limits.scheduleChangesMax) continue;
+      await Promise.all([...calls.splice(0), out.flush()]);
+      bytes = 0;
+    }
+  } catch (caught) {
+    failed.abort(caught);
   }
+  await Promise.all(calls);
+  if (failed.signal.aborted && out.isClosed) throw new ProglogError("STORAGE_FAILED", CLOSED);
+  failed.signal.throwIfAborted();
 }
 
 /** Of several records with one id, all but one would be lost. */
 async function atMostOne(records: AsyncIterable<RecordInput>): Promise<RecordInput[]> {
   const all: RecordInput[] = [];
   for await (const record of records) {
-    if (all.push(record) > 1)
-      throw invalid(
-        "--id and --dedupe-id name one record, but there are several: nothing was sent",
-      );
+    if (all.push(record) === 1) continue;
+    throw invalid("--id and --dedupe-id name one record, but there are several: nothing was sent");
   }
   return all;
 }
@@ -114,19 +117,15 @@ export async function delayedIn(
   if (isInternalTopic(topic)) return undefined;
   const timeout = AbortSignal.timeout(limits.describeDelayedTimeoutMs);
   try {
-    const delayed = await client.delayed(topic.name, {
-      signal: AbortSignal.any([context.signal, timeout]),
-    });
+    const signal = AbortSignal.any([context.signal, timeout]);
+    const delayed = await client.delayed(topic.name, { signal });
     return delayed.count === 0 ? undefined : delayed;
   } catch (caught) {
     context.signal.throwIfAborted();
     const { code, message } = ProglogError.from(caught);
-    if (code !== "PERMISSION_DENIED" && code !== "UNKNOWN_METHOD") {
-      notice(
-        context,
-        `delayed records are not shown: ${timeout.aborted ? "no leader has answered in time" : message}`,
-      );
-    }
+    if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") return undefined;
+    const reason = timeout.aborted ? "no leader has answered in time" : message;
+    notice(context, `delayed records are not shown: ${reason}`);
     return undefined;
   }
 }

@@ -150,6 +150,17 @@ describe("consumers", () => {
     assert.equal((await cli("consume later -g g --rate-per-second 50")).stdout, "c\n");
   });
 
+  test("the command line delays many lines in one call, and names a refused one", async () => {
+    await fill("lines", []);
+    const send = (input: string): Promise<CliResult> =>
+      runCli(["produce", "lines", "--delay", "1h", "--address", server.address], { input });
+    const times = (await send("a\n".repeat(200))).stdout.match(/due at .*/g);
+    assert.deepEqual([times?.length, new Set(times).size], [200, 1]);
+    const { stdout, stderr } = await send(`a\n${"x".repeat(1e6)}\nb\n`);
+    assert.match(stderr, /record 2 has failed.*983040 bytes/s);
+    assert.equal((await client.delayed("lines")).count - 200, stdout.match(/due at/g)?.length);
+  });
+
   test("a loop continues with the record at which it was left, or after the one that closed it", async () => {
     await fill("loop", ["0", "1", "2", "3", "4"]);
     const seen: string[] = [];

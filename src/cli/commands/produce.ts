@@ -154,7 +154,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
       : undefined;
   if (schedule !== undefined) {
     const records = recordsOf(context, options, signal);
-    await produceScheduled(context, log, records, schedule).finally(() => noticed);
+    await produceScheduled(context, log, records, schedule, failed).finally(() => noticed);
     return;
   }
   const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });

@@ -1,9 +1,8 @@
-import { InvalidArgumentError, Option } from "commander";
+import { Option } from "commander";
 import type { Command } from "commander";
 import { restoreDataDirectory } from "#server/agent";
 import { pointText, shellWord } from "#storage/archive";
 import type { RestoreTarget } from "#storage/archive";
-import { parseMoment } from "#base";
 import {
   addStoreOptions,
   locationOf,
@@ -13,7 +12,7 @@ import {
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
-import { wholeNumber } from "../client-options.ts";
+import { moment, wholeNumber } from "../client-options.ts";
 import { notice } from "../output/notice.ts";
 import { sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
@@ -28,8 +27,6 @@ interface RestoreOptions extends StoreChoice {
   readonly allowLostErasures?: boolean;
 }
 
-const TIMES = "2026-01-31T12:00:00Z (without a zone: UTC)";
-
 export function define(command: Command, run: Run): void {
   addStoreOptions(command)
     .argument(
@@ -43,8 +40,8 @@ export function define(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--to <time>",
-        `restore up to this time, like ${TIMES} (default: the end)`,
-      ).argParser(time),
+        "restore up to this time, like 2026-01-31T12:00:00Z (without a zone: UTC) (default: the end)",
+      ).argParser(moment),
     )
     .addOption(
       new Option("--to-index <index>", "restore up to this entry")
@@ -75,12 +72,6 @@ export function define(command: Command, run: Run): void {
     .action((source: string, options: RestoreOptions) =>
       run(options, (context) => restore(context, locationOf(source), options)),
     );
-}
-
-function time(text: string): number {
-  const timeMs = parseMoment(text);
-  if (timeMs !== undefined) return timeMs;
-  throw new InvalidArgumentError(`Give a time like ${TIMES}.`);
 }
 
 function targetOf({ to, toIndex }: RestoreOptions): RestoreTarget {
