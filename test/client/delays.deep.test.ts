@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import kafkajs from "kafkajs";
 import { ProglogError } from "../../src/base/index.ts";
 import * as browser from "../../src/clients/browser/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
@@ -164,6 +165,27 @@ test("a restored server has the pending records and the windows of dedupeIds", a
     duplicate: true,
   });
   assert.deepEqual(await restored.delayed("saved"), await node.delayed("saved"));
+});
+
+test("a record is released during an open transaction, and outlasts its abort", async (t) => {
+  const server = await startServer(t, { kafkaPort: "auto" });
+  await using client = connect(server.rpcAddress);
+  await client.createTopic("mixed");
+  const brokers = [server.kafkaAddress ?? ""];
+  const kafka = new kafkajs.Kafka({ brokers, logLevel: kafkajs.logLevel.NOTHING });
+  const producer = kafka.producer({ transactionalId: "open", idempotent: true });
+  await producer.connect();
+  t.after(() => producer.disconnect());
+  const transaction = await producer.transaction();
+  await transaction.send({ topic: "mixed", messages: [{ value: "aborted" }] });
+  const topic = client.topic("mixed");
+  await topic.produce({ value: "released" }, { delayMs: 1, dedupeId: "a" });
+  const stored = server.replica.topicTable.named("mixed")?.partitions[0];
+  await until(() => stored?.nextOffset === 2);
+  assert.equal(stored?.stableOffset, 0);
+  await transaction.abort();
+  await using records = topic.records({ follow: true });
+  assert.equal((await records.next()).value?.text(), "released");
 });
 
 test("a line that denies a topic covers its pending records", async (t) => {

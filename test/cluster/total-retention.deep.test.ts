@@ -145,3 +145,24 @@ test("a quiet compacted topic keeps its keys, and does not keep the old segments
   assert.deepEqual(await valuesOf("compact"), ["b1", "a2"]);
   assert.deepEqual(await valuesOf("compact-delete"), []);
 });
+
+test("pending records and dedupeIds stay, and do not keep the old segments", async (t) => {
+  hurryRetention(t);
+  const sizes = { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES };
+  const servers = await startCluster(t, 1, { settings: { ...sizes, compactionInterval: 20 } });
+  const leader = await servers.untilLed();
+  await using client = connect(leader.rpcAddress);
+  const topic = client.topic("later", { create: true });
+  const options = { delayMs: 600_000, dedupeId: "a" };
+  const first = await topic.produce({ value: "kept" }, options);
+  await topic.cancel((await topic.produce({ value: "cancelled" }, { delayMs: 500_000 })).id);
+  for (let round = 0; round < 2; round++) {
+    const { lastIndex } = leader.replica.status;
+    for (let at = 0; at < 50; at++) await leader.replica.append({ value });
+    await until(() => firstIndexOf(leader) > lastIndex, "the old segments stay", 20_000);
+  }
+  assert.deepEqual(await topic.produce({ value: "again" }, options), { ...first, duplicate: true });
+  t.mock.method(systemClock, "now", () => Date.now() + options.delayMs);
+  await until(async () => (await topic.offsets()).next > 0);
+  assert.equal((await topic.read(0)).text(), "kept");
+});

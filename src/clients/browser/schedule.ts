@@ -4,13 +4,8 @@ import type { ScheduleChange, ScheduleRequest } from "#base";
 import { changeOf, scheduleAnswerOf } from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import type { Endpoint } from "./endpoint.ts";
-import {
-  asObject,
-  asObjects,
-  type HttpRecordInput,
-  type Json,
-  recordToJson,
-} from "./record-json.ts";
+import { asObject, asObjects, recordToJson } from "./record-json.ts";
+import type { HttpRecordInput, Json } from "./record-json.ts";
 
 interface Target extends Omit<ScheduleRequest, "changes"> {
   readonly partition?: number;

@@ -41,3 +41,12 @@ async function releasing<T>(semaphore: Semaphore, call: () => Promise<T>): Promi
     semaphore.release();
   }
 }
+
+export interface AttemptOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly isRepeatable: (error: ProglogError) => boolean;
+  /** Limits how many calls run at once. */
+  readonly turns: Semaphore;
+  /** For all attempts together. Default: `timeoutMs` of the client. */
+  readonly timeoutMs?: number;
+}

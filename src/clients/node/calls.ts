@@ -6,7 +6,7 @@ import {
 } from "#protocols/api";
 import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore } from "#base";
 import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
-import { timedOutInQueue, withinLimit } from "./call-limit.ts";
+import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
@@ -17,14 +17,6 @@ import { activeTraceHeaders } from "./produce/trace-headers.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
-
-interface AttemptOptions extends CallOptions {
-  readonly isRepeatable: (error: ProglogError) => boolean;
-  /** Limits how many calls run at once. */
-  readonly turns: Semaphore;
-  /** For all attempts together. Default: `timeoutMs` of the client. */
-  readonly timeoutMs?: number;
-}
 
 /** What all topics of a client share. */
 export class Calls {

@@ -10,14 +10,7 @@ import * as limits from "./limits.ts";
 import { flagOf } from "./methods.ts";
 
 /** The fields that outputs of workers have too. */
-export const OF_DELAY: readonly string[] = [
-  "record",
-  "partition",
-  "id",
-  "delay_ms",
-  "at_ms",
-  "cancel",
-];
+export const OF_DELAY = ["record", "partition", "id", "delay_ms", "at_ms", "cancel"] as const;
 const OF_CHANGE = new Set([...OF_DELAY, "cron", "time_zone", "dedupe_id", "dedupe_ms"]);
 const OF_BODY = new Set(["changes"]);
 

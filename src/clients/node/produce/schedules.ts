@@ -5,6 +5,7 @@ import {
   checkSchedule,
   checkSignal,
   DEFAULT_TOPIC,
+  Deferred,
   Deque,
   ProglogError,
   unlessAborted,
@@ -20,7 +21,7 @@ import type {
 import { changeOf, scheduleAnswerOf } from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import { inBytes } from "../arguments.ts";
-import { timedOutInQueue } from "../call-limit.ts";
+import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { withTrace } from "./trace-headers.ts";
@@ -33,26 +34,17 @@ interface Calls {
   readonly timeoutMs: number;
   readonly appends: Semaphore;
   traceHeaders(): readonly RecordHeader[] | undefined;
-  attempts<T>(
-    options: {
-      isRepeatable: (error: ProglogError) => boolean;
-      turns: Semaphore;
-      timeoutMs: number;
-    },
-    call: (timeoutMs: number) => Promise<T>,
-  ): Promise<T>;
+  attempts<T>(options: AttemptOptions, call: (timeoutMs: number) => Promise<T>): Promise<T>;
 }
 
 interface Waiting {
   readonly bytes: Buffer;
-  readonly isRepeatable: boolean;
-  readonly hasCron: boolean;
+  readonly change: ScheduleChange;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   /** An attempt has had an unknown outcome. */
-  mayBeApplied: boolean;
-  readonly resolve: (result: ScheduleResult) => void;
-  readonly reject: (error: ProglogError) => void;
+  mayBeApplied?: true;
+  readonly result: Deferred<ScheduleResult>;
 }
 
 /** Each topic has one call of `Schedule` at a time, so changes keep their order. Those that wait share the next one. */
@@ -86,28 +78,17 @@ export class Schedules {
     const key = `${topic} ${create}`;
     const queue = this.#queues.get(key) ?? new Deque<Waiting>();
     if (!this.#queues.has(key)) void this.#drain(key, { topic, create }, queue);
-    const result = new Promise<ScheduleResult>((resolve, reject) => {
-      queue.push({
-        bytes: encodeChange(change),
-        isRepeatable: change.dedupeId !== undefined,
-        hasCron: change.cron !== undefined,
-        deadlineMs: performance.now() + this.#calls.timeoutMs,
-        signal,
-        mayBeApplied: false,
-        resolve,
-        reject,
-      });
-    });
-    return unlessAborted(result, signal);
+    const result = new Deferred<ScheduleResult>();
+    const deadlineMs = performance.now() + this.#calls.timeoutMs;
+    queue.push({ change, bytes: encodeChange(change), deadlineMs, signal, result });
+    return unlessAborted(result.promise, signal);
   }
 
   async #drain(key: string, target: Target, queue: Deque<Waiting>): Promise<void> {
     this.#queues.set(key, queue);
-    await nextTurn();
-    while (queue.length > 0) {
+    // In each turn, the callers that were just answered add their next changes.
+    for (await nextTurn(); queue.length > 0; await nextTurn()) {
       await this.#send(target, takeGroup(queue));
-      // The callers that were just answered add their next changes meanwhile.
-      await nextTurn();
     }
     this.#queues.delete(key);
   }
@@ -115,39 +96,32 @@ export class Schedules {
   async #send(target: Target, group: readonly Waiting[]): Promise<void> {
     const calls = this.#calls;
     let open = group;
-    const keep = (stays: (each: Waiting) => boolean, errorOf: () => ProglogError): void => {
-      for (const each of open) if (!stays(each)) fail(each, errorOf());
-      open = open.filter(stays);
+    const drop = (error: ProglogError, isOver: (each: Waiting) => boolean): void => {
+      for (const each of open) if (isOver(each)) fail(each, error);
+      open = open.filter((each) => !isOver(each));
     };
     const isRepeatable = (error: ProglogError): boolean => {
       if (!error.notAppended) {
         for (const each of open) each.mayBeApplied = true;
-        keep(
-          (each) => each.isRepeatable,
-          () => error,
-        );
+        drop(error, ({ change }) => change.dedupeId === undefined);
       }
       return error.retryable && open.length > 0 && !mayBeOfOne(error);
     };
     const attempt = async (timeoutMs: number): Promise<ScheduleResult[]> => {
       open = open.filter(({ signal }) => signal?.aborted !== true);
       if (open.length === 0) return [];
-      const request = encodeScheduleRequest(
-        target,
-        open.map(({ bytes }) => bytes),
-      );
+      const changes = open.map(({ bytes }) => bytes);
+      const request = encodeScheduleRequest(target, changes);
       return calls.connection.unary("Schedule", request, decodeScheduleResponse, { timeoutMs });
     };
     const nowMs = performance.now();
-    keep(({ deadlineMs }) => deadlineMs > nowMs, timedOutInQueue);
+    const isLate = ({ deadlineMs }: Waiting): boolean => deadlineMs <= nowMs;
+    if (open.some(isLate)) drop(timedOutInQueue(), isLate);
     if (open[0] === undefined) return;
     try {
-      const timeoutMs = open[0].deadlineMs - nowMs;
-      const results = await calls.attempts(
-        { isRepeatable, turns: calls.appends, timeoutMs },
-        attempt,
-      );
-      open.forEach(({ resolve }, at) => resolve(results[at] as ScheduleResult));
+      const options = { isRepeatable, turns: calls.appends, timeoutMs: open[0].deadlineMs - nowMs };
+      const results = await calls.attempts(options, attempt);
+      open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (open.length > 1 && mayBeOfOne(error)) {
@@ -163,7 +137,7 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
   let [bytes, crons] = [0, 0];
   for (let next = queue.peek(); next !== undefined; next = queue.peek()) {
     bytes += next.bytes.length;
-    crons += Number(next.hasCron);
+    crons += Number(next.change.cron !== undefined);
     const isFull = bytes > limits.scheduleCallBytes || crons > limits.scheduleCronsMax;
     if ((isFull && group.length > 0) || group.length === limits.scheduleChangesMax) break;
     group.push(next);
@@ -178,7 +152,7 @@ function mayBeOfOne({ code, details, notAppended }: ProglogError): boolean {
   return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");
 }
 
-function fail({ reject, mayBeApplied }: Waiting, error: ProglogError): void {
+function fail({ result, mayBeApplied }: Waiting, error: ProglogError): void {
   const { code, message, details, notAppended } = error;
-  reject(mayBeApplied && notAppended ? new ProglogError(code, message, { details }) : error);
+  result.reject(mayBeApplied && notAppended ? new ProglogError(code, message, { details }) : error);
 }

@@ -14,14 +14,7 @@ import {
   unknownPartition,
   unknownTopic,
 } from "#base";
-import type {
-  AppendTarget,
-  Delay,
-  RecordInput,
-  TargetedBatch,
-  TopicPartition,
-  WorkOutput,
-} from "#base";
+import type { AppendTarget, Delay, RecordInput, TargetedBatch, WorkOutput } from "#base";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
@@ -45,7 +38,7 @@ export class Attachments {
   readonly #changes: Changes;
   readonly #topics: Topics;
   readonly #batches = new Map<
-    string,
+    unknown,
     { to: AppendTarget; records: RecordInput[]; index: AttachmentIndex | undefined }
   >();
 
@@ -184,8 +177,8 @@ export function entryBytesOf(attachments: readonly Attachment[]): number {
   return bytes;
 }
 
-function keyOf({ topic, partition }: TopicPartition): string {
-  return `${partition} ${topic}`;
+function keyOf({ topic, partition, index }: Attachment): unknown {
+  return index ?? `${partition} ${topic}`;
 }
 
 function tooLarge(count: number, bytesMax: number): ProglogError {

@@ -97,7 +97,7 @@ export const fetchedRecordBytes = 800;
 export const fetchedRecordsFirst = 256;
 export const fetchGrowth = 64;
 /** One read of pending records. Those that are closer than the second size share it. */
-export const delayReadBytes: number = 2 * MiB;
+export const delayReadBytes: number = 1 * MiB;
 export const delayReadGapBytes: number = 64 * KiB;
 /** The work and the bytes for delays in one round. A record is one step. */
 export const delayRoundSteps = 2_000;

@@ -50,8 +50,7 @@ export class Positions {
     return { atMs: this.#doubles[at] as number, offset: this.#doubles[at + 1] as number };
   }
 
-  at(row: number): Position {
-    const key = new Uint8Array(KEY_BYTES);
+  at(row: number, key: Uint8Array = new Uint8Array(KEY_BYTES)): Position {
     for (let word = 0; word < 4; word++) putU32(key, 4 * word, this.#word(row, KEY + word));
     const { atMs, offset } = this.dueAt(row);
     return { atMs, offset, key, sizeBytes: this.#word(row, SIZE) };
@@ -83,16 +82,14 @@ export class Positions {
 
   remove(row: number): void {
     this.#moveBehind(row);
-    // Later rows of the run fill the hole, if their search passes it (Knuth, algorithm 6.4 R).
-    const mask = this.#buckets.length - 1;
-    let hole = this.#word(this.size, BUCKET);
+    const hole = this.#word(this.size, BUCKET);
+    this.#buckets[hole] = 0;
+    // A search ends at a hole, so the rest of the run is entered again.
     for (let at = this.#after(hole); this.#buckets[at] !== 0; at = this.#after(at)) {
       const other = (this.#buckets[at] as number) - 1;
-      if (((at - this.#home(this.#word(other, KEY))) & mask) < ((at - hole) & mask)) continue;
-      this.#link(other, hole);
-      hole = at;
+      this.#buckets[at] = 0;
+      this.#enter(other);
     }
-    this.#buckets[hole] = 0;
     const rows = this.#buckets.length / 2;
     if (rows > ROWS_MIN && this.size < rows / 3) this.#resize(rows / 2);
   }
@@ -165,10 +162,6 @@ export class Positions {
   #enter(row: number): void {
     let bucket = this.#home(this.#word(row, KEY));
     while (this.#buckets[bucket] !== 0) bucket = this.#after(bucket);
-    this.#link(row, bucket);
-  }
-
-  #link(row: number, bucket: number): void {
     this.#buckets[bucket] = row + 1;
     this.#words[row * WORDS + BUCKET] = bucket;
   }

@@ -1,6 +1,6 @@
 import { getU32 } from "#base";
 import * as limits from "../limits.ts";
-import { isBefore, Positions } from "./positions.ts";
+import { isBefore, KEY_BYTES, Positions } from "./positions.ts";
 import type { Due, Position } from "./positions.ts";
 
 export const NEVER: Due = { atMs: Infinity, offset: 0 };
@@ -144,9 +144,10 @@ export class Timetable {
   #cut(limit: Due): void {
     this.#limit = limit;
     if (isBefore(limit, this.#horizon)) this.#horizon = limit;
+    const key = new Uint8Array(KEY_BYTES);
     this.#positions.retain((row) => {
       if (isBefore(this.#positions.dueAt(row), limit)) return true;
-      this.#count(this.#positions.at(row));
+      this.#count(this.#positions.at(row, key));
       return false;
     });
   }

@@ -37,8 +37,7 @@ function checkZone(timeZone: string): void {
   try {
     Intl.DateTimeFormat("en", { timeZone });
   } catch {
-    throw rejected(
-      `timeZone ${JSON.stringify(timeZone)} is unknown: use a name such as Europe/Berlin`,
-    );
+    const given = JSON.stringify(timeZone);
+    throw rejected(`timeZone ${given} is unknown: use a name such as Europe/Berlin`);
   }
 }

@@ -35,9 +35,9 @@ export class DelayedTopic {
   readonly markers: PendingLog;
   /** In the order of their release. Call `advance` when it is empty. */
   fetched: Deque<Fetched> = new Deque();
-  readonly #host: DelayHost;
+  readonly host: DelayHost;
   readonly #closing = new AbortController();
-  readonly #unsubscribes: (() => void)[];
+  readonly #logs: readonly PendingLog[];
   readonly #running = new Set<PendingLog | "fetch">();
   #hasSlot = false;
   #fetchCountMax: number = limits.fetchedRecordsFirst;
@@ -46,27 +46,29 @@ export class DelayedTopic {
   #lastErasure: number | undefined;
 
   constructor(host: DelayHost, source: TopicState, { name: topic, settings }: TopicState) {
-    const { deps, reads, markerQuota } = (this.#host = host);
+    const { deps, reads, markerQuota } = (this.host = host);
     const owner = (this.owner = ownerOfDelayed(settings));
     const open = (partition: number, onResize: (change: number) => void): PendingLog => {
       const reader = findPartition(deps.topics, { topic, partition });
+      const unsubscribe = reader.onCommit(() => this.advance());
+      this.#closing.signal.addEventListener("abort", unsubscribe);
       return new PendingLog({ deps, reader, reads, owner, signal: this.#closing.signal, onResize });
     };
     this.source = source;
     this.records = open(0, (change) => host.countPositions(change));
     this.markers = open(1, (change) => markerQuota.add(owner, change));
-    this.#unsubscribes = this.#logs.map(({ reader }) => reader.onCommit(() => this.advance()));
+    this.#logs = [this.records, this.markers];
   }
 
   get exists(): boolean {
-    const { topics } = this.#host.deps;
+    const { topics } = this.host.deps;
     const ids = [this.source.id, this.records.reader.topicId];
     return !this.#closing.signal.aborted && ids.every((id) => topics.withId(id) !== undefined);
   }
 
   /** Begins the scans and reads that are needed now. */
   advance(): void {
-    const { deps, fetches } = this.#host;
+    const { deps, fetches } = this.host;
     const isFetching = this.#running.has("fetch") || this.fetched.length > 0;
     if (this.#hasSlot && !isFetching) {
       this.#hasSlot = false;
@@ -99,16 +101,12 @@ export class DelayedTopic {
       next.filter(({ offset }) => this.#isCommitted(offset)),
       (cursor) => shown(cursor.timestampMs, decodePending(cursor)),
     );
-    return {
-      count,
-      approximate: !isComplete,
-      records: next.flatMap(({ offset }) => found.get(offset) ?? []),
-    };
+    const listed = next.flatMap(({ offset }) => found.get(offset) ?? []);
+    return { count, approximate: !isComplete, records: listed };
   }
 
   close(error: ProglogError): void {
     this.#closing.abort(error);
-    for (const unsubscribe of this.#unsubscribes) unsubscribe();
     for (const log of this.#logs) {
       log.notify(error);
       log.account(0);
@@ -117,8 +115,11 @@ export class DelayedTopic {
     this.advance();
   }
 
-  get #logs(): readonly PendingLog[] {
-    return [this.records, this.markers];
+  report({ code, message: reason }: ProglogError): void {
+    const { observer } = this.host.deps;
+    observer.count("delay_failures_total", 1);
+    if (reason === this.#failure?.message) return;
+    observer.log("error", "delay.failed", { topic: this.source.name, code, reason });
   }
 
   #isCommitted(offset: number): boolean {
@@ -139,18 +140,15 @@ export class DelayedTopic {
   /** Nothing is skipped: the unreadable records may include a cancellation. Other topics continue. */
   #failed({ code, message: reason }: ProglogError): void {
     if (!this.exists) return;
-    const { clock, observer } = this.#host.deps;
-    const topic = this.source.name;
-    const message = `the delayed records of "${topic}", in ${this.records.reader.topic}, cannot be read: ${reason}`;
-    observer.count("delay_failures_total", 1);
-    if (message !== this.#failure?.message)
-      observer.log("error", "delay.failed", { topic, code, reason: message });
-    this.#failure = { message, retryAtMs: clock.monotonic() + limits.delayRetryMs };
-    for (const log of this.#logs) log.notify(new ProglogError(code, message));
+    const message = `the delayed records of "${this.source.name}", in ${this.records.reader.topic}, cannot be read: ${reason}`;
+    const error = new ProglogError(code, message);
+    this.report(error);
+    this.#failure = { message, retryAtMs: this.host.deps.clock.monotonic() + limits.delayRetryMs };
+    for (const log of this.#logs) log.notify(error);
   }
 
   async #fetch(): Promise<void> {
-    const { deps, fetches } = this.#host;
+    const { deps, fetches } = this.host;
     await fetches.acquire(this.owner);
     this.#hasSlot = true;
     const nowMs = deps.clock.now();
@@ -166,7 +164,7 @@ export class DelayedTopic {
     if (!this.exists) return;
     for (const position of due)
       this.fetched.push({ position, pending: found.get(position.offset) });
-    this.#host.wake(this);
+    this.host.wake(this);
   }
 }
 

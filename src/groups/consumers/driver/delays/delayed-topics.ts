@@ -9,8 +9,8 @@ import {
   sourceIdOfDelayed,
   unknownTopic,
 } from "#base";
-import type { TopicState } from "#base";
-import { failureOf, topicDeleted } from "#server/service";
+import type { ScheduleRequest, TopicState } from "#base";
+import { failureOf, topicDeleted, type WorkCaller } from "#server/service";
 import * as limits from "../limits.ts";
 import type { Dependencies, OwnTopicChange } from "../options.ts";
 import { DelayedTopic } from "./delayed-topic.ts";
@@ -21,6 +21,7 @@ export class DelayedTopics implements DelayHost {
   readonly deps: Dependencies;
   readonly reads: Semaphore = new Semaphore(limits.consumerReadsMax);
   readonly fetches: Semaphore = new Semaphore(limits.fetchingTopicsMax);
+  readonly checks: Semaphore = new Semaphore(1);
   readonly markerQuota: Quota;
   readonly wake: DelayHost["wake"];
   readonly #quota = new Quota(limits.delayedTopicsMax);
@@ -28,7 +29,7 @@ export class DelayedTopics implements DelayHost {
   /** The ids of the sources that may have such a topic. They can be deleted. */
   readonly #sourceIds = new Set<number>();
   #positions = 0;
-  #closed: ProglogError | undefined;
+  closed: ProglogError | undefined;
 
   constructor(deps: Dependencies, wake: DelayHost["wake"]) {
     this.deps = deps;
@@ -50,21 +51,21 @@ export class DelayedTopics implements DelayHost {
     return source && this.#follow(source.id);
   }
 
-  /** Resolves when changes can be written. The first use raises the log to `DELAYS_LEVEL`. */
+  /** Undefined if there is nothing to cancel or to store. The first use raises the log to `DELAYS_LEVEL`. */
   async open(
-    name: string,
-    create: boolean,
-    creator: string,
-    signal: AbortSignal | undefined,
-  ): Promise<DelayedTopic> {
+    { topic: name, create = false, changes }: ScheduleRequest,
+    { subject: creator, signal }: WorkCaller,
+  ): Promise<DelayedTopic | undefined> {
     const { topics } = this.deps;
     if (create && topics.named(name) === undefined) {
       await this.#create({ kind: "create", name, settings: {}, creator, isOfServer: false });
     }
     const source = topics.named(name);
     if (source === undefined) throw unknownTopic(name, topics.listed.names);
-    const topic = this.#follow(source.id) ?? (await this.#createFor(source, creator));
-    if (!topic.records.isOpen) await topic.records.until(() => true, signal);
+    let topic = this.#follow(source.id);
+    if (changes.some(({ cancel }) => cancel !== true))
+      topic ??= await this.#createFor(source, creator);
+    if (topic?.records.isOpen === false) await topic.records.until(() => true, signal);
     return topic;
   }
 
@@ -83,13 +84,16 @@ export class DelayedTopics implements DelayHost {
 
   /** Follows deletions, repeats what has failed, and lets markers expire. */
   sweep(): void {
-    const { clock, observer } = this.deps;
+    const { changeTopic, clock, observer } = this.deps;
     const nowMs = clock.now();
     let [count, overdueMs] = [0, 0];
     for (const id of this.#sourceIds) {
       const topic = this.#follow(id);
       if (topic === undefined) {
-        this.#deleteFor(id);
+        const stored = this.#storedFor(id);
+        if (stored === undefined) this.#sourceIds.delete(id);
+        else
+          changeTopic({ kind: "delete", name: stored.name, topicId: stored.id }).catch(failureOf);
         continue;
       }
       topic.advance();
@@ -104,7 +108,7 @@ export class DelayedTopics implements DelayHost {
   }
 
   close(error: ProglogError): void {
-    this.#closed = error;
+    this.closed = error;
     if (this.isEmpty) return;
     for (const topic of this.#bySourceId.values()) topic.close(error);
     this.#sourceIds.clear();
@@ -113,7 +117,7 @@ export class DelayedTopics implements DelayHost {
   }
 
   #follow(sourceId: number): DelayedTopic | undefined {
-    if (this.#closed !== undefined) throw this.#closed;
+    if (this.closed !== undefined) throw this.closed;
     const known = this.#bySourceId.get(sourceId);
     if (known?.exists === true) return known;
     if (known !== undefined) {
@@ -156,15 +160,5 @@ export class DelayedTopics implements DelayHost {
       if (failureOf(caught).code !== "TOPIC_EXISTS") throw caught;
     });
     await this.deps.topics.readBarrier();
-  }
-
-  /** After a failure, the next sweep tries again. */
-  #deleteFor(sourceId: number): void {
-    const stored = this.#storedFor(sourceId);
-    if (stored === undefined) this.#sourceIds.delete(sourceId);
-    else
-      this.deps
-        .changeTopic({ kind: "delete", name: stored.name, topicId: stored.id })
-        .catch(failureOf);
   }
 }

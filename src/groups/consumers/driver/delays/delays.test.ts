@@ -198,6 +198,21 @@ test("a call with a bad change applies none", () =>
     assert.equal(storeOf(rig).highWatermark, 0);
   }));
 
+test("cancellations and refused times create no topic, and leave the feature level", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const delay = { id: "a", cancel: true };
+    assert.equal((await send(rig, [delay]))[0]?.id, "a");
+    const outputs = [{ topic: "orders", record: { value: null }, delay }];
+    const results = (await rig.lease()).map((lease) => resultOf(lease, "done", { outputs }));
+    assert.deepEqual(await rig.report(...results), []);
+    for (const bad of [{ atMs: 1e14 }, { id: "a", cron: "0 0 30 2 *" }]) {
+      await assert.rejects(send(rig, [later("bad", bad)]), { notAppended: true });
+    }
+    assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
+    assert.ok(rig.replica.featureLevel < DELAYS_LEVEL);
+  }));
+
 test("delayed outputs take effect once, and a missing topic fails only their record", () =>
   withRig(async (rig) => {
     await rig.produce(["a", "b"]);

@@ -25,7 +25,7 @@ import { checkScheduled } from "../output-validation.ts";
 import { loadCron } from "./cron.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
-import { planChanges, planRelease } from "./plans.ts";
+import { checkTimes, planChanges, planRelease } from "./plans.ts";
 import type { Plan, PlanContext, PlannedResult } from "./plans.ts";
 import { decodeMarker } from "./stored.ts";
 
@@ -38,12 +38,11 @@ interface ScheduleCall {
 }
 
 /** The topics of a worker's delayed outputs, or why they cannot have any. */
-export type OutputTopics = ReadonlyMap<string, DelayedTopic | ProglogError>;
+export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;
 
 export class Delays implements PlanContext {
   readonly deps: Dependencies;
   readonly topics: DelayedTopics;
-  readonly markerQuota: Quota;
   turn = 0;
   readonly #requestRound: () => void;
   /** Calls, and topics with due records or markers. Subjects take turns. */
@@ -54,13 +53,11 @@ export class Delays implements PlanContext {
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
   #idPrefix: string | undefined;
   #ids = 0;
-  #closed: ProglogError | undefined;
 
   constructor(deps: Dependencies, requestRound: () => void) {
     this.deps = deps;
     this.#requestRound = requestRound;
     this.topics = new DelayedTopics(deps, (topic) => this.#wake(topic));
-    this.markerQuota = this.topics.markerQuota;
   }
 
   get hasWork(): boolean {
@@ -84,8 +81,11 @@ export class Delays implements PlanContext {
       const topic = await this.#prepare(request, caller).catch((caught: unknown) => {
         throw this.#refusal(caught, subject);
       });
+      const atMs = Math.ceil(this.deps.clock.now());
+      if (topic === undefined)
+        return request.changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
       const results = await new Promise<readonly PlannedResult[]>((resolve, reject) => {
-        if (this.#closed !== undefined) throw refusalOf(this.#closed);
+        if (this.topics.closed !== undefined) throw refusalOf(this.topics.closed);
         this.#queue.push(subject, { topic, changes: request.changes, subject, resolve, reject });
         this.#requestRound();
       });
@@ -96,18 +96,15 @@ export class Delays implements PlanContext {
   }
 
   /** Rejects if the worker should repeat its call. Other problems fail only the records with such outputs. */
-  async openOutputs(
-    { results }: WorkRequest,
-    { subject, signal }: WorkCaller,
-  ): Promise<OutputTopics> {
-    const opened = new Map<string, DelayedTopic | ProglogError>();
+  async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
+    const opened: OutputTopics = new Map();
     for (const { topic, delay } of results.flatMap(({ outputs = [] }) => outputs)) {
-      if (delay === undefined || opened.has(topic)) continue;
+      if (delay === undefined || opened.get(topic) !== undefined) continue;
       try {
         placeOutput(this.deps.topics, { topic, record: { value: null } }, 0);
-        opened.set(topic, await this.topics.open(topic, false, subject, signal));
+        opened.set(topic, await this.topics.open({ topic, changes: [delay] }, caller));
       } catch (caught) {
-        const error = this.#refusal(caught, subject);
+        const error = this.#refusal(caught, caller.subject);
         if (error.retryable) throw error;
         opened.set(topic, error);
       }
@@ -116,16 +113,12 @@ export class Delays implements PlanContext {
   }
 
   /** Throws the reason to refuse the output. */
-  planOutput(
-    output: WorkOutput,
-    delay: Delay,
-    opened: OutputTopics | undefined,
-  ): readonly Attachment[] {
-    const change = changeOfOutput(output, delay);
-    const topic = opened?.get(output.topic);
+  planOutput(output: WorkOutput, delay: Delay, opened?: OutputTopics): readonly Attachment[] {
+    const topic = opened?.get(output.topic) ?? this.topics.find(output.topic);
     if (topic instanceof ProglogError) throw topic;
+    if (delay.cancel === true && topic?.records.isOpen !== true) return [];
     if (topic?.exists !== true) throw topicDeleted(output.topic);
-    return planChanges(this, topic, [change]).attachments;
+    return planChanges(this, topic, [changeOfOutput(output, delay)]).attachments;
   }
 
   /** Adds calls and releases to the entry of a round, and leaves most of it to the consumers. */
@@ -153,7 +146,6 @@ export class Delays implements PlanContext {
   }
 
   close(error: ProglogError): void {
-    this.#closed = error;
     for (const each of this.#queue) if ("changes" in each) each.reject(refusalOf(error));
     // Their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
     const { message, details } = error;
@@ -162,23 +154,28 @@ export class Delays implements PlanContext {
     this.topics.close(error);
   }
 
-  async #prepare(
-    { topic: name, create = false, changes }: ScheduleRequest,
-    { subject, signal }: WorkCaller,
-  ): Promise<DelayedTopic> {
-    const { clock } = this.deps;
+  async #prepare(request: ScheduleRequest, caller: WorkCaller): Promise<DelayedTopic | undefined> {
+    const { deps } = this;
+    const { changes } = request;
+    const { subject, signal } = caller;
     if (!this.#callQuota.admits(subject, 0)) {
       throw limitError("consumer_calls", "too many calls with delays wait: try again");
     }
-    await checkScheduled(this.deps.topics, { topic: name, changes }, subject);
-    const topic = await this.topics.open(name, create, subject, signal);
+    await checkScheduled(deps.topics, request, subject);
+    if (this.topics.find(request.topic) === undefined) {
+      await this.topics.checks.run(() => checkTimes(deps, changes), subject);
+      // A cancellation is then answered without an entry, so this server must know all topics.
+      await deps.topics.readBarrier();
+    }
+    const topic = await this.topics.open(request, caller);
+    if (topic === undefined) return topic;
     const { records, markers } = topic;
     if (changes.some(({ dedupeId }) => dedupeId !== undefined)) {
       await markers.until(() => markers.table.isComplete, signal);
     }
     if (changes.some(({ cron }) => cron !== undefined)) {
       await loadCron();
-      await records.until(() => records.table.horizonMs > clock.now(), signal);
+      await records.until(() => records.table.horizonMs > deps.clock.now(), signal);
     }
     return topic;
   }

@@ -1,10 +1,12 @@
 import {
   batchEndOffset,
+  Deferred,
   isEmptiedBatch,
-  onAbort,
   ProglogError,
   RecordCursor,
   recordSize,
+  unlessAborted,
+  withFetches,
 } from "#base";
 import type { RecordInput, Semaphore } from "#base";
 import { KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
@@ -41,7 +43,7 @@ export class PendingLog implements AttachmentIndex {
   /** Written records that a scan may not be able to read yet. */
   #uncommitted: Position[] = [];
   #countedSize = 0;
-  readonly #waiters = new Set<(error?: ProglogError) => void>();
+  #loaded = new Deferred<void>();
 
   constructor(options: PendingLogOptions) {
     this.#options = options;
@@ -92,25 +94,17 @@ export class PendingLog implements AttachmentIndex {
   }
 
   /** Waits for a condition that `load` brings about. */
-  until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
-    return new Promise((resolve, reject) => {
+  async until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
+    while (!this.isOpen || !isMet()) {
       this.#options.signal.throwIfAborted();
-      let release: (() => void) | undefined;
-      const check = (error?: ProglogError): void => {
-        if (error === undefined && !(this.isOpen && isMet())) return;
-        this.#waiters.delete(check);
-        release?.();
-        if (error === undefined) resolve();
-        else reject(error);
-      };
-      this.#waiters.add(check);
-      check();
-      if (this.#waiters.has(check)) release = onAbort(signal, check);
-    });
+      await unlessAborted(this.#loaded.promise, signal);
+    }
   }
 
   notify(error?: ProglogError): void {
-    for (const check of this.#waiters) check(error);
+    if (error === undefined) this.#loaded.resolve();
+    else this.#loaded.reject(error);
+    this.#loaded = new Deferred();
   }
 
   /**
@@ -160,8 +154,7 @@ export class PendingLog implements AttachmentIndex {
     table.beginScan();
     for (let next = reader.lowestOffset; next < reader.highWatermark;) {
       await nextTurn(this.#options.deps);
-      const batches = await this.#batches(next, limits.delayReadBytes);
-      for (const batch of batches) {
+      for (const batch of await this.#batches(next, limits.delayReadBytes)) {
         next = batchEndOffset(batch);
         if (!isEmptiedBatch(batch)) scanBatch(table, batch);
         this.account();
@@ -176,7 +169,8 @@ export class PendingLog implements AttachmentIndex {
 
   async #batches(offset: number, bytes: number): Promise<readonly Uint8Array[]> {
     const { reads, owner, signal } = this.#options;
-    const batches = await reads.run(() => this.reader.read(offset, bytes, signal), owner);
+    const read = this.reader.read.bind(this.reader, offset, bytes, signal);
+    const batches = await withFetches(() => reads.run(read, owner), owner, signal);
     signal.throwIfAborted();
     if (batches.length > 0) return batches;
     throw new ProglogError("UNAVAILABLE", `this server does not have the offset ${offset} yet`);

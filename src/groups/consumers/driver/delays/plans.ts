@@ -1,18 +1,16 @@
 /** The records that a change or a release needs. Nothing takes effect before they are added to an entry. */
 import { limitError, ProglogError, rejected } from "#base";
-import type { Quota, ScheduleChange, ScheduleResult } from "#base";
+import type { ScheduleChange, ScheduleResult } from "#base";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
 import type { Attachment } from "../attachments.ts";
 import * as limits from "../limits.ts";
-import type { Dependencies } from "../options.ts";
-import { occurrenceAfter } from "./cron.ts";
+import { type Dependencies, nextTurn } from "../options.ts";
+import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
 import { encodeMarker, encodePending, keyOf } from "./stored.ts";
-import type { Pending } from "./stored.ts";
 
 export interface PlanContext {
   readonly deps: Dependencies;
-  readonly markerQuota: Quota;
   /** Chooses the partition for records without a key. */
   readonly turn: number;
   newId(): string;
@@ -34,7 +32,7 @@ export function planChanges(
   topic: DelayedTopic,
   changes: readonly ScheduleChange[],
 ): Plan {
-  const { markers } = topic;
+  const { markers, host } = topic;
   const nowMs = Math.ceil(context.deps.clock.now());
   const attachments: Attachment[] = [];
   const firsts = new Map<string, ScheduleResult>();
@@ -55,14 +53,30 @@ export function planChanges(
     attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, answer)));
     return result;
   });
-  if (firsts.size > 0 && !context.markerQuota.admits(topic.owner, firsts.size)) {
-    const message = `the server remembers at most ${context.markerQuota.max} dedupeIds, and the share of "${topic.source.name}" is used up: try again later, and choose a shorter dedupeMs`;
+  if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
+    const message = `the server remembers at most ${host.markerQuota.max} dedupeIds, and the share of "${topic.source.name}" is used up: try again later, and choose a shorter dedupeMs`;
     throw limitError("dedupe_ids", message);
   }
   const bytes = entryBytesOf(attachments);
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
   const message = `the changes need ${bytes} bytes, and an entry has ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
+}
+
+function timeOf(change: ScheduleChange, nowMs: number): number {
+  const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
+  if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
+  if (atMs <= nowMs + limits.recordDelayMsMax) return atMs;
+  throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
+}
+
+/** Refuses a call before a topic is created for it. In a turn of its own, because `cron` can be slow. */
+export async function checkTimes(
+  deps: Dependencies,
+  all: readonly ScheduleChange[],
+): Promise<void> {
+  if (all.some(({ cron }) => cron !== undefined)) await loadCron().then(() => nextTurn(deps));
+  for (const change of all) timeOf(change, deps.clock.now());
 }
 
 function planChange(
@@ -83,16 +97,10 @@ function planChange(
   }
   const id = change.id ?? context.newId();
   const key = keyOf(id);
-  let atMs = change.atMs ?? nowMs + (delayMs ?? 0);
-  if (atMs > nowMs + limits.recordDelayMsMax) {
-    throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
-  }
-  if (cron !== undefined) {
-    atMs = occurrenceAfter(nowMs, cron, timeZone);
-    // Programs send their schedules at each start, which must not skip what an outage has left overdue.
-    const formerMs = records.table.get(key)?.atMs ?? Infinity;
-    if (formerMs <= nowMs) atMs = formerMs;
-  }
+  // Programs send their schedules at each start, which must not skip what an outage has left overdue.
+  const former = cron === undefined ? undefined : records.table.get(key);
+  const nextMs = timeOf(change, nowMs);
+  const atMs = former !== undefined && former.atMs <= nowMs ? former.atMs : nextMs;
   // A replacement needs a tombstone too: otherwise erasing it would revive the former record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
@@ -108,9 +116,10 @@ function planChange(
  */
 export function planRelease(
   { deps, turn }: PlanContext,
-  { records, source }: DelayedTopic,
+  topic: DelayedTopic,
   { position, pending }: Fetched,
 ): Attachment[] {
+  const { records, source } = topic;
   const { key, offset } = position;
   if (records.table.get(key)?.offset !== offset) return [];
   const nowMs = Math.floor(deps.clock.now());
@@ -119,25 +128,17 @@ export function planRelease(
   const tombstone = records.tombstone(key);
   if (pending === undefined || records.reader.isErased(offset)) return [tombstone];
   const { record, terms } = pending;
-  const { id, partition, cron, timeZone } = terms;
-  const topic = source.name;
-  const released = placeRecord(deps.topics, { topic, partition, record }, turn);
+  const { partition, cron, timeZone } = terms;
+  const released = placeRecord(deps.topics, { topic: source.name, partition, record }, turn);
   if (cron === undefined) return [released, tombstone];
-  const again = (atMs: number, problem?: string): Attachment => {
-    const next: Pending = { terms: { id, partition, cron, timeZone, problem }, record };
-    return records.attachment(encodePending(key, atMs, next));
-  };
+  const again = (atMs: number, problem?: string): Attachment =>
+    records.attachment(encodePending(key, atMs, { terms: { ...terms, problem }, record }));
   try {
     return [released, tombstone, again(occurrenceAfter(nowMs, cron, timeZone))];
   } catch (caught) {
     // The version of Node on this leader may not know the time zone.
     if (!(caught instanceof ProglogError)) throw caught;
-    deps.observer.count("delay_failures_total", 1);
-    deps.observer.log("error", "delay.failed", {
-      topic,
-      code: caught.code,
-      reason: caught.message,
-    });
+    topic.report(caught);
     return [tombstone, again(nowMs + limits.cronRetryMs, caught.message)];
   }
 }

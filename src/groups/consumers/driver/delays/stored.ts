@@ -1,6 +1,6 @@
 /** The records of a topic of pending records. `docs/internals/delays.md` has their format. */
 import { hash } from "node:crypto";
-import type { RecordCursor, RecordHeader, RecordInput } from "#base";
+import type { RecordCursor, RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
 
@@ -29,11 +29,8 @@ export function keyOf(id: string): Uint8Array {
   return Buffer.from(hash("sha256", id, "binary").slice(0, KEY_BYTES), "latin1");
 }
 
-export function encodePending(
-  key: Uint8Array,
-  atMs: number,
-  { terms, record }: Pending,
-): RecordInput {
+export function encodePending(key: Uint8Array, atMs: number, pending: Pending): RecordInput {
+  const { terms, record } = pending;
   const stored: StoredTerms = [terms, record.timestampMs ?? 0, record.value === null];
   const headers = [
     { key: "terms", value: encodeJson(stored) },
@@ -46,15 +43,11 @@ export function encodePending(
 /** The result has copies, because a view would keep the whole buffer of a read in memory. */
 export function decodePending(cursor: RecordCursor): Pending {
   const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && Buffer.from(bytes);
-  const [first, second, ...others] = cursor.headers() as [
-    RecordHeader,
-    RecordHeader,
-    ...RecordHeader[],
-  ];
-  const [terms, timestampMs, isNull] = decodeJson(first.value) as StoredTerms;
+  const [first, second, ...others] = cursor.headers();
   const headers = others.map(({ key, value }) => ({ key, value: copy(value) }));
+  const [terms, timestampMs, isNull] = decodeJson(first?.value) as StoredTerms;
   const value = isNull ? null : copy(cursor.value());
-  return { terms, record: { key: copy(second.value), value, headers, timestampMs } };
+  return { terms, record: { key: copy(second?.value ?? null), value, headers, timestampMs } };
 }
 
 /** The key that a pending record will have; null also for the other kinds of records. */
@@ -86,6 +79,6 @@ function encodeJson(value: unknown): Uint8Array {
   return Buffer.from(JSON.stringify(value));
 }
 
-function decodeJson(bytes: Uint8Array | null): unknown {
+function decodeJson(bytes?: Uint8Array | null): unknown {
   return JSON.parse(decoder.decode(bytes ?? undefined));
 }
