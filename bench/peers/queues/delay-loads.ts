@@ -17,31 +17,36 @@ const FILL_JOBS = 1_000;
 /** The jobs of a wave are due within this time, which is less than any system needs for them. */
 const WAVE_MS = 100;
 /** A wave is due after this multiple of the expected time for its appends, and a second. */
-const FILL_MARGIN = 1.6;
+const FILL_MARGIN = 2;
 const DELIVERY_MS_MAX = 120_000;
 
 export class DelayLoads {
   readonly #queue: Queue;
   #published = 0;
-  #filledPerSecond = NaN;
+  #scheduledPerSecond = NaN;
+  #parkedPerSecond = NaN;
 
   constructor(queue: Queue) {
     this.#queue = queue;
   }
 
   /** Calls per second. */
-  schedule({ loops, calls }: { loops: number; calls: number }): Promise<number> {
-    return callsPerSecond(loops, calls, () => this.#publish(this.#jobAt(farAway())));
+  async schedule({ loops, calls }: { loops: number; calls: number }): Promise<number> {
+    this.#scheduledPerSecond = await callsPerSecond(loops, calls, () =>
+      this.#publish(this.#jobAt(farAway())),
+    );
+    return this.#scheduledPerSecond;
   }
 
   /** Adds jobs that stay pending. */
-  park(records: number): Promise<void> {
-    return this.#fill(records, farAway);
+  async park(records: number): Promise<void> {
+    this.#parkedPerSecond = await rateOf(records, () => this.#fill(records, farAway));
   }
 
-  /** Jobs per second, from the first due time to the last handler. Call `park` before. */
+  /** Jobs per second, from the first due time to the last handler. Call `schedule` and `park` before. */
   async release({ records, among }: Wave): Promise<number> {
-    const fillMs = (1_000 * records * among) / this.#filledPerSecond;
+    const fillMs =
+      1_000 * records * (1 / this.#scheduledPerSecond + (among - 1) / this.#parkedPerSecond);
     const dueMs = Math.ceil(Date.now() + FILL_MARGIN * fillMs + 1_000);
     await this.#fill(records * among, (n) => {
       const place = among === 1 ? n / records : Math.random();
@@ -93,15 +98,20 @@ export class DelayLoads {
     return { times, endMs };
   }
 
+  /** The client prepares the next jobs while the server stores the former ones. */
   async #fill(records: number, timeOf: (n: number) => number): Promise<void> {
-    this.#filledPerSecond = await rateOf(records, async () => {
-      for (let from = 0; from < records; from += FILL_JOBS) {
-        const length = Math.min(FILL_JOBS, records - from);
-        const jobs = Array.from({ length }, (_, at) => this.#jobAt(timeOf(from + at)));
-        await (this.#queue.fillDelayed?.(jobs) ??
-          Promise.all(jobs.map((job) => this.#publish(job))));
-      }
-    });
+    let former: Promise<unknown> | undefined;
+    for (let from = 0; from < records; from += FILL_JOBS) {
+      const length = Math.min(FILL_JOBS, records - from);
+      const jobs = Array.from({ length }, (_, at) => this.#jobAt(timeOf(from + at)));
+      const stored =
+        this.#queue.fillDelayed?.(jobs) ?? Promise.all(jobs.map((job) => this.#publish(job)));
+      // A failure is thrown where it is awaited.
+      stored.catch(() => undefined);
+      await former;
+      former = stored;
+    }
+    await former;
   }
 
   #publish(job: DelayedJob): Promise<unknown> {

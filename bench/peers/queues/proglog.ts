@@ -1,8 +1,12 @@
 import { connect, type Delivery, type ProducerRecord } from "../../../src/clients/node/index.ts";
+import { Connection } from "../../../src/clients/node/connection/connection.ts";
+import { encodeChange, encodeScheduleRequest } from "../../../src/protocols/api/index.ts";
 import { HOST, type Job, type Queue, type QueuePlace } from "./queue.ts";
 
 /** A record that fails is retried every second, without an end. */
 const RETRIES = { attempts: Infinity, backoff: { delayMsMin: 1_000, delayMsMax: 1_000 } } as const;
+
+const FILL_TIMEOUT_MS = 30_000;
 
 /** A topic with one partition, and one group. */
 export async function openProglog({ port }: QueuePlace, name: string): Promise<Queue> {
@@ -11,6 +15,7 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
   const topic = client.topic(name);
   const recordOf = (job: Job): ProducerRecord => ({ key: job.key, value: JSON.stringify(job) });
   const producer = topic.producer();
+  let filling: Connection | undefined;
   return {
     async fill(jobs) {
       for (const job of jobs) await producer.send(recordOf(job));
@@ -18,6 +23,16 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
     },
     publish: (job) => topic.produce(recordOf(job)),
     publishDelayed: (job) => topic.produce(recordOf(job), { at: job.atMs }),
+    // The client has one call at a time for a topic, which leaves the server idle in between.
+    fillDelayed(jobs) {
+      const changes = jobs.map((job) => {
+        const record = { key: Buffer.from(job.key), value: Buffer.from(JSON.stringify(job)) };
+        return encodeChange({ record, atMs: job.atMs, partition: 0 });
+      });
+      const request = encodeScheduleRequest({ topic: name }, changes);
+      filling ??= new Connection(`${HOST}:${port}`, {});
+      return filling.unary("Schedule", request, () => undefined, { timeoutMs: FILL_TIMEOUT_MS });
+    },
     work(handle, { concurrency, isLoop = false, isBatch = false }) {
       const consumer = topic.consumer("bench", RETRIES);
       const handler = (record: Delivery): void => handle(record.json<Job>());

@@ -6,6 +6,9 @@ export interface Job {
   readonly padding: string;
 }
 
+/** Jobs with at least this delay never reach a handler. */
+export const PARKED_MS = 3_600_000;
+
 export interface DelayedJob extends Job {
   /** When it is due, in milliseconds since 1970. */
   readonly atMs: number;

@@ -1,5 +1,12 @@
 import { importInstalled } from "../programs.ts";
-import { HOST, type Job, type Queue, type QueuePlace, type StopWorker } from "./queue.ts";
+import {
+  HOST,
+  type Job,
+  PARKED_MS,
+  type Queue,
+  type QueuePlace,
+  type StopWorker,
+} from "./queue.ts";
 
 /** The used parts of the packages `bullmq`, `groupmq` and `ioredis`. */
 interface Worker {
@@ -15,7 +22,7 @@ interface BullMq {
     options: object,
   ) => {
     add(name: string, job: Job, options?: object): Promise<unknown>;
-    addBulk(jobs: readonly object[]): Promise<unknown>;
+    addBulk(jobs: readonly object[]): Promise<readonly { readonly id: string }[]>;
   };
   Worker: new (
     name: string,
@@ -30,19 +37,47 @@ interface GroupMq {
 }
 
 interface IoRedis {
-  default: new (port: number, host: string, options: object) => object;
+  default: new (
+    port: number,
+    host: string,
+    options: object,
+  ) => { call(...command: unknown[]): Promise<unknown> };
 }
+
+/**
+ * Copies a delayed job of BullMQ for each further argument, the milliseconds by which the copy is later.
+ * `addBulk` needs minutes for a million. A score has 4,096 steps in a millisecond.
+ */
+const COPY_JOB = `
+  local prefix, model = ARGV[1], ARGV[2]
+  local score = assert(redis.call("ZSCORE", prefix .. "delayed", model))
+  for at = 3, #ARGV do
+    local id = redis.call("INCR", prefix .. "id")
+    assert(redis.call("COPY", prefix .. model, prefix .. id) == 1)
+    redis.call("ZADD", prefix .. "delayed", score + 4096 * ARGV[at], id)
+  end`;
 
 export async function openBullMq({ port, folder }: QueuePlace, name: string): Promise<Queue> {
   const { Queue, Worker } = (await importInstalled(folder, "bullmq")) as BullMq;
+  const { default: Redis } = (await importInstalled(folder, "ioredis")) as IoRedis;
+  const redis = new Redis(port, HOST, { lazyConnect: true });
   const connection = { host: HOST, port };
   const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
   return {
     fill: (jobs) => queue.addBulk(jobs.map((data) => ({ name: "job", data }))),
     publish: (job) => queue.add("job", job),
     publishDelayed: (job) => queue.add("job", job, delayUntil(job.atMs)),
-    fillDelayed: (jobs) =>
-      queue.addBulk(jobs.map((data) => ({ name: "job", data, opts: delayUntil(data.atMs) }))),
+    async fillDelayed(jobs) {
+      const parkedAtMs = Date.now() + PARKED_MS;
+      const [model, ...copies] = jobs.filter(({ atMs }) => atMs >= parkedAtMs);
+      const real = jobs.filter(({ atMs }) => atMs < parkedAtMs).concat(model ?? []);
+      const added = await queue.addBulk(
+        real.map((data) => ({ name: "job", data, opts: delayUntil(data.atMs) })),
+      );
+      if (model === undefined) return;
+      const laterMs = copies.map(({ atMs }) => atMs - model.atMs);
+      await redis.call("EVAL", COPY_JOB, 0, `bull:${name}:`, added.at(-1)?.id, ...laterMs);
+    },
     async work(handle, { concurrency }) {
       const worker = new Worker(name, handlerOf(handle), { connection, concurrency });
       const stop = stopperOf(worker);

@@ -8,7 +8,7 @@ import { rated, type RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 
 const TOPIC = "later";
-const PART_RECORDS = 2_000;
+const PART_RECORDS = 20_000;
 const REST_MS = 5_000;
 const DELAY_MS = 1_000;
 /** The leader is killed so long before the record is due. */

@@ -53,7 +53,7 @@ async function releases(
     measured: Measured,
     goal: Goal,
   ): RowResult => ratedAgainst({ row: `${what}, against BullMQ`, unit, note }, measured, goal);
-  for (const side of [ours, theirs]) await side.delayed("park", records);
+  for (const side of [ours, theirs]) await side.delayed("park", pending / 10);
   const inOrder = await paired(ours, theirs, (side) =>
     side.delayed("release", { records, among: 1 }),
   );
@@ -68,7 +68,7 @@ async function releases(
     resultOf(
       "release, scattered",
       UNIT,
-      `${wave}; in random order among ${pending}; one pair`,
+      `${wave}; in random order among ${pending}, of which a script copies those that stay pending in Redis; one pair`,
       { value, limit, ratio: value / limit },
       { is: ">=", bound: 0.5 },
     ),
