@@ -48,10 +48,12 @@ export class DelayLoads {
     const fillMs =
       1_000 * records * (1 / this.#scheduledPerSecond + (among - 1) / this.#parkedPerSecond);
     const dueMs = Math.ceil(Date.now() + FILL_MARGIN * fillMs + 1_000);
-    await this.#fill(records * among, (n) => {
+    const timeOf = (n: number): number => {
       const place = among === 1 ? n / records : Math.random();
       return n % among === 0 ? dueMs + Math.floor(place * WAVE_MS) : farAway();
-    });
+    };
+    const perSecond = await rateOf(records, () => this.#fill(records * among, timeOf));
+    if (among === 1) this.#scheduledPerSecond = perSecond;
     const { endMs } = await this.#handle(records, () => {
       if (Date.now() > dueMs)
         throw new Error("jobs were due before all were appended: use an idle machine");
