@@ -50,9 +50,9 @@ interface Queued {
 }
 
 const ERROR_BYTES_PER_CHAR = 4;
-/** How a server of 0.3.0 refuses batches and limits, over gRPC and over HTTP. */
+/** How a server of 0.3.0 refuses batches, limits and delays, over gRPC and over HTTP. */
 const OLD_SERVER =
-  /order is 100|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"/;
+  /order is 100|an output has no record|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"|outputs.* has the unknown field/;
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
@@ -349,7 +349,7 @@ export class Exchange {
       return reworded(error, message);
     }
     if (error.code === "INVALID_ARGUMENT" && OLD_SERVER.test(error.message)) {
-      const message = `runBatch, perKey, ratePerSecond and groupConcurrency need a version of proglog after 0.3.0: upgrade all servers`;
+      const message = `delayed outputs, runBatch, perKey, ratePerSecond and groupConcurrency need a version of proglog after 0.3.0: upgrade all servers`;
       return reworded(error, message);
     }
     if (error.code !== "UNKNOWN_LOG" || !this.#hasAnswer) return error;

@@ -86,9 +86,11 @@ export class Schedules {
 
   async #drain(key: string, target: Target, queue: Deque<Waiting>): Promise<void> {
     this.#queues.set(key, queue);
-    // In each turn, the callers that were just answered add their next changes.
-    for (await nextTurn(); queue.length > 0; await nextTurn()) {
+    await nextTurn();
+    while (queue.length > 0) {
       await this.#send(target, takeGroup(queue));
+      // The callers that were just answered add their next changes meanwhile.
+      await nextTurn();
     }
     this.#queues.delete(key);
   }

@@ -9,6 +9,7 @@ import {
   recordLimitOf,
   retentionOf,
   sourceIdOfDelayed,
+  withFields,
 } from "#base";
 import type { CompactionRound } from "#base";
 import type {
@@ -215,7 +216,7 @@ export class Round {
       erased: log.committedTopics.table.erasures.within(this.of, range),
     };
     const keyTableBytesMax = this.#isTrial ? compactionSampleBytes : limits.keyTableBytesMax;
-    const marking = new Marking(rules, { ...limits, keyTableBytesMax }, random);
+    const marking = new Marking(rules, withFields(limits, { keyTableBytesMax }), random);
     try {
       await this.#pass(marking, range, extent);
       const { recordCount } = marking;
