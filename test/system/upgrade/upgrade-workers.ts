@@ -61,6 +61,10 @@ export async function assertControlsRefused(
     });
     const limited = client.topic(name).consumer(name, { ...OPTIONS, ratePerSecond: 1 });
     await assert.rejects(limited.run(String), /upgrade all servers/);
+    await assert.rejects(client.topic(name).produce({ value: "early" }, { delayMs: 1 }), {
+      message: /upgrade all servers|earlier version/,
+      retryable: false,
+    });
   }
 }
 

@@ -229,6 +229,16 @@ test("delayed outputs take effect once, and a missing topic fails only their rec
     assert.equal(await released(rig, 3), "a b c");
   }));
 
+test("before the upgrade of all servers, a delayed output fails the call and not its record", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    const outputs = [{ topic: "orders", record: { value: null }, delay: { delayMs: 5 } }];
+    const result = resultOf(await rig.leaseOne(), "done", { outputs });
+    const refusal = new ProglogError("UNAVAILABLE", "upgrade", { details: { retryable: "false" } });
+    await rig.failOver({ changeTopic: () => Promise.reject(refusal) });
+    await assert.rejects(rig.report(result), { message: "upgrade", retryable: false });
+  }));
+
 test("a topic that is created again has no pending records and no markers", () =>
   withRig(async (rig) => {
     await send(rig, [later("old", { delayMs: 5, dedupeId: "a" })]);

@@ -95,7 +95,7 @@ export class Delays implements PlanContext {
     }
   }
 
-  /** Rejects if the worker should repeat its call. Other problems fail only the records with such outputs. */
+  /** Rejects if the worker should repeat its call, or servers need an upgrade. Other problems fail only the records with such outputs. */
   async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
     const opened: OutputTopics = new Map();
     for (const { topic, delay } of results.flatMap(({ outputs = [] }) => outputs)) {
@@ -105,7 +105,7 @@ export class Delays implements PlanContext {
         opened.set(topic, await this.topics.open({ topic, changes: [delay] }, caller));
       } catch (caught) {
         const error = this.#refusal(caught, caller.subject);
-        if (error.retryable) throw error;
+        if (error.retryable || error.code === "UNAVAILABLE") throw error;
         opened.set(topic, error);
       }
     }
