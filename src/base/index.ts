@@ -17,7 +17,7 @@ export * from "./bytes.ts";
 export { cached } from "./cached.ts";
 export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
-export * from "./cold.ts";
+export * from "./records/cold.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
 export * from "./consumer/delays.ts";

@@ -2,8 +2,8 @@
  * How readers get records that are only in the archive. A download can take seconds, and most reads run in
  * a slot or with reserved memory. So the read fails at once, and its caller waits outside of these.
  */
-import { ProglogError } from "./errors.ts";
-import { fetchesPerReadMax } from "./limits.ts";
+import { ProglogError } from "../errors.ts";
+import { fetchesPerReadMax } from "../limits.ts";
 
 /** A read needs a cold segment. If no caller handles it, the client gets `UNAVAILABLE`. */
 export class ColdRead extends ProglogError {
