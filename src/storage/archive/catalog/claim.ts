@@ -187,15 +187,16 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
   const { location } = place;
   if (request.isTakeOver === true && head.owner !== request.owner)
     checkTakeOver(place, head, request.isForced);
-  if (head.owner === NO_OWNER) return;
-  if (head.kind !== request.kind) {
+  const isRebuilt = head.owner === NO_OWNER;
+  // A rebuild guesses the kind, except that an only copy is always continuous.
+  if (head.kind !== request.kind && (!isRebuilt || head.isOnlyCopy)) {
     const message =
       head.kind === "backup"
         ? `${location} has backups, so a server cannot use it as its archive. Use another location`
         : `${location} is the continuous archive of a cluster, so it cannot take a backup. Use another location`;
     throw misconfigured(message);
   }
-  if (head.owner === request.owner || request.isTakeOver === true) return;
+  if (isRebuilt || head.owner === request.owner || request.isTakeOver === true) return;
   const advice =
     head.kind === "backup"
       ? "Use another location"

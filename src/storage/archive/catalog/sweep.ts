@@ -3,15 +3,16 @@
  * at any later time: names are never used again, and a later `head` lists no object of this epoch or an
  * older one that this writer's last `head` did not list. Keys that proglog does not write stay.
  */
+import { hasCode } from "#base";
 import * as limits from "../limits.ts";
-import { PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
-import type { Row } from "../packs/row.ts";
+import { objectOf, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
+import { isMissingObject, readRow } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
 import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
 
-/** Returns the number of deleted objects. After an erasure, it spares no pack that `head` does not list. */
+/** Returns the number of deleted objects. */
 export async function sweepAll(
   catalog: Catalog,
   { afterErasure = false }: { readonly afterErasure?: boolean } = {},
@@ -40,8 +41,7 @@ async function sweep(
     const tail = asTail(object);
     if (tail !== undefined) return !isCounted(head, tail);
     const name = nameInKey(object.key);
-    if (name === undefined || !isUnused(object.key, name)) return false;
-    return !head.isOnlyCopy || afterErasure || !mayBeLastCopy(object.key, catalog.packs);
+    return name !== undefined && isUnused(object.key, name);
   };
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
@@ -52,10 +52,13 @@ async function sweep(
     deleted += keys.length;
   };
   for (const prefix of prefixes) {
+    const hasOnlyCopies = head.isOnlyCopy && prefix === PACK_PREFIX;
     await retry(async () => {
       const keys: string[] = [];
       for await (const object of store.list(prefix, { signal })) {
-        if (isGarbage(object)) keys.push(object.key);
+        if (!isGarbage(object)) continue;
+        if (hasOnlyCopies && (await mayBeLastCopy(catalog, object.key, afterErasure))) continue;
+        keys.push(object.key);
         if (keys.length === limits.sweptKeysMax) await remove(keys.splice(0));
       }
       await remove(keys);
@@ -65,12 +68,27 @@ async function sweep(
 }
 
 /**
- * Whether a pack begins with an entry that the log needs and no listed pack has. `head` may be an older
- * copy, or a rebuild may have left the pack out because a part of it is damaged.
+ * Whether an unlisted pack begins with an entry that the log needs, and that the store has in no listed pack.
+ * `head` may be an older copy, or a rebuild may have left the pack out because a part of it is damaged.
  */
-function mayBeLastCopy(key: string, packs: readonly Row[]): boolean {
-  if (!key.startsWith(PACK_PREFIX)) return false;
+async function mayBeLastCopy(
+  { packs, ports }: Catalog,
+  key: string,
+  afterErasure: boolean,
+): Promise<boolean> {
   const first = firstIndexOfPack(key);
-  const nextListed = packs.find(({ after }) => after.index > first)?.before.index ?? Infinity;
-  return nextListed > Math.max(first, packs.at(-1)?.logStartAfter ?? 0);
+  const logStart = packs.at(-1)?.logStartAfter ?? 0;
+  const listed = packs.find(({ after }) => after.index > first);
+  const isInGap = listed === undefined || listed.before.index > Math.max(first, logStart);
+  // No erasure waits for a gap, so the pack could keep erased content unnoticed.
+  if (isInGap) return !afterErasure;
+  if (listed.before.index > first || listed.after.index <= logStart) return false;
+  try {
+    await readRow(ports, objectOf(listed));
+    return false;
+  } catch (error) {
+    if (!hasCode(error, "DATA_LOSS")) throw error;
+    // The erasures of a missing pack stay pending.
+    return isMissingObject(error);
+  }
 }

@@ -16,6 +16,7 @@ import { rebuildHead } from "../catalog/rebuild.ts";
 import { keyOf, rangeOf, type Row } from "../packs/row.ts";
 import { MemoryStore, storeDown } from "../testing/memory-store.ts";
 import { ArchiveWriter, type ArchiveWriterOptions } from "../writer/archive-writer.ts";
+import { runBackup } from "../writer/backup.ts";
 import { ColdPacks } from "./cold-packs.ts";
 
 const NEVER = new AbortController().signal;
@@ -214,6 +215,30 @@ describe("an archive that is the only copy", () => {
     assert.deepEqual([await covers(packs[0]), await covers(packs[1])], [false, true]);
     await assert.rejects(read(1, 60), { code: "DATA_LOSS" });
     assert.ok(store.objects.has(keyOf(packs[0])));
+  });
+
+  test("keeps a rewritten pack of which an older head lists the former one", async (t) => {
+    const { store, program, packs, read, settle, lead, evictAll } = await tiered(t);
+    evictAll();
+    const older = store.objects.get("head") as Uint8Array;
+    program.erase(ORDERS, 0, 1);
+    await settle();
+    assert.ok(!store.objects.has(keyOf(packs[0])));
+    store.objects.set("head", older);
+    program.erase(ORDERS, 50, 51);
+    await lead();
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    assert.deepEqual(await read(1, 60), range(1, 60));
+  });
+
+  test("takes no backup after a rebuild, which would lock its servers out", async (t) => {
+    const { store, program, writer } = await tiered(t);
+    await writer.close();
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    const source = (await serverOf(program)).source();
+    await assert.rejects(runBackup({ store, source }), { message: /cannot take a backup/ });
   });
 
   test("leaves out the entries of expired packs", async (t) => {
