@@ -293,6 +293,19 @@ test("fetching back survives a crash at each step, also if the archive begins in
   }
 });
 
+test("without a limit, a log that is larger than its disk leaves room for appends", async () => {
+  const { disk, log, source, content } = await evicted(200);
+  const { coldBytes } = log.tiering.status;
+  const roomBytes = async (): Promise<number> =>
+    (await disk.free(DIRECTORY)) - log.space.reserveBytes;
+  disk.capacityBytes = 2 ** 30;
+  disk.capacityBytes -= (await roomBytes()) - coldBytes / 2;
+  log.tiering.start({ source, localBytes: 0 });
+  await assert.rejects(settle(log), { code: "RESOURCE_EXHAUSTED" });
+  assert.ok((await roomBytes()) > coldBytes / 5, "the fetched segments have filled the disk");
+  assert.deepEqual(await contentOf(log), content);
+});
+
 test("retention deletes cold segments safely, and a follower then gets entries from the archive's start", async () => {
   const { disk, log, clock, source } = await evicted();
   await removeBefore(log, source, 40);

@@ -211,18 +211,33 @@ export class Tiering {
   }
 
   async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
-    const { space, reclaim, options } = this.#deps;
-    await space.refresh();
-    if (space.freeBytes - segment.sizeBytes < space.reserveBytes) {
-      const message = `fetching ${segment.path("log")} needs ${segment.sizeBytes} free bytes above the reserve: free some space`;
-      throw new ProglogError("RESOURCE_EXHAUSTED", message);
-    }
+    const { reclaim, options } = this.#deps;
+    await this.#checkRoom(segment);
     this.#isListStale = true;
     // Records may be erased during the download.
     await this.#moves.fetchBack(segment, source, this.#stop.signal).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
+  }
+
+  /**
+   * A forgotten `local-bytes` must not fill the disk and stop the appends. `coldBytes` includes removed
+   * records, so a log that seems too large is still fetched until it takes half of its room.
+   */
+  async #checkRoom(segment: Segment): Promise<void> {
+    const { space } = this.#deps;
+    await space.refresh();
+    const { coldBytes, localBytes } = this.status;
+    const roomBytes = space.freeBytes - space.reserveBytes;
+    if (!segment.needsFile && roomBytes < Math.min(coldBytes, localBytes)) {
+      const message = `the disk has no room for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
+      throw new ProglogError("RESOURCE_EXHAUSTED", message);
+    }
+    if (roomBytes < segment.sizeBytes) {
+      const message = `fetching ${segment.path("log")} needs ${segment.sizeBytes} free bytes above the reserve: free some space`;
+      throw new ProglogError("RESOURCE_EXHAUSTED", message);
+    }
   }
 
   get #keepsDelayed(): boolean {
