@@ -10,6 +10,7 @@ import {
 } from "./limits.ts";
 import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
+import { utf8Length } from "./utf8.ts";
 
 /** The partitions of a new topic, unless its creator states their number. */
 export const DEFAULT_PARTITIONS = 1;
@@ -319,7 +320,7 @@ export function checkTopicSettings(given: TopicSettings): TopicSettings {
     checkValue(name, value),
   ]);
   const settings = Object.fromEntries(pairs) as TopicSettings;
-  const bytes = new TextEncoder().encode(JSON.stringify(settingsToStore(settings))).length;
+  const bytes = utf8Length(JSON.stringify(settingsToStore(settings)));
   if (bytes <= topicSettingsBytesMax) return settings;
   throw rejected(
     `the settings of a topic have ${bytes} bytes; at most ${topicSettingsBytesMax} are allowed`,
@@ -448,9 +449,9 @@ const EXACT = ".exact";
  */
 export function settingsToStore(settings: TopicSettings): TopicSettings {
   const stored = { ...settings };
-  for (const [name, { parse, substitute }] of BY_NAME) {
-    const value = settings[name];
-    if (value === undefined || substitute === undefined) continue;
+  for (const [name, value] of Object.entries(settings)) {
+    const { parse, substitute } = BY_NAME.get(name) ?? {};
+    if (parse === undefined || substitute === undefined) continue;
     // Release 0.2.0 has stored other spellings, such as "007".
     if (substitute(value) === value || parse(value) !== value) continue;
     stored[name] = substitute(value);

@@ -56,6 +56,11 @@ export class Turns<T> {
     return this.#order.peek()?.items.peek();
   }
 
+  /** The item at this distance behind the next one, of the same subject. */
+  behind(distance: number): T | undefined {
+    return this.#order.peek()?.items.at(distance);
+  }
+
   lastOf(subject: string): T | undefined {
     return this.#lines.get(subject)?.items.peekLast();
   }

@@ -125,8 +125,12 @@ export class Calls {
     this.#ownEnds.delete(key);
     this.#ownEnds.set(key, known);
     this.#newest = { log, partition, key };
-    if (this.#ownEnds.size > limits.clientPartitionsMax) {
-      this.#ownEnds.delete(this.#ownEnds.keys().next().value as string);
+    // Many at once, because finding the first key passes all that were deleted before it.
+    if (this.#ownEnds.size > 1.1 * limits.clientPartitionsMax) {
+      for (const oldest of this.#ownEnds.keys()) {
+        if (this.#ownEnds.size <= limits.clientPartitionsMax) break;
+        this.#ownEnds.delete(oldest);
+      }
     }
     return key;
   }

@@ -111,7 +111,16 @@ async function createTopics(
 
 test("after one subject has created all 100,000 partitions, others create topics", () =>
   withSharing(new ProducerTable(), async ({ replica, warnings }) => {
-    assert.equal(await createTopics(replica, "alice", 110_000), 100_000 - 1_024);
+    await createTopics(replica, "alice", 100_000 - 1_024 - 5);
+    // The topics of a stream are created together, but none beyond the limit.
+    const options = { stream: {}, origin: { subject: "alice", deadlineMs: undefined } };
+    await Promise.allSettled(
+      Array.from({ length: 20 }, (_, at) =>
+        replica.append(record, { ...options, to: { topic: `s${at}`, partition: 0, create: true } }),
+      ),
+    );
+    assert.equal(replica.topicTable.partitionCount, 100_000);
+    assert.equal(await createTopics(replica, "alice", 1, 20), 0);
     assert.deepEqual(
       warnings.map(({ table, subject }) => [table, subject]),
       [["partitions", "alice"]],

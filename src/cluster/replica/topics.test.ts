@@ -55,6 +55,20 @@ test("each topic has its own offsets, and appends that arrive together share ent
     assert.ok(log.lastIndex - before <= 4, "the first three records share an entry");
   }));
 
+test("the new topics of a stream are created together, each once and only if its append asks", () =>
+  withReplica(async (replica, log) => {
+    await replica.changeTopic({ kind: "create", name: "old" });
+    const before = log.lastIndex;
+    const stream = {};
+    const offsets = ["a", "b", "old", "b", "c"].map((name) =>
+      put(replica, name, { ...to(name, { create: true }), stream }),
+    );
+    await rejects(put(replica, "d", { ...to("d"), stream }), "UNKNOWN_LOG", true);
+    assert.deepEqual(await Promise.all(offsets), [0, 0, 0, 1, 0]);
+    assert.deepEqual(await valuesOf(replica, "b"), ["b", "b"]);
+    assert.equal(log.lastIndex - before, 4, "three topics, and one entry with all records");
+  }));
+
 test("an append creates a missing topic only if it asks for that", () =>
   withReplica(async (replica, log) => {
     await rejects(put(replica, "a", to("orders")), "UNKNOWN_LOG", true);

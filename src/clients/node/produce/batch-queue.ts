@@ -95,6 +95,7 @@ export class BatchQueue {
   #sealedRecords = 0;
   /** All batches sealed so far, in whole buffers. It is the clock by which open batches wait. */
   #turnover = 0;
+  #checkedTurnover = 0;
   /** The partitions with an open batch, in the order in which the batches were opened. */
   readonly #open = new Set<Destination>();
   #openBytes = 0;
@@ -401,13 +402,16 @@ export class BatchQueue {
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
+    // Nothing has waited longer since the last call, and finding the first of a large set is slow.
+    if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const share = this.#shareOf(this.#sealedBytes, this.#sealedRecords);
       const isWanted = areAllSent && (this.#open.size === 1 || share < limits.producerSealedShare);
       const waited = this.#turnover - (destination.open as PendingBatch).openedAt;
-      if (!isWanted && waited < limits.producerTurnoversMax) return;
+      if (!isWanted && waited < limits.producerTurnoversMax) break;
       this.#seal(destination);
     }
+    this.#checkedTurnover = this.#turnover;
   }
 
   /** The share of the buffer, by the limit that is nearer. */

@@ -153,7 +153,10 @@ export class Delivery {
       together.push(batch.message);
       bytes += batch.bufferBytes;
     }
-    write(call, together);
+    // A server answers in single messages until it gets `several`. If each answer makes room for only one
+    // batch, that would never happen.
+    const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
+    write(call, together, isAtLimit && bytes <= bytesMax);
     // Earlier batches are answered first, so that a missing topic does not fail them.
     if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
   }
@@ -388,7 +391,7 @@ export class Delivery {
 }
 
 /** The number of batches in flight is limited, so the stream's own back-pressure can be ignored. */
-function write(call: DuplexCall, requests: readonly Buffer[]): void {
-  if (requests.length === 1) call.write(requests[0] as Buffer);
-  else if (requests.length > 1) call.write(encodeSeveral(requests));
+function write(call: DuplexCall, requests: readonly Buffer[], asSeveral = false): void {
+  if (requests.length === 1 && !asSeveral) call.write(requests[0] as Buffer);
+  else if (requests.length > 0) call.write(encodeSeveral(requests));
 }

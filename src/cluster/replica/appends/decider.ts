@@ -55,6 +55,9 @@ import { missedValidation } from "./validation.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
 const PROPOSALS_PER_TOPIC = 32;
+/** The topics of a stream that are created together, and the share of that time that each then takes. */
+const TOPICS_AHEAD_MAX = 127;
+const AHEAD_SHARE = 1 / 8;
 
 export interface DeciderDeps {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
@@ -313,7 +316,7 @@ export class Decider {
   }
 
   /**
-   * Creates the missing topics of an append that asks for it, and returns their number; undefined if
+   * Creates the missing topics of an append that asks for it, and returns the work in topics; undefined if
    * the log has failed. If a topic cannot be created, the append is refused later.
    */
   #createMissing(proposal: Proposal, round: DecisionRound): number | undefined {
@@ -327,7 +330,13 @@ export class Decider {
       this.#appendTopic(change, round);
       if (!this.#handOver(round)) return undefined;
     }
-    return count;
+    if (count === 0) return 0;
+    // Then the batches for these topics can share an entry.
+    for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
+      count += AHEAD_SHARE;
+      this.#appendTopic(change, round);
+    }
+    return this.#handOver(round) ? count : undefined;
   }
 
   /** Before the first entry that needs the level, so that older versions refuse the log. */

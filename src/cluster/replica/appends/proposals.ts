@@ -295,6 +295,18 @@ export class ProposalQueue {
     return this.#waiting.peek();
   }
 
+  /** Up to `count` proposals that directly follow the first one on its stream. */
+  following(count: number): Proposal[] {
+    const stream = this.peek()?.stream;
+    const found: Proposal[] = [];
+    while (stream !== undefined && found.length < count) {
+      const next = this.#waiting.behind(found.length + 1);
+      if (next?.stream !== stream) break;
+      found.push(next);
+    }
+    return found;
+  }
+
   /** Removes the first proposal. It counts as unanswered until `settle` or `fail`. */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();

@@ -12,6 +12,12 @@ export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): nu
   return Math.max(partitionCount / limits.partitionsMax, encodedBytes / limits.topicStateBytesMax);
 }
 
+/** The number of topics without settings that certainly fit into the table. */
+export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number {
+  const byBytes = Math.floor((limits.topicStateBytesMax - encodedBytes) / TOPIC_BYTES_MAX);
+  return Math.min(limits.partitionsMax - partitionCount, byBytes);
+}
+
 /**
  * Counts the topics that each subject has created on first use under this leader, and divides the
  * reserve beyond the limit of topics among them. The log does not store who created a topic.

@@ -33,7 +33,7 @@ import type { DecisionRound } from "./append-rules.ts";
 import { compactionEntry } from "./compaction-rules.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
 import type { Proposal, RemovalContent } from "./proposals.ts";
-import type { TopicCreators } from "./topic-creators.ts";
+import { type TopicCreators, topicsLeft } from "./topic-creators.ts";
 
 export interface OlderServer {
   readonly name: string;
@@ -122,6 +122,22 @@ export class TopicRules {
       if (ownerOf(subject) !== "") this.#deps.creators.created(name, ownerOf(subject));
       yield created;
     }
+  }
+
+  /**
+   * The same for several appends, as far as the log can get the entries together: they fit into the table,
+   * and need no other feature level.
+   */
+  missingAhead(proposals: readonly Proposal[]): Iterable<TopicChange> {
+    const changes = new Map<string, TopicChange>();
+    const left = topicsLeft(this.#deps.log.topics);
+    for (const proposal of proposals) {
+      const name = proposal.to?.topic;
+      if (name === undefined || isInternalName(name) || changes.size >= left) break;
+      if (changes.has(name)) continue;
+      for (const change of this.missing(proposal)) changes.set(name, change);
+    }
+    return changes.values();
   }
 
   /** The entry for an operator's request. Throws the errors of `planChange`. */

@@ -238,7 +238,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
  * · topic id u64 (0 for `create`) · partitions u32 · name · settings
  */
 export function encodeTopicChange(change: TopicChange): Uint8Array {
-  const name = encoder.encode(change.kind === "create" ? change.name : "");
+  const name = Buffer.from(change.kind === "create" ? change.name : "");
   const settings = change.kind === "delete" ? NOTHING : encodeSettings(change.settings);
   const bytes = new Uint8Array(CHANGE_HEAD_BYTES + name.length + settings.length);
   bytes[0] = KINDS.indexOf(change.kind);

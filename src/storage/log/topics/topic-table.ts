@@ -173,10 +173,9 @@ export class Topic {
   get partitions(): readonly Partition[] {
     const known = this.#partitions;
     if (known.length === this.partitionCount) return known;
-    const count = this.partitionCount - known.length;
-    const added = Array.from({ length: count }, (_, n) => new Partition(this, known.length + n));
-    this.#partitions = known.length === 0 ? added : [...known, ...added];
-    return this.#partitions;
+    const all = known.length === 0 ? [new Partition(this, 0)] : [...known];
+    while (all.length < this.partitionCount) all.push(new Partition(this, all.length));
+    return (this.#partitions = all);
   }
 }
 
