@@ -80,6 +80,26 @@ export const USER_ROWS: readonly UserRow[] = [
     against: "BullMQ",
   },
   {
+    row: "schedule, 64 loops, against BullMQ",
+    what: "`produce()` with a delay from 64 loops",
+    against: "BullMQ",
+  },
+  {
+    row: "release, scattered, against BullMQ",
+    what: "release of delayed records, scattered among a million",
+    against: "BullMQ",
+  },
+  {
+    row: "first release after the leader's kill, 1000000 pending",
+    what: "first release after `kill -9` of the leader, a million pending",
+    against: "",
+  },
+  {
+    row: "memory for 10000000 pending records",
+    what: "further memory with ten million pending records",
+    against: "",
+  },
+  {
     row: "POST /v1/records, 64 connections",
     what: "`POST /v1/records`, 64 connections",
     against: "`node:http` that stores nothing",
