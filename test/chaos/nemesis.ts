@@ -113,6 +113,7 @@ export class Nemesis {
   async #playInStorm(fault: Fault, stage: Stage): Promise<void> {
     await stage.hold(GAP_MS_MIN, GAP_MS_MAX);
     if (fault.track !== "disk") await this.#letHeal(stage);
+    await this.#letTimeoutsExpire(stage);
     await stage.until(() => !this.#isStormOver, Infinity);
     this.#playing++;
     await this.#play(fault, stage);
@@ -129,6 +130,7 @@ export class Nemesis {
     await stage.until(() => lab.isUpgraded, Infinity);
     this.#isStormOver = true;
     const isHealed = await stage.until(() => this.#isHealed(), CALM_PATIENCE_MS);
+    await this.#letTimeoutsExpire(stage);
     await waitUnless(RECOVERY_MS, stage.signal);
     const healedMs = journal.nowMs;
     if (isHealed && (await stage.until(() => !waits.hasOpenBefore(healedMs), CALM_PATIENCE_MS))) {
@@ -153,6 +155,10 @@ export class Nemesis {
     const healingMs = this.#atlas.healingMs;
     if (healingMs < HEALING_MS_FROM) return;
     await stage.until(() => this.#atlas.healingMs < healingMs, HEALING_MS_TO - healingMs);
+  }
+
+  async #letTimeoutsExpire(stage: Stage): Promise<void> {
+    await stage.until(() => !this.#options.waits.needsLastingLeader, CALM_PATIENCE_MS);
   }
 
   async #play({ kind, track, run }: Fault, stage: Stage): Promise<void> {

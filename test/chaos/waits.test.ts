@@ -37,3 +37,14 @@ test("time without a healthy majority, stalls of the test and timeouts do not co
   assert.deepEqual(rulesAfter(5), []);
   assert.deepEqual(rulesAfter(1), ["W2"]);
 });
+
+test("a long wait with timeouts asks for a lasting leader, and keeps its limit", () => {
+  const { waits, rulesAfter } = setUp();
+  const plain = waits.begin(KIND, "a reader waits");
+  rulesAfter(1);
+  waits.begin({ ...KIND, timeoutsMs: TICK_MS }, "a group waits");
+  assert.deepEqual([rulesAfter(2), waits.needsLastingLeader], [[], false]);
+  plain.end();
+  assert.deepEqual([rulesAfter(1), waits.needsLastingLeader], [[], true]);
+  assert.deepEqual([rulesAfter(3), waits.needsLastingLeader], [["W2"], false]);
+});

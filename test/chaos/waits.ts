@@ -100,6 +100,18 @@ export class Waits {
     );
   }
 
+  /**
+   * Whether a wait with timeouts has lasted for half of `stormMs`. Each new leader begins the timeouts again,
+   * so they expire only if the faults leave one in place.
+   */
+  get needsLastingLeader(): boolean {
+    const beforeMs = this.healthyMs - this.#limits.stormMs / 2;
+    return [...this.#open].some(
+      ({ kind, fromHealthyMs, isReported }) =>
+        kind.timeoutsMs !== undefined && fromHealthyMs < beforeMs && !isReported,
+    );
+  }
+
   async calmly<T>(work: () => Promise<T>): Promise<T> {
     this.#calm = Symbol("calm");
     try {

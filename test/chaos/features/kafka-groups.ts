@@ -16,7 +16,8 @@ import type { Part, Scene } from "./feature.ts";
 const GROUP = "audit";
 const READER = "a Kafka group";
 const TIMING = { sessionTimeout: 6_000, rebalanceTimeout: 6_000, heartbeatInterval: 500 };
-const FETCH_WAIT_MS = 200;
+/** kafkajs sends no heartbeat during a fetch, and its default of 1 MiB would span hundreds of these small segments. */
+const FETCH = { maxWaitTimeInMs: 200, maxBytesPerPartition: 16 * 1024 };
 const MEMBERSHIP_MS_MIN = 5_000;
 const MEMBERSHIP_MS_MAX = 30_000;
 const LEAVE_PATIENCE_MS = 2_000;
@@ -100,7 +101,7 @@ async function takePart(
   while (!done.aborted) {
     using session = openKafka(scene.lab);
     const retry = { restartOnFailure: () => Promise.resolve(false) };
-    const options = { groupId: GROUP, maxWaitTimeInMs: FETCH_WAIT_MS, retry, ...TIMING };
+    const options = { groupId: GROUP, retry, ...FETCH, ...TIMING };
     const member = session.kafka.consumer(options);
     const failed = new AbortController();
     member.on(member.events.CRASH, () => failed.abort());
@@ -133,11 +134,23 @@ async function takePart(
     };
     start().catch(() => failed.abort());
     const stayMs = MEMBERSHIP_MS_MIN + below(random, MEMBERSHIP_MS_MAX - MEMBERSHIP_MS_MIN);
-    await waitUnless(stayMs, AbortSignal.any([done, failed.signal]));
+    const over = AbortSignal.any([done, failed.signal]);
+    await waitUnless(stayMs, over);
+    await untilCommit(scene.journal, over);
     const left = member.disconnect().catch(() => undefined);
     await Promise.race([left, once(AbortSignal.timeout(LEAVE_PATIENCE_MS), "abort")]);
     await waitUnless(PAUSE_MS, done);
   }
+}
+
+/**
+ * kafkajs cannot leave during its first rebalance, so the group would wait for that member's session. If members
+ * came and went regardless of the group, any number of such waits could follow each other.
+ */
+async function untilCommit(journal: Journal, signal: AbortSignal): Promise<void> {
+  const [count, endMs] = [journal.countOf(COMMITS), journal.nowMs + MEMBERSHIP_MS_MAX];
+  while (journal.countOf(COMMITS) === count && journal.nowMs < endMs && !signal.aborted)
+    await waitUnless(PAUSE_MS, signal);
 }
 
 async function watchOffsets(
