@@ -25,8 +25,8 @@ const OWN: readonly Mistake[] = [
   {
     name: "producers-lost-on-install",
     file: "src/storage/log/log.ts",
-    find: "const side = { ...marker, salt:",
-    replace: "const side = { ...marker, state: new Uint8Array(0), salt:",
+    find: "this.#stateFile, marker, cold)",
+    replace: "this.#stateFile, { ...marker, state: new Uint8Array(0) }, cold)",
     why: "a server that installs a marker forgets the producers",
   },
   {
