@@ -7,22 +7,19 @@ import { fetchesPerReadMax } from "../limits.ts";
 
 /** A read needs a cold segment. If no caller handles it, the client gets `UNAVAILABLE`. */
 export class ColdRead extends ProglogError {
-  /** About how much `fetch` downloads. */
-  readonly sizeBytes: number;
   /**
-   * Resolves when the read can be repeated. Rejects with `UNAVAILABLE` if the store fails or is too slow,
-   * and with `DATA_LOSS` if it has lost the records. The signal ends only the wait.
+   * Resolves when the read can be repeated. Rejects with `UNAVAILABLE` if the store fails or is too slow.
+   * If it has lost the records, the repeated read throws `DATA_LOSS`. The signal ends only the wait.
    */
   readonly fetch: (subject: string, signal?: AbortSignal) => Promise<void>;
 
-  constructor(sizeBytes: number, fetch: ColdRead["fetch"]) {
+  constructor(fetch: ColdRead["fetch"]) {
     super("UNAVAILABLE", "the records are in the archive, and were not fetched yet: try again");
-    this.sizeBytes = sizeBytes;
     this.fetch = fetch;
   }
 }
 
-/** Whether a reader should fetch and try again, if it has fetched so often without progress. */
+/** Whether a reader should fetch and try again. `fetches` counts its fetches since its last progress. */
 export function needsFetch(error: unknown, fetches: number): error is ColdRead {
   return error instanceof ColdRead && fetches < fetchesPerReadMax;
 }

@@ -261,7 +261,7 @@ export class Fetcher {
     chunk.usedAtMs = this.#options.clock.monotonic();
   }
 
-  /** Frees the least recently used chunks, and those that a reader awaits last. */
+  /** Frees the least recently used chunks first. Unread chunks of active readers are freed last. */
   #makeRoom(bytes: number): void {
     const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
     let excessBytes = bytesOf(loaded) + bytes - limits.fetchedBytesMax;

@@ -27,7 +27,7 @@ import type { ColdPacks } from "./source.ts";
 
 type Place = Pick<ResolvedLogOptions, "disk" | "directory">;
 
-/** Durable when it resolves, like the names of all files before it. A log without cold segments has no list. */
+/** Makes the names of earlier files durable, and then the list. A log without cold segments has no list. */
 export async function writeColdList({ disk, directory }: Place, list: ColdList): Promise<void> {
   const path = join(directory, COLD_FILE);
   await durably(disk.syncDirectory(directory));
@@ -58,8 +58,8 @@ function unlessUnreadable(error: unknown): undefined {
 }
 
 /**
- * The listed segments that are cold. A `.log` file overrules the list. Rows after the last one are from an
- * interrupted join, and those before the first `.side` file are of segments that retention has deleted.
+ * The listed segments that are cold. A `.log` file overrules the list. Rows after the last `.log` file are
+ * from an interrupted join, and those before the first `.side` file are of segments that retention has deleted.
  */
 export async function findCold(place: Place, files: FoundFiles): Promise<FoundSegment[]> {
   const local = new Set(files.firstIndexes);

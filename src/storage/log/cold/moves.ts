@@ -161,7 +161,10 @@ export class Moves {
     if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
   }
 
-  /** Returns a function that changes the files of the segment, unless it or the log was changed since now. */
+  /**
+   * Returns a function that runs a change of the segment's files under the repair lock. It rejects if the
+   * segment was rewritten or the log was truncated after this call.
+   */
   #placing(segment: Segment): (work: () => Promise<void>) => Promise<void> {
     const { repairLock, segments } = this.#deps;
     const { cuts } = repairLock;

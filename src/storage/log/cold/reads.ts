@@ -102,7 +102,7 @@ export class ColdReads {
    * begins where the archive does.
    */
   beforeArchive(segment: Segment): ColdRead {
-    return new ColdRead(segment.sizeBytes, async () => {
+    return new ColdRead(async () => {
       segment.needsFile = true;
       await this.#deps.fetchBack();
       if (segment.isCold) throw behindArchive();
@@ -110,7 +110,8 @@ export class ColdReads {
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
-    // Replicas accept emptied entries, and a new leader may have to send some before it can commit.
+    // Only readers of records must know the removals. A new leader may have to send emptied entries
+    // to a follower before it can commit.
     if (id !== undefined && chunk.needs > this.#deps.committed.index) throw behindArchive();
     chunk.isRead = true;
     chunk.usedAtMs = this.#deps.clock.monotonic();
@@ -127,9 +128,7 @@ export class ColdReads {
       const to = from < block.likelyTo ? block.likelyTo : block.to;
       return fetcher.fetch({ from, to, bytes: block.bytes }, demand);
     };
-    return new ColdRead(segment.sizeBytes, (subject, signal) =>
-      unlessAborted(fetch(subject), signal),
-    );
+    return new ColdRead((subject, signal) => unlessAborted(fetch(subject), signal));
   }
 
   async #readAhead(

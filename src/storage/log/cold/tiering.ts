@@ -144,7 +144,7 @@ export class Tiering {
   #inTurn(lane: Lane): Promise<boolean> {
     const done = Promise.resolve(this.#steps.get(lane)).then(() => {
       const { source } = this.#fetcher;
-      // Until then, uncommitted removals count as committed.
+      // Until `reclaim` has started, uncommitted removals count as committed.
       if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
         return false;
       return lane === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
@@ -166,7 +166,7 @@ export class Tiering {
       each.end.index <= Math.min(committed.index, log.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
-    // A start rebuilds a damaged `.side` file of the active segment from the segment before it.
+    // The last closed segment stays too: recovery needs it if the active one has a damaged `.side` file.
     for (const segment of segments.all.slice(0, -2).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
@@ -193,7 +193,7 @@ export class Tiering {
         (isOff || each.needsFile) &&
         !this.#isLost(each) &&
         each.end.index > log.control.logStart.index &&
-        // A start takes an empty last segment for unfinished if the one before it has grown.
+        // The fetched file can be larger, and recovery would then delete an empty active segment after it.
         (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
         this.#mayMove(each),
     );
