@@ -134,7 +134,7 @@ export class Replica implements AsyncDisposable {
     this.#retention = new Retention({
       log,
       appends: this.appends,
-      trimMore: () => consensus.trimmer.more(),
+      trimMore: () => consensus.trimMore(),
       total: options.totalRetention,
       isCompacting: (id) => this.compaction.isRunningOn(id),
       relocate: (id) => this.compaction.relocate(id),

@@ -307,6 +307,13 @@ export class Consensus {
     if (this.#commitIndex === lastIndex) this.trimmer.start(control.logStart);
   }
 
+  /** Continues a deletion. One that a restart has interrupted must not leave the log bound to its archive. */
+  trimMore(): void {
+    const { lastIndex, syncedIndex, tiering } = this.#log;
+    if (this.trimmer.hasStarted) this.trimmer.more();
+    else if (syncedIndex === lastIndex && tiering.status.coldSegments > 0) this.trim();
+  }
+
   /** Stops all input and output. Resolves when no operation on the log is running. */
   async close(): Promise<void> {
     this.#isClosed = true;

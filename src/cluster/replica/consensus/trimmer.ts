@@ -23,6 +23,10 @@ export class Trimmer {
     this.#running ??= this.#run();
   }
 
+  get hasStarted(): boolean {
+    return this.#last !== undefined;
+  }
+
   /** Continues a pass that left segments. */
   more(): void {
     if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#last);
