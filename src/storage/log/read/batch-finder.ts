@@ -224,7 +224,7 @@ export class BatchFinder {
     let isCompacted = false;
     let cold: Segment | undefined;
     let hasLost = false;
-    start.kept?.checkAgain();
+    if (this.#cold !== undefined) start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
       const found = new Found(offset, options);
       await this.#readSegment(segment, id, found);
