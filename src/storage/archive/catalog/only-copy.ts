@@ -77,6 +77,6 @@ export function checkTakeOver({ location }: Place, head: HeadSummary, isForced =
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(
     `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +
-      "After a take-over, its servers cannot read them any more. If they have ended for good, add --force",
+      "After a take-over, the retention of the new owner deletes them. If the former servers have ended for good, add --force",
   );
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
-import { Program, valueAt } from "../../../../test/archive/log-program.ts";
+import { Program, Server, valueAt } from "../../../../test/archive/log-program.ts";
 import {
   keysWith,
   ORDERS,
@@ -22,9 +22,13 @@ import { ColdPacks } from "./cold-packs.ts";
 const NEVER = new AbortController().signal;
 
 /** A leader with some packs. `reliance` only claims that its log has cold segments. */
-async function tiered(t: TestContext, options: Partial<ArchiveWriterOptions> = {}) {
+async function tiered(
+  t: TestContext,
+  options: Partial<ArchiveWriterOptions> = {},
+  segmentBytesMax = 4_000,
+) {
   const [program, time, store] = [orders(60), new Time(), new MemoryStore()];
-  const server = await serverOf(program);
+  const server = await (await Server.open({ segmentBytesMax })).follow(program);
   const source = server.source();
   const reliance = {
     archiveId: undefined as string | undefined,
@@ -149,6 +153,22 @@ describe("an archive that is the only copy", () => {
     flip(store, keyOf(packs[1]), rangeOf(packs[1], "index").from);
     const inside = packs[1].before.index + 1;
     assert.deepEqual(await read(inside, inside, coldOf()), [inside]);
+  });
+
+  test("requests a small entry without the large one after it, also when a rewrite has moved it", async (t) => {
+    const { store, program, settle, read } = await tiered(t, {}, 1_000_000);
+    program.append(ORDERS, 400);
+    const small = orders(2, program).lastIndex;
+    program.append(ORDERS, 400);
+    program.erase(ORDERS, 0, 1);
+    await settle();
+    assert.deepEqual(await read(small, small), [small]);
+    program.erase(ORDERS, 60, 400);
+    await settle();
+    const get = t.mock.method(store, "get");
+    assert.deepEqual(await read(small, small), [small]);
+    const { from = 0, to = Infinity } = get.mock.calls.at(-1)?.arguments[1]?.range ?? {};
+    assert.ok(to - from < 32 * 1024, `${to - from} bytes`);
   });
 
   test("reports a lost pack for its entries only, until it is back", async (t) => {

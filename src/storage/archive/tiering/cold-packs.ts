@@ -3,7 +3,7 @@ import type { Clock, Entry } from "#base";
 import type { ColdSource, Cursor, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
-import { NO_OWNER, readHead, readHeadSummary } from "../catalog/head.ts";
+import { readHead, readHeadSummary } from "../catalog/head.ts";
 import { pageKey } from "../catalog/keys.ts";
 import { wrongArchive } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
@@ -57,6 +57,8 @@ export class ColdPacks implements ColdSource {
     const rows = listed?.verified(from.index, to.index) ?? [];
     const end = rows.at(-1)?.after;
     if (listed === undefined || end === undefined) return false;
+    // Reads need only the archive's id, so that they continue after `cluster recover`.
+    if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
       // A copy of a data directory has the same cluster id, and other entries from some index on.
       const own = end.index === to.index ? to : await this.#options.log.cursorAt(end.index);
@@ -166,16 +168,13 @@ export class ColdPacks implements ColdSource {
   async #readListed(): Promise<ListedPacks> {
     const ports = this.#ports;
     const { store, signal } = ports;
-    const { log, reliance } = this.#options;
+    const { reliance } = this.#options;
     const former = this.#listed;
     if (former && former.head.token === (await readHeadSummary(store, { signal }))?.token)
       return former;
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (wrong !== undefined || head === undefined) throw wrong ?? noArchive(store);
-    // A rebuilt `head` has no verified packs until it has an owner.
-    if (head.owner !== log.clusterId && head.owner !== NO_OWNER)
-      throw new ProglogError("CONFIGURATION", `${store.location} belongs to another cluster`);
     const known = former?.head.archiveId === head.archiveId ? former.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
       return known.find((page) => pageKey(page.link) === pageKey(link)) ?? readPage(ports, link);

@@ -8,6 +8,9 @@ import { readOffsetIndex } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import type { ByteRange } from "../stores/object-store.ts";
 
+/** It allows for a run of emptied entries, which share one frame, also if that does not compress. */
+const NEAR_BYTES = limits.indexIntervalBytes + limits.emptiedRunBytesWanted + 1024;
+
 /** The offset indexes of the packs that were read last. Concurrent reads share one download. */
 export class PackIndexes {
   readonly #access: ReadAccess;
@@ -18,16 +21,19 @@ export class PackIndexes {
     this.#access = access;
   }
 
-  /** Whole frames in the section `log` that have these entries. With a damaged index, all of it. */
+  /** The part of the section `log` that has the frames of these entries. With a damaged index, all of it. */
   async find(row: Row, fromIndex: number, toIndex: number): Promise<ByteRange> {
     const all = { from: 0, to: row.sectionBytes.log };
     if (fromIndex <= row.before.index && toIndex >= row.after.index - 1) return all;
     const offsets = await this.#indexOf(row).catch(undefinedIfDamaged);
     if (offsets === undefined) return all;
     const later = firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.index ?? 0) > toIndex);
+    // An entry without a row begins soon after the row before it, but it can be very large.
+    const isNextNear = toIndex + 1 < (offsets.row(later)?.index ?? row.after.index);
+    const nearEnd = (offsets.row(later - 1)?.position ?? 0) + NEAR_BYTES;
     return {
       from: offsets.rowForIndex(fromIndex)?.position ?? all.from,
-      to: offsets.row(later)?.position ?? all.to,
+      to: Math.min(offsets.row(later)?.position ?? all.to, isNextNear ? nearEnd : Infinity),
     };
   }
 
