@@ -3,7 +3,7 @@ import type { Violation } from "./checkers/index.ts";
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
  * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, with Kafka's
- * transactions, or with compacted topics.
+ * transactions, with compacted topics, or with cold segments.
  */
 export type Subject =
   | "core"
@@ -16,7 +16,8 @@ export type Subject =
   | "delays"
   | "archive"
   | "transactions"
-  | "compaction";
+  | "compaction"
+  | "tiering";
 
 export interface RunOptions {
   readonly seed: number;

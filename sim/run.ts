@@ -18,6 +18,7 @@ export const SUBJECTS: readonly Subject[] = [
   "archive",
   "transactions",
   "compaction",
+  "tiering",
 ];
 
 /** Runs one seed. */
@@ -56,6 +57,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "compaction": {
       const { runCompaction } = await import("./compaction/run.ts");
       return runCompaction(options);
+    }
+    case "tiering": {
+      const { runTiering } = await import("./tiering/run.ts");
+      return runTiering(options);
     }
   }
 }

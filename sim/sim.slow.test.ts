@@ -20,6 +20,7 @@ const SEEDS = {
   archive: 2,
   transactions: 2,
   compaction: 2,
+  tiering: 1,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -18,6 +18,7 @@ const SEEDS = {
   archive: 6,
   transactions: 8,
   compaction: 8,
+  tiering: 2,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -18,6 +18,7 @@ import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
+import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TOPIC_BUGS } from "./topic-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 
@@ -37,6 +38,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...ARCHIVE_BUGS,
   ...TRANSACTION_BUGS,
   ...COMPACTION_BUGS,
+  ...TIERING_BUGS,
 ];
 
 /** The bugs that have a finder. */

@@ -6,6 +6,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
+import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { plant } from "./workshop.ts";
 
@@ -25,6 +26,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
   archive: "archive-",
   transactions: "transaction-",
   compaction: "compaction-",
+  tiering: "tiering-",
 };
 
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
@@ -37,6 +39,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };
+  if (TIERING_BUGS.includes(bug)) return { subject: "tiering", minutes: 0.03 };
   if (bug.file.includes("/core/modern/")) return { subject: "modern-groups", minutes: 1 };
   if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/cluster/raft") ? "core" : "replica", minutes: 1 };
@@ -55,7 +58,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
   let runs = 0;
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
-      if (/^(archive|transaction|compaction)-/.exec(name)?.[0] !== prefix) continue;
+      if (/^(archive|transaction|compaction|tiering)-/.exec(name)?.[0] !== prefix) continue;
       runs += 1;
       const [violation] = await simulator.scenario(name);
       if (violation === undefined) continue;

@@ -59,6 +59,8 @@
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
  *
  * Compaction: L1 to L7, see `sim/compaction/ledger.ts`.
+ *
+ * Tiering: E1 to E5, see `sim/tiering/run.ts`.
  */
 export interface Violation {
   /** A code of the list above, or `assertion` for an error that was thrown. */

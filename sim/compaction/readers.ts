@@ -1,7 +1,7 @@
 /** L1, L2, L3 and L5: what the servers show of partitions, compared with the ledger. */
 import { crc32 } from "node:zlib";
 import { decodeConsumeBatchResponse } from "../../src/protocols/api/index.ts";
-import { splitBatches, type TopicPartition } from "../../src/base/index.ts";
+import { splitBatches, type TopicPartition, withFetches } from "../../src/base/index.ts";
 import { BATCHES, type RecordFormat } from "../../src/server/service/tails/page.ts";
 import type { TailSink, TailStream } from "../../src/server/service/tails/stream.ts";
 import type { PartitionTails } from "../../src/server/service/tails/tails.ts";
@@ -174,9 +174,10 @@ export class Readers {
     const fromIndex = replica.committedIndex;
     const cached = mayUseCache ? log.readCached(offset, bytes) : undefined;
     const who = `a read of ${server.machine.name} (${cached ? "memory" : "disk"})`;
+    const read = () => log.read(offset, bytes);
     const batches =
       cached ??
-      (await log.read(offset, bytes).catch((error: unknown) => {
+      (await (server.tier === undefined ? read() : withFetches(read)).catch((error: unknown) => {
         if (offset <= log.highWatermark) this.#checkError(error, who, server, of, offset);
         throw error;
       }));

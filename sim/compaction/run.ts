@@ -29,6 +29,12 @@ export async function runCompaction(options: RunOptions): Promise<RunResult> {
     await run.storm(60_000 * options.minutes);
     await run.settle();
   });
+  return resultOf(run, violations);
+}
+
+export function resultOf(run: CompactionRun, violations: RunResult["violations"]): RunResult {
+  const { stage } = run;
+  const { world } = stage;
   return {
     simulatedMs: world.nowMs,
     violations,

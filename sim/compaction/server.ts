@@ -24,12 +24,15 @@ export interface Served {
 export class Server implements Companion {
   readonly machine: ReplicaMachine;
   readonly compaction: CompactionOptions;
+  /** Evicts segments; undefined in runs without tiering. */
+  readonly tier: Companion | undefined;
   readonly #mixture: Mixture;
   /** The ends of the calls that have no answer yet. */
   readonly #calls = new Set<(error: ProglogError) => void>();
   #served: Served | undefined;
 
-  constructor(machine: ReplicaMachine, mixture: Mixture) {
+  constructor(machine: ReplicaMachine, mixture: Mixture, tier?: Companion) {
+    this.tier = tier;
     this.machine = machine;
     this.#mixture = mixture;
     this.compaction = { limits: mixture.limits };
@@ -39,9 +42,10 @@ export class Server implements Companion {
     return this.#served?.replica === this.machine.replica ? this.#served : undefined;
   }
 
-  opened(): void {
+  opened(log: Log): Promise<void> | void {
     this.#served = undefined;
     for (const end of [...this.#calls]) end(connectionEnded());
+    return this.tier?.opened(log);
   }
 
   started(replica: Replica): void {
@@ -72,6 +76,7 @@ export class Server implements Companion {
     });
     const tails = new Tails(topics, clock, schedule);
     this.#served = { replica, log: log as Log, topics, tails, consumers };
+    this.tier?.started(replica);
   }
 
   /** Calls the server. If its process ends, the call is rejected at the next start. */

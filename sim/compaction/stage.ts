@@ -2,7 +2,7 @@ import { below, chance, ProglogError, type Fields, type Random } from "../../src
 import type { PeerMessage } from "../../src/cluster/replica/index.ts";
 import type { Report } from "../checkers/index.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
-import type { ReplicaMachine } from "../replica/machine.ts";
+import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import type { World } from "../world/index.ts";
 import { factsOf, type EntryFacts } from "./entries.ts";
 import { Ledger } from "./ledger.ts";
@@ -28,12 +28,17 @@ export class Stage {
   onEntry: ((facts: EntryFacts) => void) | undefined;
   readonly #random: Random;
 
-  constructor(world: World, replicas: number, mixture: Mixture) {
+  constructor(
+    world: World,
+    replicas: number,
+    mixture: Mixture,
+    tierOf?: (machine: ReplicaMachine) => Companion,
+  ) {
     this.world = world;
     this.mixture = mixture;
     this.#random = world.random("compaction");
     this.cluster = new ReplicaCluster(world, replicas, mixture.swarm, (machine) => {
-      const server = new Server(machine, mixture);
+      const server = new Server(machine, mixture, tierOf?.(machine));
       machine.logged = (_, event, fields) => this.#logged(machine, event, fields ?? {});
       this.servers.push(server);
       return server;
@@ -126,12 +131,14 @@ export class Stage {
   }
 
   /** The compactor only logs its errors, so that they do not end the server. */
-  #logged({ name, wasDamaged }: ReplicaMachine, event: string, fields: Fields): void {
+  #logged({ name, number, wasDamaged }: ReplicaMachine, event: string, fields: Fields): void {
     if (Number(fields["passes"]) > 1) this.count("switchesAfterSeveralPasses");
     if (event !== "compaction.stopped") return;
     this.count("stoppedRounds");
     const code = String(fields["code"]);
     if (STOP_CODES.includes(code) || (wasDamaged && code === "DATA_LOSS")) return;
+    // The store with its cold records is down.
+    if (code === "UNAVAILABLE" && this.servers[number - 1]?.tier !== undefined) return;
     this.report("L7", `a round of ${name} stops with ${code}: ${String(fields["reason"])}`);
   }
 }

@@ -120,12 +120,15 @@ export const SIM_MAY_IMPORT: readonly string[] = [
  */
 export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/server/agent/archive/loss.ts",
+  "src/server/agent/archive/pack-source.ts",
+  "src/server/agent/archive/tiering.ts",
   "src/server/agent/cluster/cluster.ts",
   "src/server/agent/commit-log.ts",
   "src/server/agent/data-log.ts",
   "src/server/agent/cluster/forwarding.ts",
   "src/server/agent/dependencies.ts",
   "src/server/agent/work/work-router.ts",
+  "src/storage/archive/catalog/head.ts",
   "src/storage/archive/packs/row.ts",
   "src/storage/archive/testing/memory-store.ts",
   "src/protocols/kafka/api.ts",

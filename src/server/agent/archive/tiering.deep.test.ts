@@ -10,9 +10,12 @@ import {
 import { until } from "../../../../test/support/cluster.ts";
 import { Deferred } from "#base";
 import type { ProglogError } from "#base";
-import { openStore } from "#storage/archive";
+import { openStore, runBackup } from "#storage/archive";
 import type { Agent } from "../agent.ts";
+import { offlineSettings, openDataLog } from "../data-log.ts";
+import { packSourceOf } from "./pack-source.ts";
 import { restoreDataDirectory } from "./restore.ts";
+import { startTiering } from "./tiering.ts";
 
 const SEGMENT_BYTES = 64 * 1024;
 const TIERED = { segmentBytes: SEGMENT_BYTES, localBytes: 8 * SEGMENT_BYTES };
@@ -95,6 +98,19 @@ test("a server with cold segments", async (t) => {
     assertSmall("next");
   });
 
+  await t.test("gives its cold records to a backup", async () => {
+    const store = openStore(servers.path("backup"), { env: {} });
+    await using data = await openDataLog(offlineSettings(servers.path("first")), {
+      readOnly: true,
+    });
+    data.log.setCommitIndex(data.log.lastIndex);
+    startTiering(data, { store: servers.store, localBytes: Infinity });
+    await runBackup({ store, source: packSourceOf(data, () => Promise.resolve()) });
+    await restoreDataDirectory({ store, dataDir: servers.path("whole") });
+    await using agent = await servers.start("whole", { archive: "" });
+    assert.deepEqual(await valuesOf(agent), VALUES);
+  });
+
   await t.test("does not lend its history to a server of another cluster", async () => {
     const failed = new Deferred<ProglogError>();
     const settings = { ...TIERED, ...seedOf(other), nodeName: "stray" };
@@ -122,6 +138,6 @@ test("a server with cold segments", async (t) => {
     assert.ok(second.replica.tiering.coldBytes >= leader.replica.tiering.coldBytes);
     assert.equal(second.replica.tiering.evictions, 0);
     assert.deepEqual(await valuesOf(second), VALUES);
-    assert.ok(second.replica.tiering.fetchedBytes > 0 || leader.replica.tiering.fetchedBytes > 0);
+    assert.ok([second, leader].some(({ replica }) => replica.tiering.fetchedBytes > 0));
   });
 });

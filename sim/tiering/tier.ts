@@ -1,0 +1,134 @@
+import { ProglogError } from "../../src/base/index.ts";
+import type { Replica } from "../../src/cluster/replica/index.ts";
+import { packSourceOf } from "../../src/server/agent/archive/pack-source.ts";
+import {
+  relianceOf,
+  startTiering,
+  type TieredLog,
+} from "../../src/server/agent/archive/tiering.ts";
+import { ArchiveWriter, fillForJoin, planJoin } from "../../src/storage/archive/index.ts";
+import type { CommandOptions, WriterLimits } from "../../src/storage/archive/index.ts";
+import type { Log } from "../../src/storage/log/index.ts";
+import type { Bucket } from "../archive/bucket.ts";
+import { worldsError } from "../compaction/stage.ts";
+import type { DiskCall } from "../disk/faults.ts";
+import { type Companion, DIRECTORY, type ReplicaMachine } from "../replica/machine.ts";
+
+export const CLUSTER_ID = "cluster";
+
+const LIMITS: Partial<WriterLimits> = {
+  packIntervalMs: 200,
+  maintenanceIntervalMs: 700,
+  sweepIntervalMs: 3_000,
+  checkIntervalMs: 5_000,
+  headPollMs: 500,
+};
+
+export interface TierOptions {
+  readonly bucket: Bucket;
+  readonly localBytes: number;
+  readonly retentionMs: number;
+  readonly beginsTiering: () => boolean;
+  readonly onDiskCall: (tier: Tier, call: DiskCall) => void;
+  readonly count: (name: string) => void;
+}
+
+/** The archive's writer and the cold segments of one machine, wired as in a server. */
+export class Tier implements Companion {
+  readonly machine: ReplicaMachine;
+  /** For the next start. */
+  localBytes: number;
+  /** The cluster id with which it evicts and fetches. */
+  clusterId: string = CLUSTER_ID;
+  writer: ArchiveWriter | undefined;
+  readonly #options: TierOptions;
+  /** What `meta.json` has. */
+  #coldArchive: string | undefined;
+
+  constructor(machine: ReplicaMachine, options: TierOptions) {
+    this.machine = machine;
+    this.localBytes = options.localBytes;
+    this.#options = options;
+  }
+
+  async opened(log: Log): Promise<void> {
+    const { machine, localBytes } = this;
+    const { bucket, retentionMs, beginsTiering, onDiskCall } = this.#options;
+    const { process, random } = machine;
+    const ports = { store: bucket.clientOf(process), clock: process.clock, random };
+    machine.disk.onCall = (call) => onDiskCall(this, call);
+    const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
+    if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
+    const data = this.#dataOf(log, () => CLUSTER_ID);
+    startTiering(
+      this.#dataOf(log, () => this.clusterId),
+      { ...ports, localBytes },
+    );
+    const barrier = (signal?: AbortSignal): Promise<void> =>
+      machine.replica?.readBarrier(signal) ??
+      Promise.reject(new ProglogError("UNAVAILABLE", "the replica has not started"));
+    this.writer = new ArchiveWriter({
+      ...{ ...ports, retentionMs, beginsTiering, intervalMs: 500, limits: LIMITS },
+      source: packSourceOf(data, barrier),
+      reliance: relianceOf(data),
+    });
+  }
+
+  started(replica: Replica): void {
+    const { writer } = this;
+    const tell = (): void => writer?.setLeading(replica.isLeading);
+    replica.onChange(tell);
+    tell();
+  }
+
+  /** The entries `[from, end)` of each segment that has no records on the disk, from the names of the files. */
+  get coldRanges(): (readonly [from: number, end: number])[] {
+    const names = new Set(this.machine.disk.medium.names(DIRECTORY));
+    const stems = [...names]
+      .filter((name) => /^\d+\.side$/.test(name))
+      .map((name) => name.slice(0, -5));
+    const { log } = this.machine;
+    return stems.slice(0, -1).flatMap((stem, at) => {
+      const isCold =
+        !names.has(`${stem}.log`) && log?.tiering.isCold(Number(stem), Number(stem)) === true;
+      return isCold ? [[Number(stem), Number(stems[at + 1])] as const] : [];
+    });
+  }
+
+  /** The size of the segments on the disk, without the last two, which are never evicted. */
+  get closedBytes(): number {
+    const { medium } = this.machine.disk;
+    const closed = medium
+      .names(DIRECTORY)
+      .filter((name) => name.endsWith(".log"))
+      .slice(0, -2);
+    return closed.reduce((sum, name) => sum + medium.bytes(`${DIRECTORY}/${name}`).length, 0);
+  }
+
+  async #join(log: Log, ports: CommandOptions): Promise<void> {
+    const plan = await planJoin(ports);
+    if (plan === undefined) return;
+    this.#coldArchive = String(plan.view.head.archiveId);
+    await fillForJoin({ ...ports, ...plan, log });
+    this.#options.count("joinsFromTheArchive");
+  }
+
+  #dataOf(log: Log, clusterId: () => string): TieredLog {
+    const { name, replicaId } = this.machine;
+    const meta = () => ({
+      ...{ formatVersion: 2, clusterName: "", clusterId: clusterId(), name, replicaId },
+      ...(this.#coldArchive !== undefined && { coldArchive: this.#coldArchive }),
+    });
+    const directory = {
+      path: DIRECTORY,
+      get meta() {
+        return meta();
+      },
+      setColdArchive: (id: string | undefined): Promise<void> => {
+        this.#coldArchive = id;
+        return Promise.resolve();
+      },
+    };
+    return { log, directory };
+  }
+}
