@@ -76,6 +76,26 @@ groups:
           severity: warning
         annotations:
           summary: "The task {{ $labels.task }} of the archive of {{ $labels.job }} keeps failing"
+      - alert: ProglogColdRecordsLost
+        expr: proglog_tiering_lost_segments > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive has lost records of {{ $value }} cold segments of {{ $labels.instance }}"
+      - alert: ProglogFetchesFailing
+        expr: rate(proglog_tiering_failed_fetches_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot fetch cold records from the archive"
+      - alert: ProglogAboveLocalBytes
+        expr: proglog_tiering_local_bytes > 1.5 * (proglog_tiering_limit_bytes > 0)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps much more than local-bytes on its disk"
       # In the last five minutes, the lag was never below its highest value of the five minutes before. After a change of the
       # leader, another server reports it.
       - alert: ProglogConsumerGroupBehind

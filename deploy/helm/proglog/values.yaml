@@ -95,6 +95,8 @@ archive:
   interval: ""
   # With a unit, like 30d, or unlimited.
   retention: ""
+  # Like 5GiB, about half of the volume. Older records are then only in the bucket. Empty: keep everything.
+  localBytes: ""
   endpoint: ""
   region: ""
   # env: the keys of existingSecret. aws: the role of the pod or the machine (serviceAccount.annotations).

@@ -65,6 +65,22 @@ export interface StatusWarning {
   readonly advice: string;
 }
 
+/** Which part of the log is on the disk of the answering server. */
+export interface Tiering {
+  /** Its setting `local-bytes`; 0: it fetches everything back. */
+  readonly limitBytes: number;
+  readonly localBytes: number;
+  /** The segments whose records are only in the archive. */
+  readonly coldBytes: number;
+  /** Cold segments of which a fetch has found records missing or damaged. */
+  readonly lostSegments: number;
+  /** Downloads since the start of the server, with their size and their time. */
+  readonly fetches: number;
+  readonly failedFetches: number;
+  readonly fetchedBytes: number;
+  readonly fetchMs: number;
+}
+
 /** All topics together, `default` included, on the answering server. */
 export interface Storage {
   readonly topics: number;
@@ -73,6 +89,8 @@ export interface Storage {
   readonly sizeBytes: number;
   /** Its setting `retention-total-bytes`; 0: no limit. */
   readonly retentionTotalBytes: number;
+  /** Only with the setting `local-bytes`, or while segments are cold. */
+  readonly tiering?: Tiering;
 }
 
 export interface ClusterStatus {
@@ -119,6 +137,8 @@ export interface DiskStatus {
   readonly freeBytes: number;
   /** Appends are rejected below this free space. */
   readonly reserveBytes: number;
+  /** If it is present, `log_bytes` is the local part of the log. */
+  readonly tiering?: Tiering;
 }
 
 /** A histogram since the start of the server. Two of them give the quantiles of the time between. */

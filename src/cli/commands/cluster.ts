@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import type { Tiering } from "#base";
 import type { ClusterMember, ClusterStatus } from "#clients/node";
 import { wholeNumber } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
@@ -145,6 +146,7 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   );
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
+  if (status.storage?.tiering !== undefined) out.line(tieringLine(status.storage.tiering));
   if (status.archive !== undefined) out.line(archiveLine(status.archive));
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
@@ -173,6 +175,14 @@ function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
       ? "no limit"
       : `limited to ${retentionTotalBytes} bytes by retention-total-bytes`;
   return `all topics: ${topics} with ${counted(partitions, "partition")}, ${sizeBytes} bytes, ${limit}`;
+}
+
+function tieringLine(tiering: Tiering): string {
+  const { localBytes, limitBytes, coldBytes, fetches, failedFetches, fetchedBytes } = tiering;
+  return (
+    `tiering: ${localBytes} bytes local (local-bytes ${limitBytes}), ${coldBytes} only in the archive; ` +
+    `fetched ${fetchedBytes} bytes in ${counted(fetches, "download")}, ${failedFetches} failed`
+  );
 }
 
 function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {

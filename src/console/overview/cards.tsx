@@ -100,9 +100,9 @@ export function ListedServers(): VNode {
 }
 
 export function Disk({ status }: { readonly status: ServerStatus | undefined }): VNode {
-  const { logBytes = 0, freeBytes = 0, reserveBytes = 0 } = status?.disk ?? {};
+  const { logBytes = 0, freeBytes = 0, reserveBytes = 0, tiering } = status?.disk ?? {};
   const parts = [
-    { name: "used", title: "Log", bytes: logBytes },
+    { name: "used", title: tiering ? "Local log" : "Log", bytes: logBytes },
     { name: "free", title: "Available", bytes: Math.max(0, freeBytes - reserveBytes) },
     { name: "reserved", title: "Reserve", bytes: Math.min(freeBytes, reserveBytes) },
   ];
@@ -125,6 +125,16 @@ export function Disk({ status }: { readonly status: ServerStatus | undefined }):
             </Fact>
           ))}
         </dl>
+        {tiering && (
+          <dl class="facts">
+            <Fact name="Only in the archive">{formatBytes(tiering.coldBytes)}</Fact>
+            <Fact name="Fetched">{formatBytes(tiering.fetchedBytes)}</Fact>
+            <Fact name="Fetches">
+              {formatCount(tiering.fetches)}
+              {tiering.failedFetches > 0 && `, ${formatCount(tiering.failedFetches)} failed`}
+            </Fact>
+          </dl>
+        )}
       </div>
     </Card>
   );

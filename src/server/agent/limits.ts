@@ -56,6 +56,8 @@ export const appendDrainMsMax = 10_000;
 export const retentionTotalSegmentsMin = 4;
 /** The least `local-bytes`, in segments: the open one, those that wait for their upload, and fetched ones. */
 export const localSegmentsMin = 8;
+/** The status warns above this multiple of `local-bytes`. A segment or two more are usual during appends. */
+export const localBytesExcessRatio = 1.5;
 
 /** Calls of workers that a follower has at the leader, which accepts 64. */
 export const forwardedWorkCallsMax = 32;

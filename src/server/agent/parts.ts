@@ -31,6 +31,7 @@ import type { KafkaListener } from "./listeners.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { Observation, ObservationOptions } from "./observation.ts";
 import { ServerReport } from "./report/server-report.ts";
+import { tieringCollector } from "./report/tiering.ts";
 import { Security } from "./security.ts";
 import { Status } from "./status.ts";
 import { StopStack } from "./stop-stack.ts";
@@ -291,6 +292,7 @@ export async function openListeners(
     metrics,
   });
   drains.started(() => listeners.drain());
+  telemetry.onCollect(tieringCollector(cluster.replica, observer));
   telemetry.onCollect(() => {
     cluster.collect();
     archiving?.collect();

@@ -271,6 +271,8 @@ spec:
               value: https://s3.example.com
             - name: PROGLOG_ARCHIVE_CREDENTIALS
               value: env
+            - name: PROGLOG_LOCAL_BYTES
+              value: "5GiB"
             - name: AWS_ACCESS_KEY_ID
               valueFrom:
                 secretKeyRef:

@@ -98,6 +98,10 @@ function rulesTest(): unknown {
     instance: "ill",
     job,
   });
+  const ofIll = (word: string, summary: string): Expected => ({
+    exp_labels: severity(word),
+    exp_annotations: { summary },
+  });
   return {
     rule_files: [RULES],
     evaluation_interval: "1m",
@@ -150,8 +154,24 @@ function rulesTest(): unknown {
           series('proglog_archive_failing{job="healthy",task="scrub"}', "0x20 1x40"),
           series('proglog_archive_failing{job="failing",task="tail"}', steady(1)),
           series('proglog_archive_failing{job="failing",task="maintenance"}', steady(1)),
+          series(`proglog_tiering_lost_segments{${well}}`, steady(0)),
+          series(`proglog_tiering_lost_segments{${ill}}`, steady(2)),
+          series(`proglog_tiering_failed_fetches_total{${well}}`, "0x27 5x33"),
+          series(`proglog_tiering_failed_fetches_total{${ill}}`, "0+3x60"),
+          series(`proglog_tiering_limit_bytes{${well}}`, steady(0)),
+          series(`proglog_tiering_limit_bytes{${ill}}`, steady(100)),
+          ...[well, ill].map((of) => series(`proglog_tiering_local_bytes{${of}}`, steady(200))),
         ],
         alert_rule_test: [
+          alert("ProglogColdRecordsLost", [
+            ofIll("critical", "The archive has lost records of 2 cold segments of ill"),
+          ]),
+          alert("ProglogFetchesFailing", [
+            ofIll("warning", "ill cannot fetch cold records from the archive"),
+          ]),
+          alert("ProglogAboveLocalBytes", [
+            ofIll("warning", "ill keeps much more than local-bytes on its disk"),
+          ]),
           alert("ProglogArchiveBehind", [
             ofJob("failing", "The archive of failing lacks the records of the last 30m 0s"),
           ]),

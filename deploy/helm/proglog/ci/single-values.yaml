@@ -8,4 +8,5 @@ archive:
   location: s3://logs/shop
   endpoint: https://s3.example.com
   retention: 30d
+  localBytes: 5GiB
   existingSecret: proglog-archive

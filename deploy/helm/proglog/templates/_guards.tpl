@@ -109,7 +109,7 @@ solution.
 {{- $archive := default dict .Values.archive -}}
 {{- $hasRole := eq (default "env" $archive.credentials) "aws" -}}
 {{- if not $archive.location -}}
-{{- if or $hasRole $archive.existingSecret $archive.endpoint $archive.region $archive.interval $archive.retention -}}
+{{- if or $hasRole $archive.existingSecret $archive.endpoint $archive.region $archive.interval $archive.retention $archive.localBytes -}}
 {{- fail "archive.location is missing, so the other values of archive have no effect: set it to s3://bucket/prefix, or remove them" -}}
 {{- end -}}
 {{- else if and $hasRole $archive.existingSecret -}}

@@ -106,6 +106,10 @@
   value: {{ . | quote }}
 {{- end }}
 {{- end }}
+{{- with $archive.localBytes }}
+- name: PROGLOG_LOCAL_BYTES
+  value: {{ . | quote }}
+{{- end }}
 {{- with $secret := $archive.existingSecret }}
 {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 - name: {{ . }}

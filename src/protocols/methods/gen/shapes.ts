@@ -63,11 +63,22 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"message","wire":"message","json":"message","type":"string"},
     {"name":"advice","wire":"advice","json":"advice","type":"string"},
   ],
+  Tiering: [
+    {"name":"limitBytes","wire":"limitBytes","json":"limit_bytes","type":"uint64"},
+    {"name":"localBytes","wire":"localBytes","json":"local_bytes","type":"uint64"},
+    {"name":"coldBytes","wire":"coldBytes","json":"cold_bytes","type":"uint64"},
+    {"name":"lostSegments","wire":"lostSegments","json":"lost_segments","type":"uint32"},
+    {"name":"fetches","wire":"fetches","json":"fetches","type":"uint64"},
+    {"name":"failedFetches","wire":"failedFetches","json":"failed_fetches","type":"uint64"},
+    {"name":"fetchedBytes","wire":"fetchedBytes","json":"fetched_bytes","type":"uint64"},
+    {"name":"fetchMs","wire":"fetchMs","json":"fetch_ms","type":"uint64","isMeasured":true},
+  ],
   Storage: [
     {"name":"topics","wire":"topics","json":"topics","type":"uint32"},
     {"name":"partitions","wire":"partitions","json":"partitions","type":"uint32"},
     {"name":"sizeBytes","wire":"sizeBytes","json":"size_bytes","type":"uint64"},
     {"name":"retentionTotalBytes","wire":"retentionTotalBytes","json":"retention_total_bytes","type":"uint64"},
+    {"name":"tiering","wire":"tiering","json":"tiering","isOptional":true,"absent":"omitted","type":"message","message":"Tiering"},
   ],
   GetStatusResponse: [
     {"name":"clusterName","wire":"clusterName","json":"cluster_name","type":"string"},
@@ -100,6 +111,7 @@ export const SHAPES: Readonly<Record<string, readonly Field[]>> = {
     {"name":"logBytes","wire":"logBytes","json":"log_bytes","type":"uint64"},
     {"name":"freeBytes","wire":"freeBytes","json":"free_bytes","type":"uint64"},
     {"name":"reserveBytes","wire":"reserveBytes","json":"reserve_bytes","type":"uint64"},
+    {"name":"tiering","wire":"tiering","json":"tiering","isOptional":true,"absent":"omitted","type":"message","message":"Tiering"},
   ],
   DurationCounts: [
     {"name":"boundsMs","wire":"boundsMs","json":"bounds_ms","isList":true,"type":"double"},

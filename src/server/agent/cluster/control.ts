@@ -25,6 +25,7 @@ import type { MembersSeen } from "../dependencies.ts";
 import type { Eraser } from "../erasure/eraser.ts";
 import { erasureTimeoutMs } from "../erasure/limits.ts";
 import * as limits from "../limits.ts";
+import { tieringOf } from "../report/tiering.ts";
 import type { AppendDrain } from "./append-drain.ts";
 import { CommandSender } from "./command-sender.ts";
 import { replicasSeen } from "./gossip-tags.ts";
@@ -299,6 +300,7 @@ export class AgentControl implements ClusterControl {
     const { replica, clusterName, describe } = this.#deps;
     const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
     const { clusterId, id } = describe();
+    const tiering = tieringOf(replica);
     const archive = this.#deps.archiveStatus?.();
     return {
       clusterName,
@@ -318,6 +320,7 @@ export class AgentControl implements ClusterControl {
         partitions: replica.topicTable.partitionCount + 1,
         sizeBytes: replica.sizeBytes,
         retentionTotalBytes: replica.retentionTotalBytes,
+        ...(tiering !== undefined && { tiering }),
       },
       ...(archive !== undefined && { archive }),
       members: membersOf(configuration).map((member) => this.#memberOf(member)),

@@ -80,6 +80,7 @@ export class ServerReport {
       warnings.push(...(ofLeader.warnings ?? []), ...differencesOf(own, ofLeader));
     }
     const readings = this.#readings;
+    const tiering = own.storage?.tiering;
     return {
       clusterName: own.clusterName,
       clusterId: own.clusterId,
@@ -93,9 +94,10 @@ export class ServerReport {
       topics: own.storage?.topics ?? 0,
       partitions: own.storage?.partitions ?? 0,
       disk: {
-        logBytes: own.storage?.sizeBytes ?? 0,
+        logBytes: tiering?.localBytes ?? own.storage?.sizeBytes ?? 0,
         freeBytes: Math.min(log.space.freeBytes, Number.MAX_SAFE_INTEGER),
         reserveBytes: log.space.reserveBytes,
+        ...(tiering !== undefined && { tiering }),
       },
       activity: {
         appendedRecords: Math.max(0, this.#committedRecords - this.#recordsAtStart),

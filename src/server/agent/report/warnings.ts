@@ -42,6 +42,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   return [
     ...ofMembers(status, facts),
     ...ofDisk(status, facts),
+    ...ofTiering(status),
     ...ofSpeed(name, facts),
     ...ofLimits(name, facts),
     ...ofFiles(name, facts),
@@ -141,6 +142,24 @@ function* ofDisk({ answeredBy: name, damaged }: ClusterStatus, facts: ServerFact
       "fsync-relaxed",
       `${name} acknowledges records before they are on its disk, so a power failure can lose them.`,
       "Remove --fsync relaxed, unless this is a test.",
+    );
+  }
+}
+
+function* ofTiering({ answeredBy: name, storage }: ClusterStatus): Warnings {
+  const { limitBytes = 0, localBytes = 0, lostSegments = 0 } = storage?.tiering ?? {};
+  if (lostSegments > 0) {
+    yield critical(
+      "cold-records-lost",
+      `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
+      "proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket.",
+    );
+  }
+  if (limitBytes > 0 && localBytes > limits.localBytesExcessRatio * limitBytes) {
+    yield warning(
+      "above-local-bytes",
+      `${name} has ${size(localBytes)} of the log on its disk, although local-bytes is ${size(limitBytes)}.`,
+      "Only archived segments leave the disk. If this stays, check the archive.",
     );
   }
 }

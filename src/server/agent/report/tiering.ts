@@ -1,0 +1,51 @@
+/** The state of tiering, for the status and the metrics. */
+import type { Observer, Tiering } from "#base";
+import type { Replica } from "#cluster/replica";
+
+/** Undefined for a server that keeps its whole log on its disk. */
+export function tieringOf({ tiering }: Pick<Replica, "tiering">): Tiering | undefined {
+  const { limitBytes, localBytes, coldBytes, lostSegments } = tiering;
+  if (limitBytes === 0 && tiering.coldSegments === 0) return undefined;
+  const { fetches, failedFetches, fetchedBytes } = tiering;
+  const fetchMs = Math.round(tiering.fetchSeconds * 1_000);
+  return {
+    limitBytes,
+    localBytes,
+    coldBytes,
+    lostSegments,
+    fetches,
+    failedFetches,
+    fetchedBytes,
+    fetchMs,
+  };
+}
+
+const GAUGES = [
+  ["tiering_limit_bytes", "limitBytes"],
+  ["tiering_local_bytes", "localBytes"],
+  ["tiering_cold_bytes", "coldBytes"],
+  ["tiering_lost_segments", "lostSegments"],
+] as const;
+
+const COUNTERS = [
+  ["tiering_evictions_total", "evictions"],
+  ["tiering_fetches_total", "fetches"],
+  ["tiering_failed_fetches_total", "failedFetches"],
+  ["tiering_fetched_bytes_total", "fetchedBytes"],
+  ["tiering_fetch_seconds_total", "fetchSeconds"],
+] as const;
+
+/** Returns a function that updates the metrics. */
+export function tieringCollector(
+  replica: Pick<Replica, "tiering">,
+  observer: Observer,
+): () => void {
+  let before: Replica["tiering"] | undefined;
+  return () => {
+    if (before === undefined && tieringOf(replica) === undefined) return;
+    const now = replica.tiering;
+    for (const [name, field] of GAUGES) observer.gauge(name, now[field]);
+    for (const [name, field] of COUNTERS) observer.count(name, now[field] - (before?.[field] ?? 0));
+    before = now;
+  };
+}
