@@ -10,6 +10,7 @@ let release = (): void => undefined;
 answerParent(
   {
     endpoint: () => front.endpoint,
+    sentBytes: () => front.sentBytes,
     hang: () => {
       const released = new Promise<void>((resolve) => (release = resolve));
       front.intercept = () => () => released;

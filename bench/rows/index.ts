@@ -45,6 +45,7 @@ export type RowName =
   | "cluster-tails"
   | "backup"
   | "archive-appends"
+  | "tiering"
   | "archive-memory";
 
 /** In the order of the table. */
@@ -227,6 +228,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   "archive-appends": {
     title: "appends with an archive and with a store that hangs; the lag of the archive",
     load: () => import("./archive/archive-appends.ts"),
+    minutesMax: 8,
+  },
+  tiering: {
+    title: "cold reads, appends beside them, and a start and a join with twenty times the disk",
+    load: () => import("./archive/tiering.ts"),
     minutesMax: 8,
   },
   "archive-memory": {

@@ -10,7 +10,7 @@ import type { History } from "./load/history.ts";
 import { nameOf } from "./load/history.ts";
 import type { Journal } from "./load/journal.ts";
 import { textIn } from "./load/readers.ts";
-import { readDirectory } from "./segment-reader.ts";
+import { hasColdSegments, readDirectory } from "./segment-reader.ts";
 import type { FoundEntry } from "./segment-reader.ts";
 import { readPartitions } from "./segment-topics.ts";
 import type { Watch } from "./watch.ts";
@@ -76,12 +76,29 @@ export async function drain(
 ): Promise<ReadonlyMap<History, Drained>> {
   const drained = new Map<History, Drained>();
   for (const history of present) drained.set(history, await readEverywhere(lab, history));
+  await stopAll(lab, journal);
+  if (lab.core.some(({ dataDir }) => hasColdSegments(dataDir))) await fetchBack(lab, journal);
+  compareFiles(lab, drained, journal);
+  return drained;
+}
+
+async function stopAll(lab: Lab, journal: Journal): Promise<void> {
   for (const { at, name } of lab.core) {
     if (await lab.stop(at, STOP_PATIENCE_MS)) continue;
     journal.violate("X2", `${name} does not shut down within ${STOP_PATIENCE_MS / 1_000} s`);
   }
-  compareFiles(lab, drained, journal);
-  return drained;
+}
+
+/** Runs the servers without tiering until their files have all records. */
+async function fetchBack(lab: Lab, journal: Journal): Promise<void> {
+  lab.isTiered = false;
+  for (const { at } of lab.core) lab.start(at);
+  const late = AbortSignal.timeout(HEALED_PATIENCE_MS);
+  for (const { name, dataDir } of lab.core) {
+    while (hasColdSegments(dataDir) && !late.aborted) await waitUnless(100, late);
+    if (hasColdSegments(dataDir)) journal.violate("L1", `${name} keeps cold segments`);
+  }
+  await Promise.all(lab.core.map(({ at }) => lab.stop(at, STOP_PATIENCE_MS)));
 }
 
 /** Reads a partition from all servers. */

@@ -36,6 +36,7 @@ export interface LabOptions {
   readonly main: string;
   /** That of the last release, with which the initial servers begin. Default: `main`. */
   readonly releaseMain?: string | undefined;
+  readonly isTiered?: boolean | undefined;
   readonly wires?: Wires["kind"] | undefined;
 }
 
@@ -76,6 +77,8 @@ export class Lab {
   readonly folder: string;
   /** The directory of the continuous archive. */
   readonly archive: string;
+  /** Servers of this version start with `--local-bytes`. */
+  isTiered: boolean;
   readonly #releaseMain: string | undefined;
   #isClosing = false;
 
@@ -85,6 +88,7 @@ export class Lab {
     this.folder = options.folder;
     this.archive = join(options.folder, "archive");
     this.#releaseMain = options.releaseMain;
+    this.isTiered = options.isTiered ?? false;
     this.wires = wires;
     this.disks = disks;
     this.places = wires.hosts.slice(0, options.replicas + 1).map((host, at) => {
@@ -155,6 +159,7 @@ export class Lab {
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));
+    if (this.isTiered && !place.isRelease) flags.push("--local-bytes", "128KiB");
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
     const server = new Program({

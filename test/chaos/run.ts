@@ -57,7 +57,16 @@ export async function run(options: RunOptions): Promise<Outcome> {
   const isUpgrade = options.only?.includes("upgrade") ?? true;
   const release = isUpgrade ? installRelease(join(folder, "release"), LAST_RELEASE) : undefined;
   const releaseMain = release?.main;
-  const lab = await Lab.open({ folder, replicas, main, releaseMain, wires: options.wires });
+  // The planted bugs need servers that catch up from their leader.
+  const isTiered = options.seed % 2 === 1 && bug === undefined;
+  const lab = await Lab.open({
+    folder,
+    replicas,
+    main,
+    releaseMain,
+    isTiered,
+    wires: options.wires,
+  });
   const parts: Part[] = [];
   try {
     return await Promise.race([storm(lab, parts, options), ended(options.signal)]);

@@ -3,7 +3,7 @@
  * log, so it detects mistakes that the log makes both in writing and in reading.
  */
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32, gunzipSync, inflateRawSync } from "node:zlib";
 
@@ -46,17 +46,27 @@ const ORIGIN_BYTES = 20;
 /** Reads the log from its files. An incomplete last frame counts as not written. */
 export function readDirectory(dataDir: string): FoundLog {
   const folder = join(dataDir, "logs", "default");
-  const names = namesIn(folder).filter((name) => /^\d{20}\.log$/.test(name));
-  const entries: FoundEntry[] = [];
+  const names = namesIn(folder).filter((name) => /^\d{20}\.(log|side)$/.test(name));
+  const firsts = [...new Set(names.map((name) => name.slice(0, 20)))].sort();
   const damage: string[] = [];
-  for (const [number, name] of names.toSorted().entries()) {
-    const isLast = number === names.length - 1;
-    readSegment(readWhole(join(folder, name)), name, isLast, { entries, damage });
+  const last = firsts.findLastIndex((first) => names.includes(`${first}.log`));
+  // Entries must continue each other, except across a cold segment.
+  let run: FoundEntry[] = [];
+  const runs = [run];
+  for (const [number, first] of firsts.entries()) {
+    const [name, isLast] = [`${first}.log`, number >= last];
+    const bytes = readWhole(join(folder, name));
+    if (bytes.length === 0 && hasColdSegments(dataDir)) runs.push((run = []));
+    else readSegment(bytes, name, isLast, { entries: run, damage });
   }
   if (saysDamaged(readWhole(join(folder, "raft.state")))) {
     damage.push("raft.state: this replica is marked as damaged");
   }
-  return { entries, damage };
+  return { entries: runs.flat(), damage };
+}
+
+export function hasColdSegments(dataDir: string): boolean {
+  return existsSync(join(dataDir, "logs", "default", "cold.list"));
 }
 
 /** Whether the newer copy of the state marks the replica as damaged. */

@@ -56,6 +56,11 @@ export class Bucket implements AsyncDisposable {
     return cpuSeconds(this.seaweed.pid) + this.#front.cpuSeconds;
   }
 
+  /** The bodies of all answers so far. */
+  async sentBytes(): Promise<number> {
+    return (await this.#front.call("sentBytes")) as number;
+  }
+
   /** No request gets an answer during the work. */
   async hanging<T>(work: () => Promise<T>): Promise<T> {
     await this.#front.call("hang");

@@ -118,7 +118,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("archive_failures_total", "Failed attempts to read or write the archive.", ["task"]),
   counter("backup_sent_bytes_total", "Bytes that this server has sent to backups."),
   counter("archive_gaps_total", "Ranges of entries that were deleted before they were archived."),
-  gauge("tiering_limit_bytes", "The setting local-bytes, on servers with tiering."),
+  gauge("tiering_limit_bytes", "The setting local-bytes; 0: the whole log stays on the disk."),
   gauge("tiering_local_bytes", "Bytes of the log that are on the disk."),
   gauge("tiering_cold_bytes", "Bytes of the log that are only in the archive."),
   gauge("tiering_lost_segments", "Cold segments of which the archive has lost records."),

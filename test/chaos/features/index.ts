@@ -12,6 +12,7 @@ import { largeRecords } from "./large-records.ts";
 import { modernGroups } from "./modern-groups.ts";
 import { payments } from "./payments.ts";
 import { schemas } from "./schemas.ts";
+import { tiering } from "./tiering.ts";
 import { transactions } from "./transactions.ts";
 
 /**
@@ -31,6 +32,7 @@ export const FEATURES: readonly Feature[] = [
   answers,
   freshness,
   largeRecords,
+  tiering,
   archive,
   appends,
 ];

@@ -4,9 +4,10 @@ import type { Replica } from "#cluster/replica";
 
 /** Undefined for a server that keeps its whole log on its disk. */
 export function tieringOf({ tiering }: Pick<Replica, "tiering">): Tiering | undefined {
-  const { limitBytes, localBytes, coldBytes, lostSegments } = tiering;
+  const { limitBytes, coldBytes, lostSegments } = tiering;
   if (limitBytes === 0 && tiering.coldSegments === 0) return undefined;
   const { fetches, failedFetches, fetchedBytes } = tiering;
+  const localBytes = tiering.localBytes + tiering.indexBytes;
   const fetchMs = Math.round(tiering.fetchSeconds * 1_000);
   return {
     limitBytes,
@@ -42,8 +43,8 @@ export function tieringCollector(
 ): () => void {
   let before: Replica["tiering"] | undefined;
   return () => {
-    if (before === undefined && tieringOf(replica) === undefined) return;
-    const now = replica.tiering;
+    const { tiering } = replica;
+    const now = { ...tiering, localBytes: tiering.localBytes + tiering.indexBytes };
     for (const [name, field] of GAUGES) observer.gauge(name, now[field]);
     for (const [name, field] of COUNTERS) observer.count(name, now[field] - (before?.[field] ?? 0));
     before = now;

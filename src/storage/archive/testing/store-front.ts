@@ -20,6 +20,7 @@ export class StoreFront implements AsyncDisposable {
   delayMs = 0;
   intercept: Interceptor | undefined;
   requests = 0;
+  sentBytes = 0;
   readonly #store: string;
   readonly #server: Server = createServer((from, to) => {
     this.#take(from, to).catch(() => to.destroy());
@@ -69,6 +70,7 @@ export class StoreFront implements AsyncDisposable {
     if (to.destroyed) return;
     const sent = request(this.#store, options, (answer) => {
       answer.on("error", () => to.destroy());
+      answer.on("data", ({ length }: Buffer) => (this.sentBytes += length));
       answer.pipe(to.writeHead(answer.statusCode ?? 502, answer.headers));
     });
     sent.on("error", () => to.destroy());
