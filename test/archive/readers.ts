@@ -55,7 +55,9 @@ export type ReaderName = "grpc" | "http" | "kafka" | "search" | "consumer";
 
 export const READERS: Readonly<Record<ReaderName, Reader>> = {
   async grpc({ rpcAddress }, topic, see) {
-    await using client = connect(`ipv4:${rpcAddress}`);
+    await using client = connect(`ipv4:${rpcAddress}`, {
+      retry: { attemptsMax: 100, delayMsMin: 50, delayMsMax: 500 },
+    });
     for await (const record of client.topic(topic).records()) see(record);
   },
   async http({ rpcAddress }, topic, see) {

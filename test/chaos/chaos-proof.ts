@@ -34,7 +34,7 @@ export function chaosProof(replicas: number): Proof {
     parts: PARTS,
     async run(part) {
       const seed = 1_000 * replicas + part;
-      const options = { seed, minutes: MINUTES, replicas };
+      const options = { seed, minutes: MINUTES, replicas, isTiered: part % 2 === 1 };
       const { figures } = await runInFolder(options, (violations) => violations.length === 0);
       return { minutes: MINUTES, ...figures };
     },

@@ -5,6 +5,7 @@
  *     npm run chaos -- --faults kill,pause,partition,wipe      only these kinds of faults
  *     npm run chaos -- --wires proxies                         without network namespaces
  *     npm run chaos -- --busy                                  with the limits for waits on a busy machine
+ *     npm run chaos -- --tiering                               with most records only in the archive
  *     npm run chaos -- --bug answer-before-commit              with a planted bug
  *     npm run chaos -- --json FILE --page FILE                 write the report, as JSON and as a web page
  *     npm run chaos -- --folder DIR                            keep the servers' files in this folder
@@ -41,6 +42,7 @@ const { values } = parseArgs({
     faults: { type: "string" },
     wires: { type: "string" },
     busy: { type: "boolean", default: false },
+    tiering: { type: "boolean", default: false },
     bug: { type: "string" },
     json: { type: "string" },
     page: { type: "string" },
@@ -98,6 +100,7 @@ async function main(): Promise<number> {
     folder,
     wires,
     isBusy: values.busy,
+    isTiered: values.tiering,
     only: faults?.split(","),
     progress: print,
     signal,

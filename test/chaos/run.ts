@@ -36,6 +36,8 @@ export interface RunOptions {
   readonly wires?: Wires["kind"] | undefined;
   /** Other programs use the processors, so clients may wait much longer. */
   readonly isBusy?: boolean | undefined;
+  /** The servers keep only a few segments on their disks. */
+  readonly isTiered?: boolean | undefined;
   /** An empty folder on a disk. The servers' logs stay there. */
   readonly folder: string;
   /** Cancels the run without a result. */
@@ -52,13 +54,11 @@ const OVERTIME_LOOK_MS = 1_000;
 
 /** Runs servers under load with faults, then checks the results. */
 export async function run(options: RunOptions): Promise<Outcome> {
-  const { replicas, folder, bug } = options;
+  const { replicas, folder, bug, isTiered } = options;
   const main = bug === undefined ? MAIN : await plantedMain(bug, join(folder, "planted"));
   const isUpgrade = options.only?.includes("upgrade") ?? true;
   const release = isUpgrade ? installRelease(join(folder, "release"), LAST_RELEASE) : undefined;
   const releaseMain = release?.main;
-  // The planted bugs need servers that catch up from their leader.
-  const isTiered = options.seed % 2 === 1 && bug === undefined;
   const lab = await Lab.open({
     folder,
     replicas,
@@ -245,11 +245,21 @@ async function within(ms: number, work: Promise<unknown>, late: () => void): Pro
   }
 }
 
-function commandOf({ minutes, seed, replicas, bug, only, wires, isBusy }: RunOptions): string {
+function commandOf({
+  minutes,
+  seed,
+  replicas,
+  bug,
+  only,
+  wires,
+  isBusy,
+  isTiered,
+}: RunOptions): string {
+  const tiering = isTiered === true ? " --tiering" : "";
   const network = wires === undefined ? "" : ` --wires ${wires}`;
   const planted = bug === undefined ? "" : ` --bug ${bug}`;
   const faults = only === undefined ? "" : ` --faults ${only.join(",")}`;
-  return `npm run chaos -- --minutes ${minutes} --seed ${seed} --replicas ${replicas}${faults}${network}${planted}${isBusy === true ? " --busy" : ""}`;
+  return `npm run chaos -- --minutes ${minutes} --seed ${seed} --replicas ${replicas}${faults}${network}${planted}${tiering}${isBusy === true ? " --busy" : ""}`;
 }
 
 function countsOf(kinds: readonly string[]): Record<string, number> {

@@ -108,6 +108,7 @@ async function runIn(folder: string): Promise<Figures> {
   try {
     await fill(stage);
     await erase(stage);
+    await untilCompacted(stage);
     await surviveOutage(stage, minio.pid);
     await replace(stage);
     records = await compare(stage);
@@ -131,7 +132,8 @@ async function fill({ tiered, plain }: Stage): Promise<void> {
   for (const cluster of [tiered, plain]) {
     await using client = cluster.only(0);
     for (const name of [...NAMES, "payments", "people"]) await client.createTopic(name);
-    await client.createTopic("prices", { compact: true });
+    // Records of this age are cold when a round reads them.
+    await client.createTopic("prices", { compact: true, settings: { "segment.ms": "20000" } });
   }
   const steps = [...EVICTION_STEPS];
   for (let round = 0; round * ROUND_BYTES < LOG_BYTES; round++) {
@@ -212,6 +214,14 @@ async function erase({ tiered, plain }: Stage): Promise<void> {
   }
 }
 
+async function untilCompacted({ tiered }: Stage): Promise<void> {
+  await eventually("half of the prices are compacted", async () => {
+    const { count } = await digestBy("grpc", serverOf(tiered, 0), "prices");
+    return count < (50 * LOG_BYTES) / ROUND_BYTES;
+  });
+  tell("the prices are compacted");
+}
+
 /** The leader is killed while it waits for a fetch. The others go on without the store. */
 async function surviveOutage({ tiered }: Stage, storePid: number): Promise<void> {
   const leader = await tiered.leader();
@@ -271,8 +281,6 @@ async function compare({ tiered, plain }: Stage): Promise<number> {
     return new Map(table);
   };
   for (const at of SERVERS) assert.deepEqual(await pricesOf(tiered, at), await pricesOf(plain, 0));
-  const { count } = await digestBy("grpc", serverOf(tiered, 0), "prices");
-  assert.ok(count < (100 * LOG_BYTES) / ROUND_BYTES, "the prices were compacted");
   const exported = async ({ addresses }: ClusterProcesses): Promise<string> =>
     (await proglog(addresses.join(), "log", "export", "--topic", "payments")).replaceAll(
       /"timestamp_ms":\d+/g,
