@@ -142,6 +142,7 @@ describe("warnings", () => {
     assert.match(said({ damaged: true }), /^warning repairing: a /);
     assert.match(said({}, space(GiB)), /^warning disk-low: .* 1\.0 GiB free\. Below 128 MiB/);
     assert.match(said({}, space(0)), /^critical disk-full: .*$/);
+    assert.match(said({}, space(512 * 1024)), / 512 KiB free/);
     assert.match(
       said({}, { config: { ...facts.config, fsync: "relaxed", archiveInterval: 1 } }),
       /fsync-relaxed/,

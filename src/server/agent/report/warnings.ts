@@ -354,6 +354,7 @@ function duration(ms: number): string {
 }
 
 function size(bytes: number): string {
+  if (bytes < 2 ** 20) return `${Math.floor(bytes / 2 ** 10)} KiB`;
   return bytes >= 2 ** 30
     ? `${(bytes / 2 ** 30).toFixed(1)} GiB`
     : `${Math.floor(bytes / 2 ** 20)} MiB`;

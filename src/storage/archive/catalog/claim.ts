@@ -200,7 +200,8 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `Use another location. If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, "--data-dir DIRECTORY")}`;
+      : `Use another location. If the archive's cluster has lost all its disks, restore it with ${commandText("restore", place, "--data-dir DIRECTORY --take-over")}. ` +
+        `If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, "--data-dir DIRECTORY")}`;
   throw new ProglogError(
     "CONFIGURATION",
     `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
