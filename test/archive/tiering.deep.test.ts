@@ -22,6 +22,12 @@ const SETTINGS = {
 const RECORDS = 60;
 const NAMES = Object.keys(READERS) as ReaderName[];
 
+test("local-bytes needs an archive and eight segments", async (t) => {
+  const servers = new ArchivedServers(t);
+  await assert.rejects(servers.start("data", { ...SETTINGS, archive: "" }), /without --archive/);
+  await assert.rejects(servers.start("data", { ...SETTINGS, localBytes: 131_071 }), /8 segments/);
+});
+
 test("cold records", async (t) => {
   const servers = new ArchivedServers(t);
   let agent = await servers.start("data", { ...SETTINGS, localBytes: 0 });

@@ -15,7 +15,10 @@ export function tiering({ lab, journal, signal }: Scene): Part {
     await using operator = new ClusterClient(`ipv4:${address}`, { timeoutMs: LOOK_MS });
     while (!signal.aborted) {
       const status = await operator.ask("GetServerStatus", {}, { signal }).catch(() => undefined);
-      if ((status?.disk.tiering?.fetchedBytes ?? 0) > 0) return journal.count(FETCHED);
+      if ((status?.disk.tiering?.fetchedBytes ?? 0) > 0) {
+        journal.count(FETCHED);
+        return;
+      }
       await waitUnless(LOOK_MS, signal);
     }
   };

@@ -57,7 +57,7 @@ interface Stage {
 }
 
 function tell(text: string): void {
-  console.log(`${Math.round(performance.now() / 1_000)} s: ${text}`);
+  process.stderr.write(`${Math.round(performance.now() / 1_000)} s: ${text}\n`);
 }
 
 function eventually(what: string, isSo: () => Promise<boolean>): Promise<void> {
