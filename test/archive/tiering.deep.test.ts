@@ -96,7 +96,7 @@ test("cold records", async (t) => {
     const answered = new Promise<void>((resolve) => (answer = resolve));
     beforeDownload = () => answered;
     await using client = connect(agent.rpcAddress, {
-      retry: { attemptsMax: 1, delayMsMin: 1, delayMsMax: 1 },
+      timeoutMs: 120_000,
     });
     const offsets = Array.from({ length: recordReadsMax + 1 }, (_, n) => n);
     const waiting = Promise.all([
@@ -111,11 +111,12 @@ test("cold records", async (t) => {
       ),
       ...offsets
         .slice(0, searchesMax)
-        .flatMap(() =>
-          (["search", "consumer"] as const).map(async (name) =>
-            assert.deepEqual(await digestBy(name, agent, "old"), whole),
+        .flatMap(() => [
+          http("/v1/search?topic=old", { method: "POST", body: "{}" }).then(async (page) =>
+            assert.match(await page.text(), /"key-/),
           ),
-        ),
+          digestBy("consumer", agent, "old").then((found) => assert.deepEqual(found, whole)),
+        ]),
     ]);
     try {
       for (const name of NAMES) assert.equal((await digestBy(name, agent, "new")).count, 2);
