@@ -59,6 +59,15 @@ describe("a gossip socket", () => {
     assert.deepEqual([...open.address.ip], [0, 0, 0, 0]);
   });
 
+  test("a stream before the start is closed, and does not wait for its timeout", async () => {
+    const { observer, dropped } = dropping();
+    await using socket = await GossipSocket.open({ host: "127.0.0.1", port: 0, observer });
+    const stream = dial(socket);
+    stream.write(encodeStream(ping, none));
+    assert.equal(await answer(stream), undefined);
+    assert.deepEqual(dropped, []);
+  });
+
   test("a stream has one message and one reply, even if the peer has closed its side", async () => {
     await using socket = await GossipSocket.open({ host: "127.0.0.1", port: 0 });
     const inputs: Input[] = [];

@@ -75,7 +75,11 @@ export class GossipSocket implements AsyncDisposable {
     this.#observer = options.observer ?? silentObserver;
     this.#complaints = new Complaints(this.#observer, clock);
     const parts = { keyring, clock, observer: this.#observer, complaints: this.#complaints };
-    const onInput = (input: Input): void => this.#onInput?.(input);
+    const onInput = (input: Input): void => {
+      if (this.#onInput !== undefined) this.#onInput(input);
+      // Otherwise a member that joins during this one's start would wait for its timeout.
+      else if (input.kind === "stream") this.reply({ stream: input.stream, message: undefined });
+    };
     this.#server = new GossipServer({ ...parts, onInput });
     this.#dialer = new GossipDialer({ ...parts, onInput });
     this.#complaints.expect(["undecryptable", "message", "stream"]);
