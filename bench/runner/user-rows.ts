@@ -9,6 +9,51 @@ export interface UserRow {
 
 export const USER_ROWS: readonly UserRow[] = [
   {
+    row: "3 replicas, Kafka's client, produce",
+    what: "three servers, Kafka's Java client appends",
+    against: "three of Kafka, with fsync",
+  },
+  {
+    row: "3 replicas, Kafka's client, append to consumer, p99",
+    what: "three servers, append to consumer at 10,000 records/s, p99",
+    against: "three of Kafka, with fsync",
+  },
+  {
+    row: "mutual TLS, client.producer()",
+    what: "mutual TLS and access list, `client.producer()`",
+    against: "plaintext",
+  },
+  {
+    row: "mutual TLS, client.produce(), 64 loops",
+    what: "mutual TLS and access list, `client.produce()` from 64 loops",
+    against: "plaintext",
+  },
+  {
+    row: "mutual TLS, client.records()",
+    what: "mutual TLS and access list, `client.records()`",
+    against: "plaintext",
+  },
+  {
+    row: "mutual TLS, consumer.run()",
+    what: "mutual TLS and access list, `consumer.run()`",
+    against: "plaintext",
+  },
+  {
+    row: "mutual TLS, Kafka's client, produce",
+    what: "mutual TLS and access list, Kafka's Java client appends",
+    against: "plaintext",
+  },
+  {
+    row: "mutual TLS, Kafka's client, consume",
+    what: "mutual TLS and access list, Kafka's Java client reads",
+    against: "plaintext",
+  },
+  {
+    row: "records() of 1024 partitions, processor time",
+    what: "client's processor time to read 1,024 partitions",
+    against: "32 partitions",
+  },
+  {
     row: "start until the first record of Kafka's client, against Kafka",
     what: "start of a server until the first record",
     against: "Kafka",
