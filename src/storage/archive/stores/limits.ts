@@ -39,3 +39,5 @@ export const continueWaitMs = 1000;
 export const signingKeysMax = 8;
 /** Objects in a tar file. With packs of 128 MiB, that is 128 TiB. */
 export const tarObjectsMax: number = 2 ** 20;
+/** Downloads let other work run after this many bytes. */
+export const downloadTurnBytes: number = 128 * 1024;

@@ -5,6 +5,7 @@ import { type Clock, misconfigured, onAbort, printable, ProglogError, throwIfAbo
 import { bodyChanged } from "../body.ts";
 import * as limits from "../limits.ts";
 import type { ObjectBody } from "../object-store.ts";
+import { DownloadTurns } from "./download-turns.ts";
 
 export interface Outgoing {
   readonly method: string;
@@ -30,6 +31,7 @@ const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
   readonly #clock: Clock;
+  readonly #turns = new DownloadTurns();
   #agent: http.Agent | undefined;
 
   constructor(clock: Clock) {
@@ -58,7 +60,7 @@ export class HttpClient {
         ...(asksFirst ? { expect: "100-continue" } : {}),
       },
     });
-    return new Exchange(request, outgoing, this.#clock).start(asksFirst);
+    return new Exchange(request, outgoing, this.#clock, this.#turns).start(asksFirst);
   }
 }
 
@@ -66,6 +68,7 @@ class Exchange {
   readonly #request: http.ClientRequest;
   readonly #outgoing: Outgoing;
   readonly #clock: Clock;
+  readonly #turns: DownloadTurns;
   #response: http.IncomingMessage | undefined;
   #failure: unknown;
   #reject: (error: unknown) => void = () => undefined;
@@ -74,7 +77,8 @@ class Exchange {
   /** Ends the upload's wait for the connection. */
   #wake: () => void = () => undefined;
 
-  constructor(request: http.ClientRequest, outgoing: Outgoing, clock: Clock) {
+  constructor(request: http.ClientRequest, outgoing: Outgoing, clock: Clock, turns: DownloadTurns) {
+    this.#turns = turns;
     this.#request = request;
     this.#outgoing = outgoing;
     this.#clock = clock;
@@ -159,6 +163,7 @@ class Exchange {
     try {
       for await (const chunk of response as AsyncIterable<Uint8Array>) {
         this.#stopTimer();
+        await this.#turns.take(chunk.length);
         yield chunk;
         this.#expectProgress();
       }
