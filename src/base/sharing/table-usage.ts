@@ -12,6 +12,7 @@ export class TableUsage {
   readonly #table: SharedTable;
   readonly #labels: Labels;
   #hasWarned = false;
+  #hasGauge = false;
 
   constructor(observer: Observer, table: SharedTable) {
     this.#observer = observer;
@@ -31,6 +32,9 @@ export class TableUsage {
     largestSubject?: () => string | undefined,
     ratioOf?: (subject: string) => number,
   ): void {
+    // This is called for each group of appends, and the removal of a gauge is slow.
+    if (usedRatio === undefined && !this.#hasGauge) return;
+    this.#hasGauge = usedRatio !== undefined;
     const ratio = usedRatio === undefined ? undefined : Math.min(1, usedRatio);
     this.#observer.gauge("table_used_ratio", ratio, this.#labels);
     if (ratio === undefined || ratio < RELIEVED_RATIO) this.#hasWarned = false;

@@ -98,8 +98,8 @@ export class WireReader {
   /** Returns the UUID in lower-case hexadecimal digits with hyphens, as `crypto.randomUUID()`. */
   uuid(): string {
     const at = this.#skip(16);
-    const digits = this.#bytes.toString("hex", at, at + 16);
-    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+    const hex = this.#bytes.toString("hex", at, at + 16);
+    return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
   }
 
   string(compact: boolean): string {

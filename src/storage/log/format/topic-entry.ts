@@ -107,9 +107,15 @@ function bytesOf({ batch, origin }: TopicPart): number {
   return batch.length;
 }
 
+const UNZEROED_BYTES_MIN = 64 * 1024;
+
 export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
   const length = parts.reduce((sum, part) => sum + PART_HEAD_BYTES + bytesOf(part), 0);
-  const payload = new Uint8Array(length);
+  // Every byte is written below. For a small payload, the allocation with zeros is faster.
+  const payload =
+    length < UNZEROED_BYTES_MIN
+      ? new Uint8Array(length)
+      : new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
   let at = 0;
   for (const part of parts) {
     at = writePartHead(payload, at, part, bytesOf(part));
