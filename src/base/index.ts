@@ -52,7 +52,7 @@ export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/record-methods.ts";
 export * from "./http/registry-answers.ts";
 export * from "./servers.ts";
-export { largeEntries } from "./sharing/large-entries.ts";
+export { heldEntries } from "./sharing/held-entries.ts";
 export { Quota, shareRatio } from "./sharing/quota.ts";
 export * from "./sharing/reached-limits.ts";
 export { Semaphore } from "./sharing/semaphore.ts";

@@ -1,13 +1,14 @@
 /** A small topic whose records are spread over many segments. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../sim/disk/index.ts";
-import { largeEntries, seededRandom } from "../../src/base/index.ts";
+import { heldEntries, seededRandom } from "../../src/base/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
 import { offsetsOf } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
+import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const RECORDS = 30;
@@ -101,6 +102,28 @@ test("a segment that cannot be read ahead is read again", async () => {
   for (const { hits } of failures) assert.equal(hits, 1);
 });
 
+test("a repeated search for a segment reads no `.side` file, unless the first one was misled", async () => {
+  for (const isMisled of [false, true]) {
+    const { disk, log } = await spread();
+    const id = log.engine.topics.named("small")?.partitions[0];
+    assert.ok(id !== undefined);
+    const sideReads = async (): Promise<number> => {
+      let reads = 0;
+      disk.onCall = ({ path }) => void (reads += Number(path.endsWith(".side")));
+      const batches = await log.engine
+        .partition(id)
+        .readBatches(7, { maxBytes: 1, limitOffset: RECORDS });
+      assert.deepEqual(batches.map(offsetsOf), [{ from: 7, to: 8 }]);
+      return reads;
+    };
+    const wrongRow = () => Promise.resolve({ nextOffset: 0, appendedBytes: 0 });
+    if (isMisled) mock.method(Segment.prototype, "rowBefore", wrongRow, { times: 1 });
+    assert.ok((await sideReads()) > 0);
+    assert.equal((await sideReads()) > 0, isMisled);
+    assert.equal(await sideReads(), 0);
+  }
+});
+
 test("a read loads one large entry at a time, and counts it", async () => {
   const disk = new FaultDisk({ random: seededRandom(1) });
   const options = { disk, clock: new ManualClock(), tailCacheBytesMax: 0, freeBytesMin: 0 };
@@ -110,11 +133,11 @@ test("a read loads one large entry at a time, and counts it", async () => {
   for (const size of [1, bytes, 1, bytes, bytes]) {
     await log.topic("small").append([{ value: new Uint8Array(size) }]);
   }
-  const before = largeEntries.bytes;
+  const before = heldEntries.bytes;
   let most = 0;
   disk.onCall = () => {
-    most = Math.max(most, largeEntries.bytes - before);
+    most = Math.max(most, heldEntries.bytes - before);
   };
   assert.deepEqual(await read(log, 4 * bytes), [0, 1, 2, 3, 4]);
-  assert.deepEqual([Math.round(most / bytes), largeEntries.bytes], [1, before]);
+  assert.deepEqual([Math.round(most / bytes), heldEntries.bytes], [1, before]);
 });

@@ -187,7 +187,9 @@ export const fetchedIdleMs = 30_000;
 export const aheadBytesMax: number = 36 * MiB;
 export const subjectAheadBytesMax: number = 20 * MiB;
 export const readerAheadBytesMax: number = 16 * MiB;
-/** A reader that has not read for this time loses its claim to such entries. */
+/** After this time without a read, a reader's entries no longer use the share of its subject: it may have ended. */
+export const aheadClaimMs = 500;
+/** After this time without a read, they are freed like entries that were read. */
 export const coldReaderIdleMs = 5_000;
 /** The size of a request for consecutive entries, unless one entry is larger. */
 export const fetchBytesMin: number = 256 * KiB;

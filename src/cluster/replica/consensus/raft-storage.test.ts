@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import { describe, test } from "node:test";
 import { setImmediate as afterTurn } from "node:timers/promises";
-import { ENTRY_TYPE, largeEntries, silentObserver } from "#base";
+import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
 import type { Entry } from "#cluster/raft";
 import * as limits from "../limits.ts";
 import { ProducerTable } from "../producers/producers.ts";
@@ -190,8 +190,8 @@ test("large entries are counted while they are kept for followers", async () => 
   const { clock, log, storage, ask } = await behind();
   const payload = new Uint8Array(limits.entryPayloadBytesMax + 1);
   const first = { ...(log.entries[0] as Entry), payload };
-  const before = largeEntries.bytes;
-  const counted = (): number => Math.round((largeEntries.bytes - before) / payload.length);
+  const before = heldEntries.bytes;
+  const counted = (): number => Math.round((heldEntries.bytes - before) / payload.length);
   log.entries[0] = first;
   await ask(1);
   assert.equal(counted(), 1);
@@ -204,6 +204,6 @@ test("large entries are counted while they are kept for followers", async () => 
     storage.stable([{ ...first, index: ENTRIES + 1 }]);
     assert.equal(counted(), 1);
     end();
-    assert.equal(largeEntries.bytes, before);
+    assert.equal(heldEntries.bytes, before);
   }
 });

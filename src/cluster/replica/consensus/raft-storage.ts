@@ -1,4 +1,4 @@
-import { assert, Deque, firstIndexWhere, largeEntries, ProglogError, sleep } from "#base";
+import { assert, Deque, firstIndexWhere, heldEntries, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
 import type { Log, PrefixMarker, TermRun } from "#storage/log";
 import type { Entry, InitialState, Snapshot, Storage } from "#cluster/raft";
@@ -57,7 +57,7 @@ export class RaftStorage implements Storage {
   readonly #loading = new Set<number>();
   #marker: PrefixMarker | undefined;
   #markerLoading = false;
-  /** What this storage has added to `largeEntries`. */
+  /** What this storage has added to `heldEntries`. */
   #largeBytes = 0;
   #cancelLargeDrop: (() => void) | undefined;
 
@@ -161,7 +161,7 @@ export class RaftStorage implements Storage {
     } else if (this.#largeBytes === 0) return;
     let bytes = this.#tail.largeBytes;
     for (const chunk of this.#chunks) if (chunk.hasLarge) bytes += chunk.bytes;
-    largeEntries.bytes += bytes - this.#largeBytes;
+    heldEntries.bytes += bytes - this.#largeBytes;
     this.#largeBytes = bytes;
   }
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { largeEntries } from "#base";
+import { heldEntries } from "#base";
 import * as limits from "../limits.ts";
 import { headersCost, Holding, Meter } from "./meter.ts";
 import type { Account } from "./meter.ts";
@@ -113,11 +113,11 @@ test("a header costs more than its text", () => {
 });
 
 test("large entries take up to half of the room, and close no connection", (t) => {
-  t.after(() => (largeEntries.bytes = 0));
+  t.after(() => (heldEntries.bytes = 0));
   const { cut, of } = accounts(1_000, "a");
-  largeEntries.bytes = 300;
+  heldEntries.bytes = 300;
   assert.equal(of("a").meter.free, 700);
-  largeEntries.bytes = 3_000;
+  heldEntries.bytes = 3_000;
   of("a").hold(600);
   assert.deepEqual([of("a").meter.free, cut], [-100, []]);
 });

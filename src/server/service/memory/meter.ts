@@ -1,6 +1,6 @@
 import { totalmem } from "node:os";
 import { getHeapStatistics } from "node:v8";
-import { largeEntries, Quota, Shares } from "#base";
+import { heldEntries, Quota, Shares } from "#base";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
@@ -47,11 +47,11 @@ export class Meter {
   }
 
   /**
-   * The memory left for the growth of calls, in bytes; it can be negative. The server's own large entries
+   * The memory left for the growth of calls, in bytes; it can be negative. Entries that the server holds
    * make calls wait, but close no connection, because no client can release them.
    */
   get free(): number {
-    const ownBytes = Math.min(largeEntries.bytes, limits.largeEntriesMeterShare * this.bytesMax);
+    const ownBytes = Math.min(heldEntries.bytes, limits.heldEntriesMeterShare * this.bytesMax);
     return this.bytesMax - this.#bytes - ownBytes;
   }
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
-import { ENTRY_TYPE, silentObserver } from "#base";
+import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
 import * as limits from "../limits.ts";
-import { Fetcher } from "./fetcher.ts";
+import { Fetcher, newDemand } from "./fetcher.ts";
 import type { ColdSource } from "./source.ts";
 
 const payload = new Uint8Array(1024 * 1024);
@@ -23,7 +23,7 @@ function newFetcher(clock = new ManualClock()) {
     index < 1_000 ? take([{ ...ENTRY, index }], 0) : new Promise(() => undefined);
   fetcher.source = { read } as ColdSource;
   const fetch = (from: number, subject = ""): Promise<void> =>
-    fetcher.fetch({ from, to: from + 1, bytes: payload.length }, { subject, aheadBytes: 0 });
+    fetcher.fetch({ from, to: from + 1, bytes: payload.length }, newDemand(subject));
   return { fetcher, fetch, clock };
 }
 
@@ -41,13 +41,37 @@ test("the stalled fetches of one subject leave room for another, and end with UN
 
 test("readers share a download, and fetched entries have limited memory", async () => {
   const { fetcher, fetch, clock } = newFetcher();
+  const heldBytes = heldEntries.bytes;
   const indexes = Array.from({ length: 200 }, (_, at) => at);
   for (const index of indexes) await Promise.all([fetch(index, "a"), fetch(index, "b")]);
   assert.equal(fetcher.totals.fetches, indexes.length);
   const keptBytes = (): number =>
     indexes.filter((index) => fetcher.chunkWith(index)).length * payload.length;
   assert.ok(keptBytes() <= limits.fetchedBytesMax && fetcher.chunkWith(199));
+  assert.ok(heldEntries.bytes - heldBytes >= keptBytes());
   clock.advance(limits.fetchedIdleMs);
   fetcher.tidy(0);
   assert.equal(keptBytes(), 0);
+  assert.equal(heldEntries.bytes, heldBytes);
+});
+
+test("a reader keeps its room for read-ahead while it reads, and loses it soon after its end", async () => {
+  const { fetcher, clock } = newFetcher();
+  const readAhead = async (first: number, demand = newDemand("a")): Promise<number> => {
+    const indexes = Array.from({ length: 100 }, (_, at) => first + at);
+    fetcher.fetchAhead(
+      indexes.map((from) => ({ from, to: from + 1, bytes: payload.length })),
+      demand,
+    );
+    return (await Promise.all(indexes.flatMap((index) => fetcher.chunkWith(index)?.loaded ?? [])))
+      .length;
+  };
+  const slow = newDemand("a");
+  assert.equal(await readAhead(0, slow), 19);
+  clock.advance(limits.coldReaderIdleMs);
+  slow.active.atMs = clock.monotonic();
+  assert.equal(await readAhead(100), 0);
+  clock.advance(limits.aheadClaimMs);
+  assert.equal(await readAhead(100), 16);
+  assert.equal(await readAhead(200, newDemand("b")), 19);
 });

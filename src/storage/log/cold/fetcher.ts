@@ -1,4 +1,11 @@
-import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
+import {
+  errorText,
+  firstIndexWhere,
+  heldEntries,
+  ProglogError,
+  Semaphore,
+  unlessAborted,
+} from "#base";
 import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -20,6 +27,13 @@ export interface Span {
 export interface Demand {
   readonly subject: string;
   readonly aheadBytes: number;
+  /** When one of this reader's chunks was last loaded or read. All of them share this object. */
+  readonly active: { atMs: number };
+}
+
+/** The demand of a reader that has no chunks yet. */
+export function newDemand(subject: string): Demand {
+  return { subject, aheadBytes: limits.fetchBytesMin, active: { atMs: 0 } };
 }
 
 /** The result of one request. */
@@ -47,6 +61,7 @@ export class Fetcher {
   readonly #lost = new Map<number, number>();
   #lostAskedAtMs = 0;
   #isFailing = false;
+  #countedBytes = 0;
 
   constructor(
     options: Pick<ResolvedLogOptions, "clock" | "observer">,
@@ -86,11 +101,14 @@ export class Fetcher {
 
   /** Begins downloads as far as the subject has room for entries that it has not read yet. */
   fetchAhead(spans: readonly Span[], demand: Demand): void {
-    const awaited = this.#chunks.filter(this.#isAwaited());
-    const own = awaited.filter(({ subject }) => subject === demand.subject);
+    const isClaimed = this.#isAwaited(limits.aheadClaimMs);
+    const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
+    const own = this.#chunks.filter(({ subject }) => subject === demand.subject);
+    const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
+    // Readers that pause still count for the total of their own subject, so that they do not displace each other.
     let roomBytes = Math.min(
-      limits.aheadBytesMax - bytesOf(awaited),
-      limits.subjectAheadBytesMax - bytesOf(own),
+      limits.aheadBytesMax - bytesOf(own.filter(isAwaited)) - bytesOf(others.filter(isClaimed)),
+      limits.subjectAheadBytesMax - bytesOf(own.filter(isClaimed)),
     );
     for (const span of spans) {
       for (
@@ -110,18 +128,20 @@ export class Fetcher {
     this.#chunks = this.#chunks.filter(
       ({ entries, usedAtMs }) => entries === undefined || nowMs - usedAtMs < limits.fetchedIdleMs,
     );
+    this.#count();
     if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
     this.#lostAskedAtMs = nowMs;
     for (const [end, from] of this.#lost) {
       if (end <= firstIndex) this.#lost.delete(end);
       else if (this.chunkWith(from) === undefined)
-        this.#begin({ from, to: from + 1, bytes: 0 }, { subject: "", aheadBytes: 0 });
+        this.#begin({ from, to: from + 1, bytes: 0 }, newDemand(""));
     }
   }
 
   /** Frees all chunks. */
   clear(): void {
     this.#chunks = [];
+    this.#count();
   }
 
   close(): void {
@@ -208,7 +228,7 @@ export class Fetcher {
   }
 
   /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
-  #begin(span: Span, { subject, aheadBytes }: Demand, from = span.from): Chunk | undefined {
+  #begin(span: Span, { subject, aheadBytes, active }: Demand, from = span.from): Chunk | undefined {
     if (!this.#turns.mayWait(turnOf(subject), limits.waitingFetchesMax)) return undefined;
     const place = this.#placeOf(from);
     const to = Math.min(span.to, this.#chunks[place]?.from ?? Infinity);
@@ -218,6 +238,7 @@ export class Fetcher {
       bytes: (span.bytes * (to - from)) / (span.to - span.from) + CHUNK_MEMORY_BYTES,
       subject,
       aheadBytes,
+      active,
       entries: undefined,
       loaded: Promise.resolve(),
       needs: 0,
@@ -258,7 +279,15 @@ export class Fetcher {
     this.#makeRoom(bytes);
     chunk.entries = entries;
     chunk.bytes = bytes;
-    chunk.usedAtMs = this.#options.clock.monotonic();
+    chunk.usedAtMs = chunk.active.atMs = this.#options.clock.monotonic();
+    this.#count();
+  }
+
+  /** Reports the loaded chunks to the memory meter. */
+  #count(): void {
+    const bytes = bytesOf(this.#chunks.filter(({ entries }) => entries !== undefined));
+    heldEntries.bytes += bytes - this.#countedBytes;
+    this.#countedBytes = bytes;
   }
 
   /** Frees the least recently used chunks first. Unread chunks of active readers are freed last. */
@@ -266,7 +295,7 @@ export class Fetcher {
     const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
     let excessBytes = bytesOf(loaded) + bytes - limits.fetchedBytesMax;
     if (excessBytes <= 0) return;
-    const isAwaited = this.#isAwaited();
+    const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
     // More than necessary, so that many small chunks do not each cause a sort.
     excessBytes += limits.fetchBytesMax;
@@ -277,10 +306,10 @@ export class Fetcher {
     }
   }
 
-  #isAwaited(): (chunk: Chunk) => boolean {
-    const sinceMs = this.#options.clock.monotonic() - limits.coldReaderIdleMs;
-    return ({ entries, isRead, usedAtMs }) =>
-      entries === undefined || (!isRead && usedAtMs > sinceMs);
+  #isAwaited(idleMsMax: number): (chunk: Chunk) => boolean {
+    const sinceMs = this.#options.clock.monotonic() - idleMsMax;
+    return ({ entries, isRead, active }) =>
+      entries === undefined || (!isRead && active.atMs > sinceMs);
   }
 
   #placeOf(index: number): number {

@@ -7,6 +7,7 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { type Block, blocksOf } from "./blocks.ts";
+import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { isInternal, type KeptFile } from "./kept-file.ts";
 
@@ -114,14 +115,14 @@ export class ColdReads {
     // to a follower before it can commit.
     if (id !== undefined && chunk.needs > this.#deps.committed.index) throw behindArchive();
     chunk.isRead = true;
-    chunk.usedAtMs = this.#deps.clock.monotonic();
+    chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
 
   #miss(segment: Segment, walk: ColdWalk, block: Block, from: number): ProglogError {
     const { fetcher } = this.#deps;
     if (fetcher.source === undefined) return notLocal(segment);
     const fetch = async (subject: string): Promise<void> => {
-      const demand = { subject, aheadBytes: limits.fetchBytesMin };
+      const demand = newDemand(subject);
       const [planned] = await this.#plan(segment, walk, demand);
       if (planned !== undefined && planned.from <= from && from < planned.to)
         return fetcher.fetch({ ...planned, from }, demand);
@@ -134,11 +135,11 @@ export class ColdReads {
   async #readAhead(
     segment: Segment,
     walk: ColdWalk,
-    { subject, aheadBytes }: Demand,
+    { subject, aheadBytes, active }: Demand,
   ): Promise<void> {
     if (walk.next() >= walk.limit) return;
     const grown = Math.min(aheadBytes * AHEAD_FACTOR, limits.readerAheadBytesMax);
-    const demand = { subject, aheadBytes: grown };
+    const demand = { subject, aheadBytes: grown, active };
     this.#deps.fetcher.fetchAhead(await this.#plan(segment, walk, demand), demand);
   }
 

@@ -1,4 +1,4 @@
-import { largeEntries } from "#base";
+import { heldEntries } from "#base";
 import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
@@ -54,14 +54,14 @@ export class FileWindow {
     if (wanted < length) return false;
     const bytes = Buffer.allocUnsafeSlow(wanted);
     const largeBytes = length > limits.entryPayloadBytesMax ? wanted : 0;
-    largeEntries.bytes += largeBytes;
+    heldEntries.bytes += largeBytes;
     let read: number;
     try {
       read = await this.#file.read(bytes, position);
     } catch (error) {
       read = await this.#readAround(error, bytes, position);
     } finally {
-      largeEntries.bytes -= largeBytes;
+      heldEntries.bytes -= largeBytes;
     }
     this.#bytes = bytes.subarray(0, read);
     this.#start = position;

@@ -36,6 +36,7 @@ import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow, TopicTable } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
+import { SegmentStarts } from "./segment-starts.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
@@ -76,6 +77,7 @@ export class BatchFinder {
   readonly #aheadBudget: AheadBudget;
   readonly #isWriting: () => boolean;
   readonly #cold: ColdReads | undefined;
+  readonly #starts = new SegmentStarts();
 
   /** Without `cold`, reads of cold segments throw `notLocal`. */
   constructor(segments: SegmentList, isWriting: () => boolean, cold?: ColdReads) {
@@ -118,7 +120,7 @@ export class BatchFinder {
     const first =
       offset === 0
         ? this.#segments.all[creationAt(this.#segments.all, id)]
-        : await this.segmentWith(id, offset);
+        : await this.segmentWith(id, offset, this.#starts);
     if (first !== undefined) await this.#readSegment(first, id, found);
     if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
@@ -151,7 +153,9 @@ export class BatchFinder {
     try {
       for (let last = first, emptySegments = 0; wantsMore();) {
         const isFar = emptySegments >= EMPTY_SEGMENTS_MAX;
-        const segment = isFar ? await this.segmentWith(id, found.next) : this.#segments.after(last);
+        const segment = isFar
+          ? await this.segmentWith(id, found.next, this.#starts)
+          : this.#segments.after(last);
         if (segment === undefined || segment.firstIndex <= last.firstIndex) return;
         const before = found.next;
         const sparse = await ahead.take(segment);
@@ -200,10 +204,14 @@ export class BatchFinder {
    * The segment with the record at `offset`: the last one before which the partition ended at or
    * below it.
    */
-  async segmentWith(id: PartitionId, offset: number): Promise<Segment | undefined> {
+  async segmentWith(
+    id: PartitionId,
+    offset: number,
+    starts: SegmentStarts = new SegmentStarts(),
+  ): Promise<Segment | undefined> {
     const hint = {};
     return lastThat(this.#segments.all, id, async (segment) =>
-      endsBy(await segment.rowBefore(id, hint), offset),
+      endsBy(await starts.of(segment, id, hint), offset),
     );
   }
 
@@ -213,6 +221,7 @@ export class BatchFinder {
     offset: number,
     options: ReadBatchesOptions,
   ): Promise<FoundBatch[]> {
+    this.#starts.clear();
     const all = [...this.#segments.all];
     const removed = (await (all[0] as Segment).topicsBefore())?.find(id)?.nextOffset ?? 0;
     if (offset < removed) throw offsetOutOfRange(offset, { lowestOffset: removed });

@@ -1,0 +1,6 @@
+/**
+ * The bytes of entries above `entryPayloadBytesMax` that this process is reading from a disk, or keeps for
+ * followers, and of entries that it has fetched from an archive. They belong to no connection. The memory meter
+ * reads this count, because it is in a higher layer than the code that holds them.
+ */
+export const heldEntries: { bytes: number } = { bytes: 0 };
