@@ -51,17 +51,17 @@ async function read({ engine }: EmbeddedLog, maxBytes = 1e6): Promise<number[]> 
   return batches.map((batch) => offsetsOf(batch).from);
 }
 
-/** The number of disk calls that readers begin while all reads of indexes from the 16th on hang. */
+/** The number of disk calls that readers begin while all opens of indexes from the 16th on hang. */
 async function hangingCalls({ disk, log }: Spread): Promise<number> {
-  const hold = disk.hold({ kind: "read", path: ".parts", nth: 16, always: true });
-  let reads = 0;
+  const hold = disk.hold({ kind: "open", path: ".parts", nth: 16, always: true });
+  let opens = 0;
   disk.onCall = ({ kind, path }) => {
-    if (kind === "read" && path.endsWith(".parts")) reads += 1;
+    if (kind === "open" && path.endsWith(".parts")) opens += 1;
   };
   const reading = read(log);
   await hold.arrived;
   await nextTurn();
-  const hanging = reads - 15;
+  const hanging = opens - 15;
   hold.release();
   assert.deepEqual(await reading, ALL);
   return hanging;
@@ -73,6 +73,16 @@ test("segments are read concurrently, and fewer of them while the log is written
   const busy = await spread();
   await busy.log.topic("other").append([{ value: new Uint8Array(1) }]);
   assert.equal(await hangingCalls(busy), limits.segmentsAheadWhileWritingMax);
+});
+
+test("a read needs only the directory and one page of each index", async () => {
+  const { disk, log } = await spread();
+  let indexBytes = 0;
+  disk.onCall = ({ kind, path, bytes }) => {
+    if (kind === "read" && path.endsWith(".parts")) indexBytes += bytes;
+  };
+  assert.deepEqual(await read(log), ALL);
+  assert.ok(indexBytes < 2 * RECORDS * limits.diskPageBytes, `${indexBytes} bytes`);
 });
 
 test("more readers than the budget get all records, across short and long gaps", async () => {

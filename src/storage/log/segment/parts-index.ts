@@ -340,17 +340,6 @@ function rowsIn(page: Uint8Array): number {
 
 export type Readable = Pick<DiskFile, "read" | "size">;
 
-/** Reads a file of less than `PAGES_PER_WRITE` pages at once. Returns a larger one as it is. */
-export async function inMemoryIfSmall(file: Readable): Promise<Readable> {
-  const bytes = Buffer.allocUnsafeSlow(PAGES_PER_WRITE * PAGE_BYTES);
-  const length = await file.read(bytes, 0);
-  if (length === bytes.length) return file;
-  return {
-    size: () => Promise.resolve(length),
-    read: (into, position) => Promise.resolve(bytes.copy(into, 0, position, length)),
-  };
-}
-
 /** The directory of a `.parts` file, in memory. The rows are read from the file when needed. */
 export class PartsFile {
   readonly #directory: Uint8Array;

@@ -15,7 +15,7 @@ import { topicsIn } from "../topics/log-state.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes } from "./indexes.ts";
-import { inMemoryIfSmall, PartsFile, PartsIndex } from "./parts-index.ts";
+import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
@@ -385,11 +385,9 @@ export class Segment {
   ): Promise<T | undefined> {
     const reading = this.#files.use(this.path("parts"), async (file) => {
       const life = this.#partsLife;
-      // For most files, one read then replaces three calls: for the size, the directory and a page.
-      const source = this.#partsFile === undefined ? await inMemoryIfSmall(file) : file;
-      const parts = this.#partsFile ?? (await PartsFile.open(source, this.#sizeBytes));
+      const parts = this.#partsFile ?? (await PartsFile.open(file, this.#sizeBytes));
       if (life === this.#partsLife) this.#partsFile = parts;
-      return parts && read(parts, source);
+      return parts && read(parts, file);
     });
     return reading.catch(() => undefined);
   }
