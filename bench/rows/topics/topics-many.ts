@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { connect } from "../../../src/clients/node/index.ts";
 import { callsPerSecond } from "../../support/latencies.ts";
-import { told } from "../../support/result.ts";
+import { ratedAgainst, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
@@ -32,14 +32,18 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const name = `${records} topics with one record each`;
   const limit = "the limit is one topic with as many records";
   return [
-    told(
+    ratedAgainst(
       {
         row: `${name}, produce`,
         unit: "records/s",
         note: `one client.producer() creates all topics; ${limit}`,
       },
-      many.producedPerSecond,
-      one.producedPerSecond,
+      {
+        value: many.producedPerSecond,
+        limit: one.producedPerSecond,
+        ratio: many.producedPerSecond / one.producedPerSecond,
+      },
+      { is: ">=", bound: 0.1 },
     ),
     told(
       {

@@ -1,7 +1,8 @@
-import { execFileSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import type { EmbeddedLog } from "../../../src/clients/embedded/open-log.ts";
 import { realDisk } from "../../../src/storage/log/disk/real-disk.ts";
@@ -25,14 +26,15 @@ const READ_BYTES = 4_096;
 /** Reads a small topic, whose records are spread over a large log, compared to reads of its files. */
 async function run(context: RowContext): Promise<RowResult[]> {
   const results: RowResult[] = [];
+  using cache = new PageCache();
   for (const size of context.full ? [1, 10] : [1]) {
     const directory = join(context.directory, "log");
     await fill(directory, size * GB);
     for (const isCached of [false, true]) {
       const measured = await inPairs(
         pairsOf(context),
-        () => readTopic(directory, isCached),
-        () => readAtRandom(directory, isCached),
+        () => readTopic(directory, isCached, cache),
+        () => readAtRandom(directory, isCached, cache),
       );
       const named = {
         row: `${RECORDS} records of a topic in ${size} GB, from the ${isCached ? "page cache" : "disk"}`,
@@ -44,7 +46,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
       // From the page cache, the limit has almost no work.
       const { value, limit, ratio } = measured;
       if (isCached) results.push({ ...told(named, value, limit), ratio });
-      else results.push(ratedAgainst(named, measured, { is: "<=", bound: 5 }));
+      else results.push(ratedAgainst(named, measured, { is: "<=", bound: 3 }));
     }
     await rm(directory, { recursive: true });
   }
@@ -68,10 +70,10 @@ async function fill(directory: string, bytes: number): Promise<void> {
 }
 
 /** The time to read the topic, in milliseconds. */
-async function readTopic(directory: string, isCached: boolean): Promise<number> {
+async function readTopic(directory: string, isCached: boolean, cache: PageCache): Promise<number> {
   await using log = await openLog(directory);
   if (isCached) await readRecords(log);
-  else dropFromCache(directory);
+  else await cache.drop(directory);
   const startMs = performance.now();
   await readRecords(log);
   return performance.now() - startMs;
@@ -86,7 +88,11 @@ async function readRecords(log: EmbeddedLog): Promise<void> {
 }
 
 /** The time for the same number of reads at random places of the segments. */
-async function readAtRandom(directory: string, isCached: boolean): Promise<number> {
+async function readAtRandom(
+  directory: string,
+  isCached: boolean,
+  cache: PageCache,
+): Promise<number> {
   const paths = filesOf(directory).filter((path) => path.endsWith(".log"));
   const files = await Promise.all(paths.map((path) => realDisk.open(path, "read")));
   const sizes = await Promise.all(files.map((file) => file.size()));
@@ -100,7 +106,7 @@ async function readAtRandom(directory: string, isCached: boolean): Promise<numbe
     for (const { file, position } of places) await file?.read(into, position);
   };
   if (isCached) await readAll();
-  else dropFromCache(directory);
+  else await cache.drop(directory);
   const startMs = performance.now();
   await readAll();
   const ms = performance.now() - startMs;
@@ -108,11 +114,30 @@ async function readAtRandom(directory: string, isCached: boolean): Promise<numbe
   return ms;
 }
 
-/** Makes the next reads of the log's files go to the disk. */
-function dropFromCache(directory: string): void {
-  for (const path of filesOf(directory)) {
-    const how = ["oflag=nocache", "conv=notrunc,fdatasync", "count=0", "status=none"];
-    execFileSync("dd", [`of=${path}`, ...how]);
+const DROP_SCRIPT = `while read -r path; do
+  dd of="$path" oflag=nocache conv=notrunc,fdatasync count=0 status=none </dev/null || exit
+  echo
+done`;
+
+/**
+ * Drops files from the page cache, through one shell for all rounds. After a fork of this process, the
+ * first write to each page of its heap would fault, and after a blocking call all timers would be due.
+ */
+class PageCache implements Disposable {
+  readonly #shell = spawn("sh", ["-c", DROP_SCRIPT], { stdio: ["pipe", "pipe", "inherit"] });
+  readonly #answers = createInterface(this.#shell.stdout)[Symbol.asyncIterator]();
+
+  /** Makes the next reads of the log's files go to the disk. */
+  async drop(directory: string): Promise<void> {
+    // The first segment comes last, because the log's background check reads it meanwhile.
+    for (const path of filesOf(directory).sort().reverse()) {
+      this.#shell.stdin.write(`${path}\n`);
+      if ((await this.#answers.next()).done === true) throw new Error(`dd failed for ${path}`);
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#shell.stdin.end();
   }
 }
 
