@@ -20,8 +20,8 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "one-sequence-for-all-partitions",
     file: "src/cluster/replica/producers/partitions.ts",
-    find: "  return `${producerId}/${topicId}/${partition}`;",
-    replace: "  return `${producerId}/${topicId}/${partition && 0}`;",
+    find: "partition, partition >>> 16,",
+    replace: "partition && 0, 0,",
     why: "the partitions of a topic share the sequences of a producer",
   },
   {

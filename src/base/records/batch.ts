@@ -165,21 +165,20 @@ export function tooManyHeaders(count: number): ProglogError {
 /** Reads the header of the batch at `at`. Checks only that there are enough bytes. */
 export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
   if (bytes.length - at < BATCH_OVERHEAD_BYTES) throw tooShort(bytes.length - at);
-  const view = new DataView(bytes.buffer, bytes.byteOffset + at, BATCH_OVERHEAD_BYTES);
   return {
-    baseOffset: getInt64(view, 0),
-    batchLength: view.getInt32(8),
-    leaderEpoch: view.getInt32(12),
-    magic: view.getInt8(16),
-    crc: view.getUint32(17),
-    attributes: view.getInt16(21),
-    lastOffsetDelta: view.getInt32(23),
-    baseTimestamp: getInt64(view, 27),
-    maxTimestamp: getInt64(view, 35),
-    producerId: getInt64(view, 43),
-    producerEpoch: view.getInt16(51),
-    baseSequence: view.getInt32(53),
-    recordCount: view.getInt32(57),
+    baseOffset: getInt64(bytes, at),
+    batchLength: getInt32(bytes, at + 8),
+    leaderEpoch: getInt32(bytes, at + 12),
+    magic: getInt32(bytes, at + 16) >> 24,
+    crc: getUint32(bytes, at + 17),
+    attributes: getInt32(bytes, at + 21) >> 16,
+    lastOffsetDelta: getInt32(bytes, at + 23),
+    baseTimestamp: getInt64(bytes, at + 27),
+    maxTimestamp: getInt64(bytes, at + 35),
+    producerId: getInt64(bytes, at + 43),
+    producerEpoch: getInt32(bytes, at + 51) >> 16,
+    baseSequence: getInt32(bytes, at + 53),
+    recordCount: getInt32(bytes, at + 57),
   };
 }
 
@@ -292,8 +291,8 @@ export function splitBatches(bytes: Uint8Array): Uint8Array[] {
  * Reads a signed 64-bit number. Not exact outside the safe integers; callers must check this if it
  * matters.
  */
-function getInt64(view: DataView, at: number): number {
-  return view.getInt32(at) * 4294967296 + view.getUint32(at + 4);
+function getInt64(bytes: Uint8Array, at: number): number {
+  return getInt32(bytes, at) * 4294967296 + getUint32(bytes, at + 4);
 }
 
 function getInt32(bytes: Uint8Array, at: number): number {

@@ -109,18 +109,10 @@ export class TopicRules {
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
     const names = new Set<string>();
     for (const each of targets) if (each?.create === true) names.add(each.topic);
-    // A new topic has only partition 0, so an append to another one is refused, and creates nothing.
-    // If keys chose the partition, the refusal names the new number, and they are placed again.
-    for (const each of targets) {
-      if (each === undefined || each.partitionCount !== undefined) continue;
-      if (each.partition !== 0) names.delete(each.topic);
-    }
+    for (const each of targets) if (each && !fitsNewTopic(each)) names.delete(each.topic);
     for (const name of names) {
-      if (this.#deps.log.topics.named(name) !== undefined) continue;
-      const created = this.#creation(name, subject);
-      if (created instanceof ProglogError) continue;
-      if (ownerOf(subject) !== "") this.#deps.creators.created(name, ownerOf(subject));
-      yield created;
+      const change = this.#ifMissing(name, subject);
+      if (change !== undefined) yield change;
     }
   }
 
@@ -131,13 +123,21 @@ export class TopicRules {
   missingAhead(proposals: readonly Proposal[]): Iterable<TopicChange> {
     const changes = new Map<string, TopicChange>();
     const left = topicsLeft(this.#deps.log.topics);
-    for (const proposal of proposals) {
-      const name = proposal.to?.topic;
-      if (name === undefined || isInternalName(name) || changes.size >= left) break;
-      if (changes.has(name)) continue;
-      for (const change of this.missing(proposal)) changes.set(name, change);
+    for (const { to, subject } of proposals) {
+      if (to === undefined || isInternalName(to.topic) || changes.size >= left) break;
+      if (to.create !== true || !fitsNewTopic(to) || changes.has(to.topic)) continue;
+      const change = this.#ifMissing(to.topic, subject);
+      if (change !== undefined) changes.set(to.topic, change);
     }
     return changes.values();
+  }
+
+  #ifMissing(name: string, subject: string | undefined): TopicChange | undefined {
+    if (this.#deps.log.topics.named(name) !== undefined) return undefined;
+    const created = this.#creation(name, subject);
+    if (created instanceof ProglogError) return undefined;
+    if (ownerOf(subject) !== "") this.#deps.creators.created(name, ownerOf(subject));
+    return created;
   }
 
   /** The entry for an operator's request. Throws the errors of `planChange`. */
@@ -236,6 +236,14 @@ export class TopicRules {
     const refusal = this.refusalOf(level);
     if (refusal !== undefined) throw refusal;
   }
+}
+
+/**
+ * A new topic has only partition 0, so an append to another one is refused, and creates nothing.
+ * If keys chose the partition, the refusal names the new number, and they are placed again.
+ */
+function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
+  return partition === 0 || partitionCount !== undefined;
 }
 
 /** The reason to refuse keys that were placed for another number of partitions, if they were. */

@@ -26,3 +26,22 @@ test("exactly the producers whose batches are forgotten are reported", () => {
     forgotten.map(({ id }) => `alice ${id}`),
   );
 });
+
+test("ids that differ in any one bit have separate rows", () => {
+  const table = new ProducerPartitions();
+  const batch = {
+    baseSequence: 0,
+    recordCount: 1,
+    baseOffset: 0,
+    index: 1,
+    term: 1,
+    appendedAt: 1,
+  };
+  const isNew = (id: number, topicId: number, partition: number): boolean =>
+    table.add({ id, epoch: 0, owner: "" }, { topicId, partition }, batch);
+  assert.deepEqual([isNew(0, 0, 0), isNew(0, 0, 0)], [true, false]);
+  for (let bit = 0; bit < 53; bit++) {
+    assert.ok(isNew(2 ** bit, 0, 0) && isNew(0, 2 ** bit, 0), `bit ${bit}`);
+    if (bit < 32) assert.ok(isNew(0, 0, 2 ** bit), `bit ${bit}`);
+  }
+});

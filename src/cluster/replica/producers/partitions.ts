@@ -301,9 +301,14 @@ export function lastBatchOf({ id, epoch }: ProducerIdentity, last: ProducerBatch
   };
 }
 
+/** Each character has 16 bits of a number. Joining decimal numbers takes several times as long. */
 function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
-  const producerId = epoch < TRANSACTIONAL_EPOCHS ? id : -id;
-  return `${producerId}/${topicId}/${partition}`;
+  // prettier-ignore
+  return String.fromCharCode(
+    id, id >>> 16, id / 2 ** 32, id / 2 ** 48,
+    topicId, topicId >>> 16, topicId / 2 ** 32, topicId / 2 ** 48,
+    partition, partition >>> 16, epoch < TRANSACTIONAL_EPOCHS ? 0 : 1,
+  );
 }
 
 /** Identifies a producer in one partition; in `default`, its id is enough. */

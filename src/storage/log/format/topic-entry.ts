@@ -16,9 +16,11 @@ import {
   hasErasedRecords,
   putU32,
   putU64,
+  putUtf8,
   settingsFromStore,
   settingsToStore,
   unsupportedFormat,
+  utf8Length,
 } from "#base";
 import type { Entry, TopicSettings } from "#base";
 import type { OffsetRange } from "./erased-batch.ts";
@@ -244,17 +246,18 @@ const decoder = new TextDecoder("utf-8", { fatal: true });
  * · topic id u64 (0 for `create`) · partitions u32 · name · settings
  */
 export function encodeTopicChange(change: TopicChange): Uint8Array {
-  const name = Buffer.from(change.kind === "create" ? change.name : "");
+  const name = change.kind === "create" ? change.name : "";
+  const nameBytes = utf8Length(name);
   const settings = change.kind === "delete" ? NOTHING : encodeSettings(change.settings);
-  const bytes = new Uint8Array(CHANGE_HEAD_BYTES + name.length + settings.length);
+  const bytes = new Uint8Array(CHANGE_HEAD_BYTES + nameBytes + settings.length);
   bytes[0] = KINDS.indexOf(change.kind);
-  bytes[2] = name.length;
-  bytes[3] = name.length >>> 8;
+  bytes[2] = nameBytes;
+  bytes[3] = nameBytes >>> 8;
   putU32(bytes, 4, settings.length);
   putU64(bytes, 8, change.kind === "create" ? 0 : change.topicId);
   putU32(bytes, 16, change.kind === "delete" ? 0 : change.partitions);
-  bytes.set(name, CHANGE_HEAD_BYTES);
-  bytes.set(settings, CHANGE_HEAD_BYTES + name.length);
+  putUtf8(bytes, CHANGE_HEAD_BYTES, name, nameBytes);
+  bytes.set(settings, CHANGE_HEAD_BYTES + nameBytes);
   return bytes;
 }
 
@@ -270,11 +273,13 @@ export function decodeTopicChange(payload: Uint8Array): TopicChange {
   const topicId = safe(getU64(payload, 8));
   if (kind === "delete") return { kind, topicId };
   const partitions = getU32(payload, 16);
-  const settings = decodeSettings(payload.subarray(nameEnd));
+  const settings =
+    nameEnd === payload.length ? NO_SETTINGS : decodeSettings(payload.subarray(nameEnd));
   if (kind === "change") return { kind, topicId, partitions, settings };
-  return { kind, name: textOf(payload.subarray(CHANGE_HEAD_BYTES, nameEnd)), partitions, settings };
+  return { kind, name: textOf(payload, CHANGE_HEAD_BYTES, nameEnd), partitions, settings };
 }
 
+export const NO_SETTINGS: TopicSettings = Object.freeze({});
 const NOTHING = new Uint8Array(0);
 
 /** Settings are stored as JSON with sorted names, so that equal settings have equal bytes. */
@@ -301,9 +306,13 @@ export function decodeSettings(bytes: Uint8Array): TopicSettings {
   return settingsFromStore(value as TopicSettings);
 }
 
-function textOf(bytes: Uint8Array): string {
+/** ASCII needs no view, for which V8 would move a small array out of its heap. */
+function textOf(bytes: Uint8Array, from: number, to: number): string {
+  const codes: number[] = [];
+  for (let at = from; at < to; at++) codes.push(bytes[at] as number);
+  if (codes.every((code) => code < 0x80)) return String.fromCharCode(...codes);
   try {
-    return decoder.decode(bytes);
+    return decoder.decode(bytes.subarray(from, to));
   } catch {
     throw unsupportedFormat("the name of a topic is not UTF-8");
   }

@@ -24,6 +24,7 @@ import {
   decodeTopicChange,
   encodeSettings,
   formerPartBytes,
+  NO_SETTINGS,
   offsetsOf,
   hasParts,
   partsIn,
@@ -133,7 +134,6 @@ export class Copy extends Partition {
   }
 }
 
-const NO_SETTINGS: TopicSettings = {};
 const NO_PARTITIONS: readonly Partition[] = [];
 
 /** A topic. Only the table changes it. */
