@@ -7,6 +7,7 @@ import type { Client } from "../../src/clients/node/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { ClusterLog } from "../../src/cluster/replica/cluster-log.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { makeFolder } from "../support/program.ts";
 
@@ -25,6 +26,8 @@ const SEVERAL = [
   "option-topic",
   "option-log",
   "named",
+  "stated",
+  "unstated",
   "burst-77",
   "burst-999",
 ];
@@ -108,6 +111,18 @@ describe("warnings", () => {
     assert.deepEqual(seen.map((text) => text.split('"')[1]).sort(), ["burst-77", "burst-999"]);
     const lookups = calls.mock.calls.filter(({ arguments: [name] }) => name === "ListTopics");
     assert.ok(lookups.length < 2 * limits.unnamedLookupsBurstMax, `${lookups.length} lookups`);
+  });
+
+  test("a producer looks up a topic only if the answer lacks its number of partitions", async (t) => {
+    const calls = t.mock.method(Connection.prototype, "unary");
+    const lookupsAfter = async (topic: string): Promise<number> => {
+      const seen = await warningsOf(async (client) => WAYS["send"]?.(client, topic));
+      assert.match(seen.join(), /has 3 partitions/);
+      return calls.mock.calls.filter(({ arguments: [name] }) => name === "ListTopics").length;
+    };
+    assert.equal(await lookupsAfter("stated"), 0);
+    t.mock.method(ClusterLog.prototype, "withId", () => undefined);
+    assert.equal(await lookupsAfter("unstated"), 1);
   });
 
   test("ignored fields and options are named once, with the nearest right one", async () => {

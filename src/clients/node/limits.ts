@@ -104,8 +104,8 @@ export const tlsProbeTimeoutMs = 2_000;
  */
 export const tlsHangUpsMin = 2;
 
-/** Unanswered batches of a client's producer that writes to many topics. */
-export const producerBatchesSentMax = 512;
+/** Unanswered batches of a client's producer that writes to many topics. At 1,024, a server pauses the stream. */
+export const producerBatchesSentMax = 1_000;
 /** Small batches share a message up to this size, without compression. */
 export const producerMessageBytesMax: number = 256 * KiB;
 /** The buffers that a producer keeps for the records of its next batches. */

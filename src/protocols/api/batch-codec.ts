@@ -15,6 +15,7 @@ import {
   noTarget,
   readTarget,
   targetSize,
+  PARTITION_COUNT_FIELD,
   TOPIC_EPOCH_FIELD,
   writeTarget,
 } from "./target-fields.ts";
@@ -120,12 +121,12 @@ export function acceptingSeveral(response: Buffer): Buffer {
 
 /** A message from the server of ProduceBatches. */
 export interface BatchAnswers {
-  readonly answers: readonly BatchAnswer[];
+  readonly answers: readonly CountedAnswer[];
   readonly acceptsSeveral: boolean;
 }
 
 export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
-  const answers: BatchAnswer[] = [];
+  const answers: CountedAnswer[] = [];
   let acceptsSeveral = false;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
@@ -147,7 +148,7 @@ export function encodeProduceAllRequest(requests: readonly ProduceBatchRequest[]
 }
 
 export function encodeProduceAllResponse(answers: readonly BatchAnswer[]): Buffer {
-  return repeated(answers.map(encodeProduceBatchResponse));
+  return repeated(answers.map((answer) => encodeProduceBatchResponse(answer)));
 }
 
 export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
@@ -177,24 +178,35 @@ function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
 /** Without a timestamp, because each record of a batch has its own. */
 export type BatchAnswer = Omit<AppendAnswer, "timestampMs">;
 
-export function encodeProduceBatchResponse(answer: BatchAnswer): Buffer {
+export interface CountedAnswer extends BatchAnswer {
+  /** The topic's number of partitions, if the server has stated it. */
+  readonly partitionCount?: number;
+}
+
+export function encodeProduceBatchResponse(
+  answer: BatchAnswer,
+  partitionCount: number = 0,
+): Buffer {
   const { baseOffset, recordCount, term, duplicate, topicEpoch = 0 } = answer;
   const writer = new ProtoWriter(
     varintFieldSize(1, baseOffset) +
       varintFieldSize(2, recordCount) +
       varintFieldSize(3, term) +
       varintFieldSize(4, Number(duplicate)) +
-      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch),
+      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch) +
+      varintFieldSize(PARTITION_COUNT_FIELD, partitionCount),
   );
   writer.varintField(1, baseOffset);
   writer.varintField(2, recordCount);
   writer.varintField(3, term);
   writer.varintField(4, Number(duplicate));
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
+  writer.varintField(PARTITION_COUNT_FIELD, partitionCount);
   return writer.finish();
 }
 
-export function decodeProduceBatchResponse(bytes: Uint8Array): BatchAnswer {
+export function decodeProduceBatchResponse(bytes: Uint8Array): CountedAnswer {
+  let partitionCount = 0;
   let baseOffset = 0;
   let recordCount = 0;
   let term = 0;
@@ -207,8 +219,11 @@ export function decodeProduceBatchResponse(bytes: Uint8Array): BatchAnswer {
     else if (reader.field === 3) term = reader.safeUint64("term");
     else if (reader.field === 4) duplicate = reader.bool();
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
+    else if (reader.field === PARTITION_COUNT_FIELD) partitionCount = reader.uint32();
     else reader.skip();
   }
+  if (partitionCount > 0)
+    return { baseOffset, recordCount, term, duplicate, topicEpoch, partitionCount };
   return topicEpoch === undefined
     ? { baseOffset, recordCount, term, duplicate }
     : { baseOffset, recordCount, term, duplicate, topicEpoch };

@@ -27,7 +27,7 @@ const PARTITION_FIELD = 20;
 const CREATE_FIELD = 21;
 const EPOCH_FIELD = 22;
 const EPOCH_MIN_FIELD = 23;
-const PARTITION_COUNT_FIELD = 24;
+export const PARTITION_COUNT_FIELD = 24;
 /** In responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 

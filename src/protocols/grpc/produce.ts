@@ -75,7 +75,10 @@ export function batchAppends(topics: Topics): AppendMethod {
       if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return answer;
       return countingInflated(batch, stream, answer);
     },
-    encode: encodeProduceBatchResponse,
+    encode: (answer) => {
+      const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
+      return encodeProduceBatchResponse(answer, topic?.partitionCount);
+    },
     hasSeveral: true,
   };
 }

@@ -1,4 +1,4 @@
-import { type BatchAnswer, encodeProduceBatchHead, type RequestedTarget } from "#protocols/api";
+import { type CountedAnswer, encodeProduceBatchHead, type RequestedTarget } from "#protocols/api";
 import {
   assert,
   type BatchBuilder,
@@ -37,8 +37,8 @@ export interface BatchQueueOptions {
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
-  /** Called for the first record of each batch that names no partition. */
-  readonly unnamed: (target: RequestedTarget) => void;
+  /** Called for each answered batch with a record that names no partition. */
+  readonly unnamed: (topic: string, partitionCount: number | undefined) => void;
 }
 
 /** A request, and its size without compression. */
@@ -116,7 +116,7 @@ export class BatchQueue {
   #stepBytes = 0;
   /**
    * Changes when the sender should let the event loop run: after each sealed batch. Batches of many
-   * partitions never get full, so also after as many bytes, once they are large enough to be sent.
+   * partitions never get full, so also after as many bytes, once they are large or numerous enough.
    */
   steps = 0;
   /** Changes when accepted records have moved to other batches. */
@@ -321,10 +321,7 @@ export class BatchQueue {
     }
     const sent = this.#lastIn(destination);
     const batch = destination.open as PendingBatch;
-    if (target.partition === undefined && !batch.hasUnnamed) {
-      batch.hasUnnamed = true;
-      this.#options.unnamed(target);
-    }
+    if (target.partition === undefined) batch.hasUnnamed = true;
     if (isByKey && (record.key ?? null) === null) whole.keyless = batch;
     if (whole !== undefined) {
       const length = (batch.serials ??= []).push(this.#placedCount++);
@@ -356,7 +353,8 @@ export class BatchQueue {
     this.#stepBytes += builder.size - sizeBefore;
     if (this.#stepBytes > this.#options.batchBytesMax && this.#open.size > 1) {
       const share = this.#shareOf(this.#openBytes, this.#openRecords);
-      if (share >= limits.producerGrownShare) this.#step();
+      const fillsStream = this.#open.size > limits.producerBatchesSentMax;
+      if (fillsStream || share >= limits.producerGrownShare) this.#step();
     }
     return true;
   }
@@ -420,7 +418,7 @@ export class BatchQueue {
   }
 
   /** Settles the oldest batch that was sent, and returns where it went. */
-  answer(answer: BatchAnswer): RequestedTarget {
+  answer(answer: CountedAnswer): RequestedTarget {
     const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
     if (batch?.recordCount !== answer.recordCount) {
       throw new ProglogError(
@@ -431,6 +429,7 @@ export class BatchQueue {
     this.#forget(1);
     batch.settle({ answer });
     this.#reuse(batch);
+    if (batch.hasUnnamed) this.#options.unnamed(batch.destination.topic, answer.partitionCount);
     return batch.destination.target;
   }
 

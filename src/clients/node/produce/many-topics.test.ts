@@ -40,16 +40,20 @@ test("batches share a message only on a stream whose server has said that it acc
 const BUFFER_BYTES = 100_000;
 const RECORD = { value: new Uint8Array(100), timestampMs: 1 };
 
-/** A producer whose buffer is always full, and a server that answers one batch in each step. */
-function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, never> {
-  const queue = new BatchQueue({
+function newQueue(bufferBytesMax: number): BatchQueue {
+  return new BatchQueue({
     target: { log: "" },
     batchBytesMax: 10_000,
-    bufferBytesMax: BUFFER_BYTES,
+    bufferBytesMax,
     compressor: undefined,
     compressed: () => undefined,
     unnamed: () => undefined,
   });
+}
+
+/** A producer whose buffer is always full, and a server that answers one batch in each step. */
+function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, never> {
+  const queue = newQueue(BUFFER_BYTES);
   queue.stampWith(undefined);
   const sent: PendingBatch[] = [];
   for (let n = 0; ;) {
@@ -78,6 +82,14 @@ test("the record of a rare topic is sent although a busy one keeps the buffer fu
     bytes += bufferBytes;
     assert.ok(bytes < (limits.producerTurnoversMax + 0.5) * BUFFER_BYTES);
   }
+});
+
+test("sending begins when more batches are open than can be in flight", () => {
+  const queue = newQueue(limits.producerBufferBytesMax);
+  for (let n = 0; n <= limits.producerBatchesSentMax; n++) queue.put(RECORD, { log: `t${n}` });
+  const before = queue.steps;
+  queue.put(RECORD, { log: "last" });
+  assert.deepEqual([before, queue.steps], [0, 1]);
 });
 
 test("kept builders are limited in bytes", () => {

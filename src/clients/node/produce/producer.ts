@@ -145,7 +145,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       recordBytesMax: calls.recordBytesMax,
       compressor: compressorFor(options.compression),
       compressed: () => this.#delivery.pump(),
-      unnamed: (to) => calls.unnamed.used(to),
+      unnamed: (topic, count) => calls.unnamed.appended(topic, count),
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),

@@ -48,6 +48,12 @@ export class UnnamedPartitions {
     if (this.#pause === undefined) this.#running ??= this.#run();
   }
 
+  /** The same after an append. It needs no lookup if the answer has the number of partitions. */
+  appended(log: string, count: number | undefined): void {
+    if (count === undefined) this.used({ log });
+    else warnIfSeveral(log, count);
+  }
+
   /** This client has changed the topic. */
   forget(topic: string): void {
     this.#seen.delete(topic);
