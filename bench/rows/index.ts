@@ -30,6 +30,7 @@ export type RowName =
   | "kafka-transactions"
   | "kafka-commits"
   | "compaction"
+  | "compaction-appends"
   | "schemas"
   | "open-log"
   | "tail-latency"
@@ -151,9 +152,14 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 5,
   },
   compaction: {
-    title: "compaction of 1 GB: time, memory, space, reads and appends, against Apache Kafka",
+    title: "compaction of 1 GB: time, memory, space and reads, against Apache Kafka",
     load: () => import("./kafka/compaction.ts"),
-    minutesMax: 12,
+    minutesMax: 8,
+  },
+  "compaction-appends": {
+    title: "append p99 during the compaction of 1 GB, against without",
+    load: () => import("./kafka/compaction-appends.ts"),
+    minutesMax: 8,
   },
   schemas: {
     title: "validated batches against others; lookups of a schema, against node:http alone",

@@ -6,11 +6,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentConfig } from "../../../src/server/agent/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { CompactionDriver, KeyedRecords, ServerTopic } from "../../peers/compaction-driver.ts";
+import type { RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
-import { percentile } from "../../support/statistics.ts";
+import type { Paired } from "../../support/statistics.ts";
 
 export const SEGMENT_MS = 1_000;
-export const APPENDS_PER_SECOND = 500;
+const SEGMENT_BYTES = 128 * 2 ** 20;
+const QUICK_SHARE = 1 / 32;
 /** How often a server looks for a due round, and this row for its end. */
 export const LOOK_MS = 50;
 /** Kafka would keep replaced segments for a minute. */
@@ -21,6 +23,26 @@ export interface Load extends KeyedRecords {
   readonly name: string;
   /** The last record of each key has a batch of its own. */
   readonly isSingly?: true;
+}
+
+export const MANY_KEYS: Load = { name: "many-keys", records: 10_000_000, keys: 5_000_000 };
+
+/** What all measurements of a row share. */
+export interface Bench {
+  readonly java: CompactionDriver;
+  readonly directory: string;
+  /** Of the records, of the keys and of a segment. */
+  readonly share: number;
+  readonly segmentBytes: number;
+}
+
+export function benchOf(java: CompactionDriver, { directory, quick }: RowContext): Bench {
+  const share = quick ? QUICK_SHARE : 1;
+  return { java, directory, share, segmentBytes: share * SEGMENT_BYTES };
+}
+
+export function scaled({ share }: Bench, load: Load): Load {
+  return { ...load, records: share * load.records, keys: share * load.keys };
 }
 
 /** A server, as far as Kafka's protocol does not make both alike. */
@@ -51,7 +73,21 @@ export interface OurSide extends Side, AsyncDisposable {
   untilReclaimed(load: Load, msMax: number): Promise<void>;
 }
 
-export async function startOurSide(
+/** Another process fills it, because the garbage of filling would hide the memory of a round. */
+export async function startFilled(
+  { java, directory, segmentBytes }: Bench,
+  load: Load,
+  settings: Partial<AgentConfig>,
+): Promise<OurSide> {
+  const folder = join(directory, load.name);
+  {
+    await using server = await AgentServer.start(folder, { kafkaPort: "auto", segmentBytes });
+    await fill(java, { address: await server.kafkaAddress() }, [load]);
+  }
+  return startOurSide(folder, { segmentBytes, ...settings });
+}
+
+async function startOurSide(
   folder: string,
   settings: Partial<AgentConfig> & Pick<AgentConfig, "segmentBytes">,
 ): Promise<OurSide> {
@@ -123,32 +159,8 @@ export async function compact(java: CompactionDriver, side: Side, load: Load): P
   return (performance.now() - beganMs) / 1_000;
 }
 
-export interface Appends {
-  readonly p99Ms: number;
-  /** The growth of our server's resident memory; 0 for Kafka. */
-  readonly addedMiB: number;
-  readonly seconds: number;
-}
-
-/** Appends to a new topic during the work, after a warm-up. */
-export async function appendsDuring(
-  java: CompactionDriver,
-  side: Side | OurSide,
-  { name, warmUpMs }: { readonly name: string; readonly warmUpMs: number },
-  work: () => Promise<unknown>,
-): Promise<Appends> {
-  const topic = topicOf(side, { name });
-  await java.create(topic, { "flush.messages": "1" });
-  spawnSync("sync");
-  await java.startProbe(topic, APPENDS_PER_SECOND);
-  await sleep(warmUpMs);
-  await java.latencies();
-  const beganMs = performance.now();
-  const [, addedMiB] = "server" in side ? await withMemory(side.server, work) : [await work(), 0];
-  const seconds = (performance.now() - beganMs) / 1_000;
-  const p99Ms = percentile(await java.latencies(), 0.99);
-  await java.endProbe();
-  return { p99Ms, addedMiB, seconds };
+export function paired(value: number, limit: number): Paired {
+  return { value, limit, ratio: value / limit };
 }
 
 /** Runs the work. Also returns by how much the server's resident memory has grown at most, in MiB. */

@@ -1,44 +1,35 @@
-import { cpSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import type { AgentConfig } from "../../../src/server/agent/index.ts";
 import { CompactionDriver } from "../../peers/compaction-driver.ts";
 import { KAFKA_SETTINGS, KafkaSetup } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
-import { ratedAgainst, skipped, told } from "../../support/result.ts";
+import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
-import { AgentServer } from "../../support/servers.ts";
 import { inPairs } from "../../support/statistics.ts";
 import type { Paired } from "../../support/statistics.ts";
 import {
-  APPENDS_PER_SECOND,
-  appendsDuring,
+  benchOf,
   compact,
   fill,
   kafkaSide,
   LOOK_MS,
-  startOurSide,
+  MANY_KEYS,
+  paired,
+  scaled,
   SEGMENT_MS,
+  startFilled,
   topicOf,
   withMemory,
 } from "./compaction-rounds.ts";
-import type { Appends, Load, OurSide, Side } from "./compaction-rounds.ts";
+import type { Bench, Load, OurSide, Side } from "./compaction-rounds.ts";
 
-const MIB = 2 ** 20;
-/** `share`: of the records, of the keys and of a segment. A quick run does not wait for the space. */
-const SIZES = {
-  whole: { share: 1, warmUpMs: 10_000, reclaimMsMax: 120_000 },
-  quick: { share: 1 / 32, warmUpMs: 500, reclaimMsMax: 0 },
-} as const;
-const SEGMENT_BYTES = 128 * MIB;
+/** A quick run does not wait for the space. */
+const RECLAIM_MS_MAX = 120_000;
 /** The size of Kafka's table of keys, which it allocates at its start. */
 const KAFKA_TABLE_MIB = 128;
-const P99_QUOTIENT_MAX = 1.5;
 const SPACE_RATIO_MAX = 1.5;
 
 const FEW_KEYS: Load = { name: "few-keys", records: 10_000_000, keys: 100_000 };
-const MANY_KEYS: Load = { name: "many-keys", records: 10_000_000, keys: 5_000_000 };
 const SINGLE: Load = { name: "single", records: 200_000, keys: 100_000, isSingly: true };
 
 const ROWS = {
@@ -49,16 +40,7 @@ const ROWS = {
   read: "Kafka's client, read a compacted topic, against Kafka",
   readSingle: "Kafka's client, read compacted single records, against Kafka",
   memory: "memory added by a round over 5 million keys",
-  p99: "append p99 during a round over 5 million keys",
-  kafkaP99: "append p99 of Kafka during a round over 5 million keys",
 } as const;
-
-/** What all measurements of the row share. */
-interface Bench {
-  readonly java: CompactionDriver;
-  readonly directory: string;
-  readonly segmentBytes: number;
-}
 
 /** The same keyed records are compacted by our server and by Apache Kafka. */
 async function run(context: RowContext): Promise<RowResult[]> {
@@ -71,28 +53,21 @@ async function run(context: RowContext): Promise<RowResult[]> {
 }
 
 async function compareAll(context: RowContext): Promise<RowResult[]> {
-  const { share, warmUpMs, reclaimMsMax } = context.quick ? SIZES.quick : SIZES.whole;
-  const scaled = (load: Load): Load => ({
-    ...load,
-    records: share * load.records,
-    keys: share * load.keys,
-  });
-  const segmentBytes = share * SEGMENT_BYTES;
+  const reclaimMsMax = context.quick ? 0 : RECLAIM_MS_MAX;
   const folder = join(context.directory, "kafka");
   await using java = await CompactionDriver.start();
   const setup = await KafkaSetup.format(folder, [`log.cleaner.backoff.ms=${LOOK_MS}`]);
   await using theirs = await setup.start();
   const kafka = kafkaSide(setup.address, join(folder, "data"));
   await java.create(topicOf(kafka, { name: "started" }), {});
-  const bench = { java, directory: context.directory, segmentBytes };
+  const bench = benchOf(java, context);
 
   // Our servers are first, because they delete segments slowly. Kafka is filled meanwhile.
-  await using few = await compactOurs(bench, scaled(FEW_KEYS));
-  await using many = await compactOurs(bench, scaled(MANY_KEYS));
+  await using few = await compactOurs(bench, scaled(bench, FEW_KEYS));
+  await using many = await compactOurs(bench, scaled(bench, MANY_KEYS));
   const reclaimEndMs = performance.now() + reclaimMsMax;
-  await using single = await compactOurs(bench, scaled(SINGLE));
-  const again = { ...many.load, name: "many-keys-again" };
-  await fill(java, kafka, [single.load, few.load, many.load, again]);
+  await using single = await compactOurs(bench, scaled(bench, SINGLE));
+  await fill(java, kafka, [single.load, few.load, many.load]);
   for (const { side, load } of [few, many]) {
     await side.untilReclaimed(load, reclaimEndMs - performance.now());
   }
@@ -115,7 +90,7 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
     [many, ROWS.manySpace],
   ] as const) {
     const diskMB = paired(side.diskBytes(load) / 1e6, kafka.diskBytes(load) / 1e6);
-    results.push(spaceRow(row, diskMB, segmentBytes, reclaimMsMax));
+    results.push(spaceRow(row, diskMB, bench.segmentBytes, reclaimMsMax));
   }
   const reads = ({ side, load }: OurRound, pairs: number): Promise<Paired> => {
     const read = (each: Side) => async () =>
@@ -137,36 +112,8 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
     ),
   );
 
-  const theirAppends = await besideRound(java, again, warmUpMs, () => Promise.resolve(kafka));
-  const appends = await besideRound(java, many.load, warmUpMs, (name) =>
-    startOnCopy(bench, many.load, name, {}),
-  );
   if (theirs.hasEnded) throw new Error("Kafka has ended");
-  return [...results, memoryRow(many.addedMiB, appends), ...appendRows(appends, theirAppends)];
-}
-
-type Beside = Readonly<Record<"round" | "rest", Appends>>;
-
-/**
- * Appends during a round, and then for the same time without one. They take memory of their own, and
- * a shorter time would miss the rare stalls of the disk.
- */
-async function besideRound(
-  java: CompactionDriver,
-  load: Load,
-  warmUpMs: number,
-  sideFor: (name: string) => Promise<Side | OurSide>,
-): Promise<Beside> {
-  const during = async (name: string, work: (side: Side) => Promise<unknown>): Promise<Appends> => {
-    const side = await sideFor(name);
-    try {
-      return await appendsDuring(java, side, { name, warmUpMs }, () => work(side));
-    } finally {
-      if ("server" in side) await side[Symbol.asyncDispose]();
-    }
-  };
-  const round = await during("round", (side) => compact(java, side, load));
-  return { round, rest: await during("rest", () => sleep(1_000 * round.seconds)) };
+  return [...results, memoryRow(many.addedMiB)];
 }
 
 /** A server that has compacted a load, and still runs. */
@@ -177,17 +124,10 @@ interface OurRound extends AsyncDisposable {
   readonly addedMiB: number;
 }
 
-/** Fills a new server, and compacts a copy of its directory without a rate limit. */
+/** Fills a new server, and compacts it without a rate limit. */
 async function compactOurs(bench: Bench, load: Load): Promise<OurRound> {
-  const { java, directory, segmentBytes } = bench;
-  {
-    await using server = await AgentServer.start(join(directory, load.name), {
-      kafkaPort: "auto",
-      segmentBytes,
-    });
-    await fill(java, { address: await server.kafkaAddress() }, [load]);
-  }
-  const side = await startOnCopy(bench, load, "idle", { compactionBytesPerSecond: 0 });
+  const { java } = bench;
+  const side = await startFilled(bench, load, { compactionBytesPerSecond: 0 });
   const [seconds, addedMiB] = await withMemory(side.server, () => compact(java, side, load));
   return {
     side,
@@ -196,22 +136,6 @@ async function compactOurs(bench: Bench, load: Load): Promise<OurRound> {
     addedMiB,
     [Symbol.asyncDispose]: () => side[Symbol.asyncDispose](),
   };
-}
-
-/** It is a new process, because the garbage of filling would hide the memory of a round. */
-function startOnCopy(
-  { directory, segmentBytes }: Bench,
-  { name }: Load,
-  suffix: string,
-  settings: Partial<AgentConfig>,
-): Promise<OurSide> {
-  const folder = join(directory, `${name}-${suffix}`);
-  cpSync(join(directory, name), folder, { recursive: true });
-  return startOurSide(folder, { segmentBytes, ...settings });
-}
-
-function paired(value: number, limit: number): Paired {
-  return { value, limit, ratio: value / limit };
 }
 
 function timeRow(row: string, seconds: Paired, ratioMax: number): RowResult {
@@ -237,27 +161,11 @@ function readRow(row: string, reads: Paired, ratioMin: number, what: string): Ro
   return ratedAgainst({ row, unit: "records/s", note }, reads, { is: ">=", bound: ratioMin });
 }
 
-function memoryRow(idleMiB: number, { round, rest }: Beside): RowResult {
+function memoryRow(addedMiB: number): RowResult {
   const note =
-    `the growth of the resident memory of a server that was just started, the larger of two rounds: ` +
-    `${idleMiB.toFixed(0)} MiB idle, and ${round.addedMiB.toFixed(0)} MiB beside appends, less the ` +
-    `${rest.addedMiB.toFixed(0)} MiB that these add without a round; the limit is the size of Kafka's table of keys`;
-  const measured = paired(Math.max(idleMiB, round.addedMiB - rest.addedMiB), KAFKA_TABLE_MIB);
+    "the growth of the resident memory of an idle server that was just started; the limit is the size of Kafka's table of keys";
+  const measured = paired(addedMiB, KAFKA_TABLE_MIB);
   return ratedAgainst({ row: ROWS.memory, unit: "MiB", note }, measured, { is: "<=", bound: 1 });
-}
-
-function appendRows(ours: Beside, theirs: Beside): RowResult[] {
-  const named = (row: string, { round }: Beside) => {
-    const note =
-      `one measurement: ${APPENDS_PER_SECOND} appends a second by Kafka's Java client to another topic, each fsynced, ` +
-      `during a round of ${round.seconds.toFixed(0)} s with the default limits; the limit is the same time without a round`;
-    return { row, unit: "ms", note };
-  };
-  const measured = paired(ours.round.p99Ms, ours.rest.p99Ms);
-  return [
-    ratedAgainst(named(ROWS.p99, ours), measured, { is: "<=", bound: P99_QUOTIENT_MAX }),
-    told(named(ROWS.kafkaP99, theirs), theirs.round.p99Ms, theirs.rest.p99Ms),
-  ];
 }
 
 export const row: Row = { run };
