@@ -15,6 +15,8 @@ const INTERVAL_MS = 1_000;
 const CALLS_PER_SECOND = 1_000;
 const LAG_RECORDS_PER_SECOND = 50_000;
 const LAG_LOOK_MS = 10;
+/** The pack of a segment can follow its tail, and counts too. */
+const LAST_PACK_MS = 2_000;
 
 interface Stage {
   readonly bucket: Bucket;
@@ -42,6 +44,7 @@ async function processorTime({ archiving, plain, quick }: Stage): Promise<RowRes
     const before = server.cpuSeconds;
     await produceValues(client, 0, records);
     await untilArchived(server.address);
+    if (server === archiving) await sleep(LAST_PACK_MS);
     return ((server.cpuSeconds - before) / records) * 1e6;
   };
   const measured = await inPairs(quick ? 1 : 3, round(archiving), round(plain));

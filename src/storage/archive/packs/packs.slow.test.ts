@@ -89,6 +89,19 @@ describe("a pack", () => {
     assert.ok(equalBytes(bytes.subarray(from, to), encodeFrames(program.entries).bytes));
   });
 
+  test("needs no replay after a pack that ended inside its segment, and has the same bytes", async (t) => {
+    const program = new Program().grow(seededRandom(3), 200);
+    const server = await serverWith(program, 1_000_000);
+    const source = server.source();
+    const { mock } = t.mock.method(server.log.committedEntries, "stateAt");
+    for (let from = 1; from + 9 <= program.lastIndex; from += 10) {
+      const expected = await objectOf(await server.source().pack(from, from + 9));
+      mock.resetCalls();
+      assert.deepEqual(await objectOf(await source.pack(from, from + 9)), expected);
+      assert.equal(mock.callCount(), from === 1 ? 1 : 0);
+    }
+  });
+
   test("ends with its segment, or at its size limit; a range must be committed", async () => {
     const server = await serverWith(filled(100));
     const source = server.source();

@@ -1,9 +1,23 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32 } from "node:zlib";
-import { ENTRY_TYPE, hasCode, invalid, NOT_RETRYABLE, ProglogError, throwIfAborted } from "#base";
-import { decodeRemovals, entryWithoutErased, type Erasures, framesInSteps } from "#storage/log";
+import {
+  ENTRY_TYPE,
+  getU32,
+  hasCode,
+  invalid,
+  NOT_RETRYABLE,
+  ProglogError,
+  throwIfAborted,
+} from "#base";
+import {
+  decodeRemovals,
+  entryWithoutErased,
+  type Erasures,
+  framesInSteps,
+  ReplayedState,
+} from "#storage/log";
 import type { Entry } from "#base";
-import type { Cursor, Frames, Log, SideState } from "#storage/log";
+import type { Cursor, Frames, Log, PrefixMarker, SideState } from "#storage/log";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 import { erasureTable } from "./cleanup.ts";
@@ -64,6 +78,8 @@ export class PackSource implements BackupSource {
   readonly #log: Log;
   readonly #entries: Log["committedEntries"];
   readonly #options: LogSourceOptions;
+  /** The state after the last pack, if that ended inside a segment. The next one then needs no replay. */
+  #stateAfter: PrefixMarker | undefined;
 
   constructor(log: Log, options: LogSourceOptions) {
     this.#log = log;
@@ -102,6 +118,11 @@ export class PackSource implements BackupSource {
   /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
   segmentEnds(fromIndex: number): readonly number[] {
     return this.#entries.segmentEnds(fromIndex);
+  }
+
+  /** About the size of the entries from `fromIndex` to the one before `nextIndex`. */
+  bytesBetween(fromIndex: number, nextIndex: number): number {
+    return this.#entries.bytesFrom(fromIndex) - this.#entries.bytesFrom(nextIndex);
   }
 
   async barrier(signal?: AbortSignal): Promise<SourceState> {
@@ -143,14 +164,18 @@ export class PackSource implements BackupSource {
     const { signal, erased } = options;
     const { start, reads } = await this.#begin(fromIndex, lastIndex, options);
     const builder = await PackBuilder.after(start, options);
+    const endsEarly = lastIndex < (this.segmentEnds(fromIndex)[0] ?? Infinity);
+    const state = endsEarly ? new ReplayedState(start, this.newState()) : undefined;
     let checksum = 0;
     for await (const steps of reads) {
       for (const [at, step] of steps.entries()) {
         if (at > 0) await nextTurn();
         builder.add(step);
-        checksum = crc32(step.bytes, checksum);
+        for (const entry of step.entries) state?.apply(entry);
+        checksum = checksumOf(step, checksum);
       }
     }
+    this.#stateAfter = state?.marker();
     const { after, logBytes } = builder.entries;
     const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum }, erased);
     return builder.finish(await this.#needsOf(builder.entries, signal), again);
@@ -194,7 +219,10 @@ export class PackSource implements BackupSource {
     this.#checkRange(fromIndex, lastIndex);
     const { packBytesMax = limits.packBytesMax } = this.#options;
     const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
-    const start = await this.#entries.stateAt(fromIndex, this.newState(), options.signal);
+    const start =
+      this.#stateAfter?.firstIndex === fromIndex
+        ? this.#stateAfter
+        : await this.#entries.stateAt(fromIndex, this.newState(), options.signal);
     return { start, reads: this.#reads(fromIndex, toIndex, packBytesMax, options) };
   }
 
@@ -248,15 +276,25 @@ export class PackSource implements BackupSource {
       return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     };
     for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { erased })) {
-      for (const { bytes } of steps) {
-        logBytes += bytes.length;
+      for (const step of steps) {
+        logBytes += step.bytes.length;
         if (logBytes > first.logBytes) throw changed();
-        checksum = crc32(bytes, checksum);
-        yield bytes;
+        checksum = checksumOf(step, checksum);
+        yield step.bytes;
       }
     }
     if (logBytes !== first.logBytes || checksum !== first.checksum) throw changed();
   }
+}
+
+/** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */
+function checksumOf({ bytes, positions }: Frames, checksum: number): number {
+  const heads = new Uint32Array(2 * positions.length);
+  for (const [at, position] of positions.entries()) {
+    heads[2 * at] = getU32(bytes, position);
+    heads[2 * at + 1] = getU32(bytes, position + 4);
+  }
+  return crc32(heads, checksum);
 }
 
 /** Throws for a batch that cannot be stored without some of its records. */

@@ -8,6 +8,10 @@ const DAY_MS = 24 * 60 * MINUTE_MS;
 export interface WriterLimits {
   /** The tail pauses while more closed segments wait for their packs, which have the same entries. */
   readonly waitingSegmentsMax: number;
+  /** New entries of this size go into a pack without a tail. A lower value makes more rows in the catalog. */
+  readonly earlyPackBytesMin: number;
+  /** They must also be this many times as large as the state that each pack begins with. */
+  readonly earlyPackSidesMin: number;
   /** A pack is made before its segment ends if the tail has this many objects or epochs, or this age. */
   readonly tailObjectsMax: number;
   readonly tailEpochsMax: number;
@@ -38,6 +42,8 @@ export interface WriterLimits {
 
 export const writerLimits: WriterLimits = {
   waitingSegmentsMax: 2,
+  earlyPackBytesMin: 32 * MiB,
+  earlyPackSidesMin: 64,
   tailObjectsMax: 3_600,
   tailEpochsMax: 64,
   tailAgeMsMax: DAY_MS,

@@ -88,6 +88,11 @@ export class Session {
   #nextRoundAtMs = -Infinity;
   /** A large pack shares processor and network with the tail, whose uploads then take longer. */
   #isPackSlow = false;
+  /** Packs are made up to this index, because the load is heavy. */
+  #earlyEnd = 0;
+  /** The tail has left the entries of this interval to a pack. */
+  #isTailSkipped = false;
+  #doPacksFail = false;
 
   constructor(options: SessionOptions) {
     const { claimed, clock, retentionMs, limits, observer } = options;
@@ -172,6 +177,8 @@ export class Session {
     const onOutcome = (error: ProglogError | undefined): number | undefined => {
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
+      if (name === "packs") this.#doPacksFail = error !== undefined;
+      if (name === "packs" && this.#doPacksFail && this.#isTailSkipped) this.#tasks.tail.wake();
       // Damage stays for long, and each attempt would download the pack again.
       const downloads = name === "maintenance" || name === "scrub";
       const waitsForRound = downloads && error !== undefined && isLasting(error);
@@ -224,11 +231,29 @@ export class Session {
   async #nextTail(commitIndex: number): Promise<NamedPack | undefined> {
     const { source, limits, stop } = this.#options;
     const from = this.#nextIndex;
+    this.#isTailSkipped = false;
     // A tail has no state before its entries, so a new archive and the part after a gap begin with a pack.
     if (from > commitIndex || this.#packsEnd === 0 || from < source.firstIndex) return undefined;
     if (source.segmentEnds(this.#packsEnd).length > limits.waitingSegmentsMax) return undefined;
+    this.#isTailSkipped = this.#packsEarly(commitIndex);
+    if (this.#isTailSkipped) return undefined;
     const tail = await source.tail(from, commitIndex, stop.signal);
     return tail.named({ epoch: this.#catalog.head.epoch, serial: 0 });
+  }
+
+  /**
+   * Asks for a pack if the new entries are large enough for one, so that they are uploaded only once.
+   * Returns whether they can wait for it: that pack begins with what the tail already has.
+   */
+  #packsEarly(commitIndex: number): boolean {
+    const { source, limits } = this.#options;
+    const sideBytes = this.#catalog.packs.at(-1)?.sectionBytes.side ?? 0;
+    const bytesMin = Math.max(limits.earlyPackBytesMin, limits.earlyPackSidesMin * sideBytes);
+    const newBytes = source.bytesBetween(this.#nextIndex, commitIndex + 1);
+    if (newBytes < bytesMin || this.#doPacksFail) return false;
+    this.#earlyEnd = commitIndex + 1;
+    this.#tasks.packs.wake();
+    return source.bytesBetween(this.#packsEnd, this.#nextIndex) <= newBytes;
   }
 
   async #uploadPacks(): Promise<number> {
@@ -251,7 +276,7 @@ export class Session {
       };
       const cancel = clock.after(limits.slowPackMs, () => {
         this.#isPackSlow = true;
-        this.#tasks.tail.wake();
+        if (!this.#isTailSkipped) this.#tasks.tail.wake();
       });
       try {
         await PackRun.with(options, (run) => run.copy(source.firstIndex, lastIndex));
@@ -298,7 +323,7 @@ export class Session {
       head.tails.length >= limits.tailEpochsMax ||
       clock.now() - last.after.appendedAt >= limits.tailAgeMsMax;
     // A pack that ends with a tail object replaces the whole tail.
-    const forcedEnd = isTailLong ? this.#tailEnd : this.#forcedEnd;
+    const forcedEnd = Math.max(this.#earlyEnd, isTailLong ? this.#tailEnd : this.#forcedEnd);
     return Math.max(forcedEnd - 1, source.segmentEnds(head.packsEnd).at(-1) ?? 0);
   }
 
@@ -316,7 +341,7 @@ export class Session {
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
     this.#verifier?.wake();
-    if (hasPassedTail) this.#tasks.tail.wake();
+    if (hasPassedTail && !this.#isTailSkipped) this.#tasks.tail.wake();
     const hasForced = this.#forcedEnd > 0 && this.#forcedEnd <= head.packsEnd;
     if (hasForced) this.#forcedEnd = 0;
     if (hasForced || head.erasures.length >= limits.pendingErasuresMax)

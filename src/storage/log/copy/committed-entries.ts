@@ -46,6 +46,14 @@ export class CommittedEntries {
     return ends.filter((end) => end >= fromIndex && end <= lastIndex);
   }
 
+  /** About the size of the entries from `index` on. Without its index in memory, a segment counts whole. */
+  bytesFrom(index: number): number {
+    const { segments } = this.#deps;
+    const later = segments.all.filter(({ end }) => end.index > index);
+    const position = later[0]?.loadedIndexes?.offsets.rowForIndex(index)?.position ?? 0;
+    return later.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) - position;
+  }
+
   /** The position before the entry `index`. */
   async cursorAt(index: number): Promise<Cursor> {
     const segment = this.#deps.segments.forIndex(index);
