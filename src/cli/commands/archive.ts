@@ -77,12 +77,18 @@ async function verify(context: Context, location: string, options: ArchiveOption
   const { signal, json, out } = context;
   const whenInterrupted = "The archive was not checked to its end";
   const leftOut: string[] = [];
-  const onLeftOut = (key: string): void => {
+  const onLeftOut = (key: string, isOnlyCopy: boolean): void => {
     leftOut.push(key);
+    const [fate, advice] = isOnlyCopy
+      ? [
+          "its cold records cannot be read",
+          "Replace it with an intact copy, and rebuild head again",
+        ]
+      : ["the next writer deletes it", "Use another location for later backups"];
     notice(
       context,
-      `${key} is damaged, so the new head leaves it out, and the next writer deletes it. Times that need it cannot be ` +
-        "restored, and records that it erased may come back. Use another location for later backups",
+      `${key} is damaged, so the new head leaves it out, and ${fate}. Times that need it cannot be ` +
+        `restored, and records that it erased may come back. ${advice}`,
     );
   };
   const { description, rebuilt } = await withProgress(context, whenInterrupted, async (show) => {

@@ -23,7 +23,7 @@ import { inParallel, noArchive } from "./view.ts";
 
 export interface RebuildOptions extends CommandOptions {
   /** Called for each damaged pack, once the new `head` is stored without it. */
-  readonly onLeftOut?: ((key: string) => void) | undefined;
+  readonly onLeftOut?: ((key: string, isOnlyCopy: boolean) => void) | undefined;
 }
 
 /**
@@ -77,7 +77,7 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   const head = { ...state.head, epoch, goalIndex, ...(isOnlyCopy && { archiveId, isOnlyCopy }) };
   const catalog = new Catalog(ports, { ...state, head }, undefined);
   await catalog.update(() => ({ packs, tails, erasures }));
-  for (const key of [...damaged].sort()) options.onLeftOut?.(key);
+  for (const key of [...damaged].sort()) options.onLeftOut?.(key, isOnlyCopy);
   return true;
 }
 

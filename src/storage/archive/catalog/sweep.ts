@@ -3,23 +3,21 @@
  * at any later time: names are never used again, and a later `head` lists no object of this epoch or an
  * older one that this writer's last `head` did not list. Keys that proglog does not write stay.
  */
-import { hasCode } from "#base";
+import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
+import { divide, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { objectOf, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
-import { isMissingObject, readRow } from "../packs/stored.ts";
+import { readObject, readRow } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
 import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
 
-/** Returns the number of deleted objects. */
-export async function sweepAll(
-  catalog: Catalog,
-  { afterErasure = false }: { readonly afterErasure?: boolean } = {},
-): Promise<number> {
+/** Returns the number of deleted objects. `onKept` gets each unlisted pack that may be a last copy. */
+export async function sweepAll(catalog: Catalog, onKept?: (key: string) => void): Promise<number> {
   catalog.hasGarbage = false;
   try {
-    return await sweep(catalog, [TAIL_PREFIX, PACK_PREFIX, PAGE_PREFIX], afterErasure);
+    return await sweep(catalog, [TAIL_PREFIX, PACK_PREFIX, PAGE_PREFIX], onKept);
   } catch (error) {
     catalog.hasGarbage = true;
     throw error;
@@ -33,7 +31,7 @@ export function sweepTail(catalog: Catalog): Promise<number> {
 async function sweep(
   catalog: Catalog,
   prefixes: readonly string[],
-  afterErasure = false,
+  onKept?: (key: string) => void,
 ): Promise<number> {
   const { store, signal, retry } = catalog.ports;
   const { head, isUnused } = await catalog.snapshot();
@@ -57,8 +55,8 @@ async function sweep(
       const keys: string[] = [];
       for await (const object of store.list(prefix, { signal })) {
         if (!isGarbage(object)) continue;
-        if (hasOnlyCopies && (await mayBeLastCopy(catalog, object.key, afterErasure))) continue;
-        keys.push(object.key);
+        if (hasOnlyCopies && (await mayBeLastCopy(catalog, object))) onKept?.(object.key);
+        else keys.push(object.key);
         if (keys.length === limits.sweptKeysMax) await remove(keys.splice(0));
       }
       await remove(keys);
@@ -68,27 +66,44 @@ async function sweep(
 }
 
 /**
- * Whether an unlisted pack begins with an entry that the log needs, and that the store has in no listed pack.
- * `head` may be an older copy, or a rebuild may have left the pack out because a part of it is damaged.
+ * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack has.
+ * `head` may be an older copy, and a rebuild leaves out damaged packs, and chooses among others without reading them.
  */
 async function mayBeLastCopy(
+  { head, packs, ports }: Catalog,
+  object: ListedObject,
+): Promise<boolean> {
+  const first = firstIndexOfPack(object.key);
+  if (first >= head.packsEnd) return true;
+  const row = await readRow(ports, object).catch(undefinedIfDamaged);
+  const endIndex = Math.min(row?.after.index ?? Infinity, head.packsEnd);
+  let next = Math.max(first, packs.at(-1)?.logStartAfter ?? 0);
+  for (const listed of packs) {
+    const { before, after } = listed;
+    if (after.index <= next) continue;
+    if (next >= endIndex || before.index > next) break;
+    next = after.index;
+    // Without a row, its end is unknown, and all later packs would be read.
+    if (row === undefined && before.index > first) continue;
+    const isVerified = after.index <= head.verifiedEnd && !head.lostPacks.includes(before.index);
+    const reading = isVerified
+      ? readRow(ports, objectOf(listed))
+      : readObject(ports, listed, { frames: () => undefined });
+    if ((await reading.then(() => true, undefinedIfDamaged)) === undefined) return true;
+  }
+  return next < endIndex;
+}
+
+/** The erasures that can have records, or copies of them, in an unlisted pack. */
+export async function erasuresInKept(
   { packs, ports }: Catalog,
   key: string,
-  afterErasure: boolean,
-): Promise<boolean> {
+  erasures: readonly KnownErasure[],
+): Promise<readonly KnownErasure[]> {
   const first = firstIndexOfPack(key);
-  const logStart = packs.at(-1)?.logStartAfter ?? 0;
-  const listed = packs.find(({ after }) => after.index > first);
-  const isInGap = listed === undefined || listed.before.index > Math.max(first, logStart);
-  // No erasure waits for a gap, so the pack could keep erased content unnoticed.
-  if (isInGap) return !afterErasure;
-  if (listed.before.index > first || listed.after.index <= logStart) return false;
-  try {
-    await readRow(ports, objectOf(listed));
-    return false;
-  } catch (error) {
-    if (!hasCode(error, "DATA_LOSS")) throw error;
-    // The erasures of a missing pack stay pending.
-    return isMissingObject(error);
-  }
+  const sought = erasures.filter(({ index }) => index > first);
+  const later = packs.filter(({ before }) => before.index > first);
+  // It can reach across listed packs into a gap.
+  const next = later.findLast(({ before }, at) => before.index !== later[at - 1]?.after.index);
+  return next === undefined ? sought : (await divide(ports, next, sought)).earlier;
 }

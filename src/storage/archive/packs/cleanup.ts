@@ -121,7 +121,7 @@ async function packsWithOriginals(
 }
 
 /** The erasures that can have records before a pack, and those that can have some from it on. */
-async function divide(
+export async function divide(
   access: ReadAccess,
   row: Row,
   erasures: readonly KnownErasure[],

@@ -1,10 +1,10 @@
 import { ProglogError, silentObserver, sleep } from "#base";
 import type { Clock } from "#base";
 import { SegmentAges } from "#storage/log";
-import type { Cursor, ReplayedState } from "#storage/log";
+import type { Cursor, KnownErasure, ReplayedState } from "#storage/log";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
-import { sweepAll } from "../catalog/sweep.ts";
+import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
@@ -74,6 +74,8 @@ export class Cleaner {
     for (const row of failures.keys()) {
       for (const erasure of found.get(row) ?? []) done.delete(erasure);
     }
+    const { isOnlyCopy } = catalog.head;
+    const blocked = isOnlyCopy ? await this.#sweepErased(done) : undefined;
     if (done.size > 0) {
       // The late upload of a former writer can have the content too.
       catalog.hasGarbage = true;
@@ -81,10 +83,30 @@ export class Cleaner {
         erasures: head.erasures.filter((erasure) => !done.has(erasure)),
       }));
       // Now, because the retention can take much longer.
-      await sweepAll(catalog, { afterErasure: true });
+      if (!isOnlyCopy) await sweepAll(catalog);
       onErased?.(done.size);
     }
     throwFirst(failures);
+    if (blocked !== undefined) throw blocked;
+  }
+
+  /** The sweep of an only copy keeps some packs. This takes their erasures out of `done`, and returns the reason. */
+  async #sweepErased(done: Set<KnownErasure>): Promise<ProglogError | undefined> {
+    const { catalog } = this.#options;
+    const { ports } = catalog;
+    const kept = new Set<string>();
+    await sweepAll(catalog, (key) => void kept.add(key));
+    let blocked: ProglogError | undefined;
+    for (const key of kept) {
+      const waiting = await ports.retry(() => erasuresInKept(catalog, key, [...done]));
+      for (const erasure of waiting) done.delete(erasure);
+      if (waiting.length === 0) continue;
+      const message =
+        `${key} in the archive ${ports.store.location} may have erased content, and the only copy of other records, but head does not list it. ` +
+        "Replace it with an intact copy and rebuild head, or delete it to give up those records";
+      blocked ??= new ProglogError("DATA_LOSS", message, { details: { key } });
+    }
+    return blocked;
   }
 
   /**
