@@ -12,7 +12,7 @@ import { prepareJoin } from "./archive/join.ts";
 import { backupsOf } from "./archive/pack-source.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
-import { checkColdArchive } from "./archive/tiering.ts";
+import { checkColdArchive, checkNewCluster } from "./archive/tiering.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
@@ -147,7 +147,9 @@ async function prepareDirectory(
   const mayFill = store !== undefined && (state === "none" || state === "incomplete");
   const restores = mayFill && config.archiveRestore;
   if (restores) await restoreForStart(config, { store, ...options });
-  const joins = mayFill && !restores && config.localBytes > 0 && startsAs(config).waitsIfNew;
+  const tiers = mayFill && !restores && config.localBytes > 0;
+  const joins = tiers && startsAs(config).waitsIfNew;
+  if (tiers && !joins && state === "none") await checkNewCluster(store, options.observer);
   const isPrepared =
     joins && (await prepareJoin(config, { store, ...options }, state === "incomplete"));
   if (restores || isPrepared || state === "unnamed") await nameRestored(config, options);

@@ -15,7 +15,13 @@ export { type BackupSource, logSource, type PackSource } from "./packs/source.ts
 export { receivePack } from "./packs/stream.ts";
 export { firstUploadUnfinished, takeOver, takeOverForStart } from "./catalog/claim.ts";
 export type { CommandOptions } from "./catalog/catalog.ts";
-export { checkTakeOver, peekHead, type Reliance, wrongArchive } from "./catalog/only-copy.ts";
+export {
+  beforeLeaving,
+  checkTakeOver,
+  peekHead,
+  type Reliance,
+  wrongArchive,
+} from "./catalog/only-copy.ts";
 export { type Head, type HeadSummary, isIncomplete, NO_OWNER } from "./catalog/head.ts";
 export { rebuildHead } from "./catalog/rebuild.ts";
 export { type ArchiveView, readArchive } from "./catalog/view.ts";

@@ -66,6 +66,7 @@ export class Archiving {
     this.#guard = new LossGuard({
       directory,
       location: store.location,
+      reliance: relianceOf(data),
       clock: systemClock,
       observer,
       onFailure,

@@ -1,5 +1,5 @@
 /** What a server with `archive-restore` says and remembers when another server has its archive. */
-import type { ArchiveWriter } from "#storage/archive";
+import { type ArchiveWriter, beforeLeaving, type Reliance } from "#storage/archive";
 import { ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
 import type { DataDirectory } from "#storage/log";
@@ -9,7 +9,11 @@ import { failureWithin } from "./failure-within.ts";
 const LOSS_FILE = "archive-lost";
 
 /** `cause` is the refusal of a claim. */
-function replaced(location: string, dataDir: string, cause: ProglogError): ProglogError {
+function replaced(
+  { location, directory, reliance }: LossGuardOptions,
+  cause: ProglogError,
+): ProglogError {
+  const dataDir = directory.path;
   const who =
     cause.details["reason"] === "diverged"
       ? `another server with this cluster's id has written to the archive ${location}, perhaps from a copy of ${dataDir}, or that directory is an older copy`
@@ -17,7 +21,7 @@ function replaced(location: string, dataDir: string, cause: ProglogError): Progl
   return new ProglogError(
     "CONFIGURATION",
     `${who}. With --archive-restore, this server accepts no more appends. Keep ${dataDir}: it can have ` +
-      "acknowledged records that the archive lacks. To continue with its records, start with another " +
+      `acknowledged records that the archive lacks. ${beforeLeaving(reliance)}To continue with its records, start with another ` +
       "--archive. To continue with those of the archive, stop the other server, and start with a new --data-dir",
     { cause, details: cause.details },
   );
@@ -26,6 +30,7 @@ function replaced(location: string, dataDir: string, cause: ProglogError): Progl
 export interface LossGuardOptions {
   readonly directory: Pick<DataDirectory, "path" | "readSmallFile" | "replaceSmallFile">;
   readonly location: string;
+  readonly reliance?: Reliance;
   readonly clock: Clock;
   readonly observer: Observer;
   /** Called if this server must end. */
@@ -74,8 +79,8 @@ export class LossGuard {
 
   /** Never rejects: the server must end also if its disk is full. */
   async #remember(cause: ProglogError): Promise<ProglogError> {
-    const { directory, location } = this.#options;
-    const error = replaced(location, directory.path, cause);
+    const { location } = this.#options;
+    const error = replaced(this.#options, cause);
     await this.#store(`${location}\n${error.message}`).catch(() => undefined);
     return error;
   }

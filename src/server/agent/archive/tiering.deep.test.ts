@@ -56,6 +56,28 @@ test("a server with cold segments", async (t) => {
     await assert.rejects(servers.start("first", { archive }), refusal(/has the archive \d+/));
   });
 
+  await t.test("is not replaced by a new cluster on an empty disk", async () => {
+    await assert.rejects(servers.start("empty", TIERED), {
+      code: "CONFIGURATION",
+      message: /add --archive-restore/,
+    });
+  });
+
+  await t.test("can leave an archive that another cluster has taken over", async () => {
+    const archive = copyOfArchive("left-archive");
+    cpSync(servers.path("first"), servers.path("left"), { recursive: true });
+    await (await servers.start("heir", { ...TIERED, archive, archiveRestore: true })).close();
+    await assert.rejects(
+      servers.start("left", { ...TIERED, archive, archiveRestore: true }),
+      /--local-bytes 0/,
+    );
+    const agent = await servers.start("left", { archive });
+    await until(() => agent.replica.tiering.coldBytes === 0);
+    await agent.close();
+    await using moved = await servers.start("left", { archive: servers.path("own-archive") });
+    assert.deepEqual(await valuesOf(moved), VALUES);
+  });
+
   await t.test("starts if its archive is gone, and begins no new one", async () => {
     const archive = servers.path("moved");
     cpSync(servers.path("first"), servers.path("copy"), { recursive: true });

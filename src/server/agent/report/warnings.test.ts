@@ -151,6 +151,10 @@ describe("warnings", () => {
     const failing = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
     assert.match(said({ archive: failing }), /^warning archive-failing: .*: no route\.$/);
     assert.match(said({ archive: { ...failing, state: "stopped" } }), /^critical archive-stopped/);
+    assert.match(
+      said({ archive: { ...failing, state: "archiving" } }),
+      /^critical archive-damaged/,
+    );
   });
 
   const gauges: readonly (readonly [string, Record<string, string>, number, number, RegExp])[] = [

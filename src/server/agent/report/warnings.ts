@@ -251,6 +251,12 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnin
       `The leader has a problem with the archive${reason}`,
       "The leader retries. If this stays, check the store and its credentials.",
     );
+  } else if (state === "archiving" && problem !== null) {
+    yield critical(
+      "archive-damaged",
+      `The archive is damaged${reason}`,
+      "Look for an intact copy in an earlier version of the bucket.",
+    );
   } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
     yield warning(
       "archive-behind",

@@ -21,7 +21,7 @@ import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
 import { asTail, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
-import { checkReliance, checkTakeOver } from "./only-copy.ts";
+import { beforeLeaving, checkReliance, checkTakeOver } from "./only-copy.ts";
 import type { Reliance } from "./only-copy.ts";
 import type { TailChain } from "./tail.ts";
 import { noArchive, readArchive, withListing } from "./view.ts";
@@ -197,11 +197,16 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
     throw misconfigured(message);
   }
   if (isRebuilt || head.owner === request.owner || request.isTakeOver === true) return;
+  const flags = head.isOnlyCopy ? " --force" : "";
+  const leaving = beforeLeaving(request.reliance);
+  const otherwise =
+    leaving === ""
+      ? `Use another location. If the archive's cluster has lost all its disks, restore it with ${commandText("restore", place, `--data-dir DIRECTORY --take-over${flags}`)}. `
+      : `If that cluster replaces this one, stop this server. ${leaving}`;
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `Use another location. If the archive's cluster has lost all its disks, restore it with ${commandText("restore", place, "--data-dir DIRECTORY --take-over")}. ` +
-        `If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, "--data-dir DIRECTORY")}`;
+      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, `--data-dir DIRECTORY${flags}`)}`;
   throw new ProglogError(
     "CONFIGURATION",
     `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
@@ -212,7 +217,7 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
 /** Checks that the log continues the archive. Returns its commit index. */
 async function compare(
   { store, signal }: CatalogPorts,
-  { log, allowsGap }: ClaimRequest,
+  { log, allowsGap, reliance }: ClaimRequest,
   { listing, end }: Omit<Inspected, "commitIndex">,
 ): Promise<number> {
   if (log === undefined) return 0;
@@ -225,7 +230,7 @@ async function compare(
       // Neither side can tell the original from the copy, so the advice must destroy neither.
       `this log does not continue the archive ${store.location}: ${why}. ` +
         "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
-        "Both can have records that the other lacks, so keep the data directory. To continue with this log, use another location",
+        `Both can have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`,
       { details: { reason: "diverged" } },
     );
   const lastIndex = listing.chain.nextIndex - 1;

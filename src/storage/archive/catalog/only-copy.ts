@@ -72,6 +72,15 @@ export function checkReliance(
   );
 }
 
+/** What a server must do before it can use another location; empty if it has no cold segments. */
+export function beforeLeaving(reliance: Reliance | undefined): string {
+  if (reliance?.archiveId === undefined) return "";
+  return (
+    "The older records of this server are only in that archive, whose new writer can delete them. " +
+    "To keep them, first run with --local-bytes 0 and without --archive-restore, until the server has no cold bytes. "
+  );
+}
+
 /** Throws `CONFIGURATION` if a take-over could destroy the records of a cluster that still runs. */
 export function checkTakeOver({ location }: Place, head: HeadSummary, isForced = false): void {
   if (!head.isOnlyCopy || isForced) return;

@@ -183,6 +183,7 @@ describe("an archive that is the only copy", () => {
     assert.deepEqual(await read(after.index, 60), range(after.index, 60));
     await settle();
     assert.match(writer.status.problem ?? "", /reads and restores that need them fail/);
+    assert.equal(writer.status.state, "archiving");
     store.objects.set(keyOf(packs[1]), bytes);
     await settle();
     assert.deepEqual(await read(1, 60), range(1, 60));
@@ -235,6 +236,51 @@ describe("an archive that is the only copy", () => {
     assert.deepEqual([await covers(packs[0]), await covers(packs[1])], [false, true]);
     await assert.rejects(read(1, 60), { code: "DATA_LOSS" });
     assert.ok(store.objects.has(keyOf(packs[0])));
+  });
+
+  test("keeps such a pack through erasures, which wait if it may have their content", async (t) => {
+    const { store, program, writer, packs, lead, settle, head, evictAll } = await tiered(t);
+    evictAll();
+    const key = keyOf(packs[0]);
+    flip(store, key, rangeOf(packs[0], "copies").to);
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    program.erase(ORDERS, 0, 1);
+    program.erase(ORDERS, 50, 51);
+    await lead();
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 0)), [key]);
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 50)), []);
+    assert.deepEqual(
+      head().erasures.map(({ from }) => from),
+      [0],
+    );
+    assert.match(writer.status.problem ?? "", /may have erased content/);
+    store.objects.delete(key);
+    await settle();
+    assert.deepEqual([head().erasures, writer.status.problem], [[], null]);
+  });
+
+  test("keeps an intact pack if a rebuild has chosen a damaged rewrite of it", async (t) => {
+    const { store, program, packs, lead, settle, head, evictAll } = await tiered(t);
+    evictAll();
+    const bytes = store.objects.get(keyOf(packs[0])) as Uint8Array;
+    program.erase(ORDERS, 0, 1);
+    await settle();
+    flip(store, keyOf(head().rows[0] as Row), 600);
+    store.objects.set(keyOf(packs[0]), bytes);
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    await lead();
+    assert.ok(store.objects.has(keyOf(packs[0])));
+  });
+
+  test("tells a former owner with cold segments how to keep them", async (t) => {
+    const { store, writer, lead, evictAll } = await tiered(t);
+    evictAll();
+    await takeOver({ store, owner: "cd".repeat(16), isForced: true });
+    await lead();
+    assert.match(writer.status.problem ?? "", /stop this server.*--local-bytes 0.*--force/);
+    assert.doesNotMatch(writer.status.problem ?? "", /Use another location/);
   });
 
   test("keeps a rewritten pack of which an older head lists the former one", async (t) => {

@@ -15,6 +15,7 @@ import type { Claimed, ClaimRequest, FormerArchive } from "../catalog/claim.ts";
 import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { noArchive } from "../catalog/view.ts";
+import { PACK_PREFIX } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
@@ -128,10 +129,9 @@ export class ArchiveWriter implements AsyncDisposable {
     const problem = this.#problem;
     const isBehind = this.#archivedIndex < source.commitIndex || this.#session === undefined;
     const lagMs = isBehind ? Math.max(0, this.#clock.now() - this.#waitingSinceMs) : 0;
-    const trouble = problem && (needsOperator(problem) ? "stopped" : "retrying");
     return {
       location: store.location,
-      state: this.#lead === undefined ? "standby" : (trouble ?? "archiving"),
+      state: this.#lead === undefined ? "standby" : this.#stateWith(problem),
       archivedIndex: this.#archivedIndex,
       lagMs: this.#lead === undefined ? null : lagMs,
       problem: problem?.message ?? null,
@@ -218,6 +218,17 @@ export class ArchiveWriter implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  #stateWith(problem: ProglogError | undefined): ArchiveStatus["state"] {
+    if (problem === undefined) return "archiving";
+    if (!needsOperator(problem)) return "retrying";
+    // A cluster with cold segments cannot move to another location, and continues despite a lost pack.
+    const continues =
+      this.#former?.head.isOnlyCopy === true &&
+      problem.details["key"]?.startsWith(PACK_PREFIX) === true &&
+      !UPLOADS.some((name) => this.#problems.has(name));
+    return continues ? "archiving" : "stopped";
   }
 
   get #problem(): ProglogError | undefined {
