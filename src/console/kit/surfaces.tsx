@@ -136,10 +136,12 @@ export function Notice(props: Parent & { readonly tone: Tone; readonly title?: s
   );
 }
 
-/** The server's messages begin in lower case and have no full stop. */
+/** The server's messages begin in lower case and have no full stop. A path keeps its case. */
 export function sentence(message: string): string {
   const text = printableLines(message);
-  return text.charAt(0).toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? "" : ".");
+  return (
+    text.replace(/^.(?!\w*\/)/, (first) => first.toUpperCase()) + (/[.?!]$/.test(text) ? "" : ".")
+  );
 }
 
 /** The failure of a poll. Shows nothing while the server is down, which the shell says once. */

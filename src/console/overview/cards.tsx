@@ -149,7 +149,8 @@ const STATES: Readonly<Record<ArchiveStatus["state"], readonly [string, Tone | u
 
 export function Archive({ archive }: { readonly archive: ArchiveStatus }): VNode {
   const { location, state, archivedIndex, lagMs, problem } = archive;
-  const [text, tone] = STATES[state];
+  const [text, tone] =
+    state === "archiving" && problem !== null ? (["Damaged", "danger"] as const) : STATES[state];
   return (
     <Card
       title="Archive"

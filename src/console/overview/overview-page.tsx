@@ -50,7 +50,9 @@ export function OverviewPage(): VNode {
         </Stat>
         <Stat label="Topics">{status && formatCount(status.topics)}</Stat>
         <Stat label="Partitions">{status && formatCount(status.partitions)}</Stat>
-        <Stat label="Size of the log">{status && formatBytes(status.disk.logBytes)}</Stat>
+        <Stat label="Size of the log">
+          {status && formatBytes(status.disk.logBytes + (status.disk.tiering?.coldBytes ?? 0))}
+        </Stat>
       </dl>
       {isUnused && permissions.data?.createTopics && (
         <Card
