@@ -63,6 +63,8 @@ export interface TailSink {
   write(chunk: Buffer, isPartial?: boolean): boolean;
   /** The stream has passed offsets without a record, up to `nextOffset`. Returns like `write`. */
   skipped?(nextOffset: number): boolean;
+  /** The next record is in the archive. If this returns true, the sink has closed the stream, and fetches it. */
+  takesFetch?(cold: ColdRead): boolean;
   /** The requested number of records or bytes has been written. */
   end(): void;
   /** The stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
@@ -179,6 +181,8 @@ export class TailStream extends TailEntry implements TailReader {
     this.#large?.close();
     this.#sink.releaseRoom?.();
     try {
+      // A part of a large record may have been written.
+      if (this.#large === undefined && this.#sink.takesFetch?.(cold) === true) return;
       await cold.fetch(this.subject, this.#fetching.signal);
       this.#fetching = undefined;
       this.resume();

@@ -1,5 +1,5 @@
 import { assert } from "#base";
-import type { ProglogError } from "#base";
+import type { ColdRead, ProglogError } from "#base";
 import { failureOf } from "../failures.ts";
 import type { PartitionReader } from "../topics.ts";
 import { inPartition, partitionsFrom } from "../whole-topic.ts";
@@ -63,6 +63,11 @@ export class TopicStream implements ChangeListener {
   /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
   #unfinishedCount = 0;
   #turn: { readonly partition: number; readonly stream: TailStream } | undefined;
+  /** The partitions that wait for the archive outside of `#queue`, in the order of their fetches. */
+  readonly #cold = new Map<number, ColdRead>();
+  /** The next fetch begins after the turn of this one, so a slow client causes no downloads that expire unread. */
+  #fetch:
+    { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
   /** The turns that are left in this round, and the part of the limit that each of them gets. */
   #roundTurns = 0;
@@ -117,6 +122,7 @@ export class TopicStream implements ChangeListener {
   close(): void {
     this.#ended = true;
     this.#turn?.stream.close();
+    this.#fetch?.stop.abort();
     for (const { watch } of this.#sources) watch?.close();
     this.#releasePlace();
     this.#tails.releaseShare(this.#sharePlaces, this.subject);
@@ -183,6 +189,7 @@ export class TopicStream implements ChangeListener {
   }
 
   #enqueue(partition: number): void {
+    if (this.#cold.has(partition)) return;
     const { log, endOffset } = this.#sources[partition] as Source;
     const offset = this.#offsets[partition] as number;
     if (offset < Math.min(endOffset, log.stableOffset)) this.#queue.add(partition);
@@ -190,13 +197,15 @@ export class TopicStream implements ChangeListener {
 
   #next(): void {
     if (this.#turn !== undefined) return;
-    const [partition] = this.#queue;
+    const [cold] = this.#cold;
+    if (cold !== undefined && this.#fetch === undefined) void this.#fetchFor(...cold);
+    const [partition] = this.#fetch?.isDone === true ? [this.#fetch.partition] : this.#queue;
     if (partition === undefined) {
       this.#sink.onIdle?.();
       return;
     }
     if (this.#roundTurns === 0) {
-      this.#roundTurns = this.#queue.size;
+      this.#roundTurns = this.#queue.size + this.#cold.size;
       this.#roundRecords = Math.ceil(this.#recordsLeft / this.#roundTurns);
     }
     this.#roundTurns -= 1;
@@ -218,6 +227,36 @@ export class TopicStream implements ChangeListener {
     this.#turn = { partition, stream };
   }
 
+  async #fetchFor(partition: number, cold: ColdRead): Promise<void> {
+    const fetch = { partition, stop: new AbortController(), isDone: false };
+    this.#fetch = fetch;
+    try {
+      await cold.fetch(this.subject, fetch.stop.signal);
+      fetch.isDone = true;
+      if (!this.#ended) this.#next();
+    } catch (caught) {
+      this.fail(inPartition(failureOf(caught), partition));
+    }
+  }
+
+  /**
+   * Ends a turn that needs the archive, so that other partitions send their new records meanwhile. The turn
+   * after the fetch waits by itself if it needs another one, which limits the attempts.
+   */
+  #postpone(cold: ColdRead): boolean {
+    if (!this.#follows || this.#turn === undefined) return false;
+    const { partition, stream } = this.#turn;
+    if (this.#cold.has(partition)) return false;
+    if (stream.offset < (this.#offsets[partition] as number)) this.#resumed.add(partition);
+    else this.#advance(false);
+    stream.close();
+    this.#turn = undefined;
+    this.#cold.set(partition, cold);
+    this.#keepPlace();
+    this.onChange(partition);
+    return true;
+  }
+
   /** Takes over the offset of the current turn, and returns its partition. */
   #advance(isInRecord: boolean): number {
     assert(this.#turn !== undefined, "only the stream of the turn calls its sink");
@@ -229,6 +268,7 @@ export class TopicStream implements ChangeListener {
   #endTurn(): void {
     const partition = this.#advance(false);
     this.#turn = undefined;
+    if (this.#cold.delete(partition)) this.#fetch = undefined;
     const { endOffset } = this.#sources[partition] as Source;
     if ((this.#offsets[partition] as number) >= endOffset) this.#unfinishedCount -= 1;
     try {
@@ -256,6 +296,7 @@ export class TopicStream implements ChangeListener {
       this.#isFull = !this.#sink.write(chunk, isPartial);
       return !this.#isFull;
     },
+    takesFetch: (cold) => this.#postpone(cold),
     end: () => this.#endTurn(),
     fail: (error) => this.fail(inPartition(error, this.#advance(false))),
   };
