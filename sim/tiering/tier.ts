@@ -1,5 +1,5 @@
 import { ProglogError } from "../../src/base/index.ts";
-import type { Replica } from "../../src/cluster/replica/index.ts";
+import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import { packSourceOf } from "../../src/server/agent/archive/pack-source.ts";
 import {
   relianceOf,
@@ -109,7 +109,7 @@ export class Tier implements Companion {
     const plan = await planJoin(ports);
     if (plan === undefined) return;
     this.#coldArchive = String(plan.view.head.archiveId);
-    await fillForJoin({ ...ports, ...plan, log });
+    await fillForJoin({ ...ports, ...plan, log, newState: () => new ProducerTable() });
     this.#options.count("joinsFromTheArchive");
   }
 

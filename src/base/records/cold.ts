@@ -5,17 +5,28 @@
 import { ProglogError } from "../errors.ts";
 import { fetchesPerReadMax } from "../limits.ts";
 
+/** No record from the offset `from` up to but not including `to` has a timestamp after `newestMs`. */
+export interface ColdSpan {
+  readonly from: number;
+  readonly to: number;
+  readonly newestMs: number;
+}
+
 /** A read needs a cold segment. If no caller handles it, the client gets `UNAVAILABLE`. */
 export class ColdRead extends ProglogError {
   /**
    * Resolves when the read can be repeated. Rejects with `UNAVAILABLE` if the store fails or is too slow.
    * If it has lost the records, the repeated read throws `DATA_LOSS`. The signal ends only the wait.
+   * The read-ahead ends at the offset `limit`.
    */
-  readonly fetch: (subject: string, signal?: AbortSignal) => Promise<void>;
+  readonly fetch: (subject: string, signal?: AbortSignal, limit?: number) => Promise<void>;
+  /** What is known without a download about the partition's records in that segment, in the order of offsets. */
+  readonly spans: () => Promise<readonly ColdSpan[]>;
 
-  constructor(fetch: ColdRead["fetch"]) {
+  constructor(fetch: ColdRead["fetch"], spans: ColdRead["spans"] = () => Promise.resolve([])) {
     super("UNAVAILABLE", "the records are in the archive, and were not fetched yet: try again");
     this.fetch = fetch;
+    this.spans = spans;
   }
 }
 

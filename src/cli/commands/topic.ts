@@ -168,7 +168,9 @@ export function define(command: Command, run: Run): void {
     }
     if (pendingErasures > 0) {
       const ranges = counted(pendingErasures, "range");
-      out.line(`erased records: the content of ${ranges} may still be on the disk`);
+      out.line(
+        `erased records: the content of ${ranges} may still be on the disk, or with tiering in the archive`,
+      );
     }
   }).argument("[prefix]", "only topics whose names begin with this");
 }

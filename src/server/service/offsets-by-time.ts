@@ -7,6 +7,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   BATCH_ATTRIBUTES,
   batchEndOffset,
+  ColdRead,
   isCompressed,
   isGapBatch,
   isMarkerBatch,
@@ -170,6 +171,7 @@ class Step {
     } catch (error) {
       // Retention has deleted the offset meanwhile.
       if (this.#from < log.lowestOffset) return;
+      if (error instanceof ColdRead) return this.#pass(error);
       throw error;
     }
     let reached = this.#from;
@@ -185,6 +187,22 @@ class Step {
     // A gap batch does not tell how much was read for it.
     if (reached < this.#end && batches.some(isGapBatch))
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
+  }
+
+  /** Passes the cold records that are too old. If the first one may not be, throws for a fetch. */
+  async #pass(cold: ColdRead): Promise<void> {
+    const spans = await cold.spans();
+    for (const { from, to, newestMs } of spans) {
+      if (to <= this.to) continue;
+      if (from > this.to || newestMs >= this.#wantedMs) break;
+      this.to = Math.min(to, this.#end);
+      this.newestMs = Math.max(this.newestMs, newestMs);
+      this.bytes += limits.timeSpanBytes;
+    }
+    if (this.to > this.#from) return;
+    // A longer read-ahead would carry the search through records that it can pass.
+    const limit = spans.find(({ to }) => to > this.#from)?.to;
+    throw new ColdRead((subject, signal) => cold.fetch(subject, signal, limit));
   }
 
   async #visitCompressed(batch: Uint8Array, search: TimeSearch): Promise<void> {

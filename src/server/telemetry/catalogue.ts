@@ -70,7 +70,10 @@ export const DEFINITIONS: readonly Definition[] = [
   },
   counter("log_scrub_bytes_total", "Bytes re-read in the background to find damage."),
   counter("log_scrub_damaged_ranges_total", "Damaged ranges found by the scrub."),
-  gauge("log_pending_erasures", "Ranges of erased records that may still be on the disk."),
+  gauge(
+    "log_pending_erasures",
+    "Ranges of erased records that may still be on the disk, or with tiering in the archive.",
+  ),
   gauge("log_reclaimable_bytes", "Bytes of removed records that are still on the disk."),
   counter(
     "log_reclaimed_bytes_total",

@@ -176,6 +176,10 @@ export const tieringStepMs = 250;
 export const tieringRetryMs = 5_000;
 /** The shortest time between two warnings about such failures. */
 export const tieringReportMs = 60_000;
+/** The interval at which a log asks whether the archive has applied its pending erasures. */
+export const coldErasuresPollMs = 5_000;
+/** Above this multiple of `localBytes`, an eviction saves the time to decompress batches for their timestamps. */
+export const hurriedEvictionRatio = 1.5;
 /** Cold segments of one log. Each eviction writes the list of all. */
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this share of `localBytes`. */

@@ -373,7 +373,7 @@ export class Log implements AsyncDisposable {
     const { status } = this.#reclaim;
     return {
       ...status,
-      pendingErasures: status.pendingErasures || Number(this.tiering.keepsErased),
+      pendingErasures: Math.max(status.pendingErasures, this.tiering.pendingErasures),
     };
   }
 

@@ -1,6 +1,7 @@
 /** A new server of a cluster with tiering takes the history from the archive, as cold segments. */
 import { fillForJoin, planJoin } from "#storage/archive";
 import { hasCode, keepAlive } from "#base";
+import { ProducerTable } from "#cluster/replica";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { DataLogSettings } from "../data-log.ts";
 import { accessTo, create } from "./restore.ts";
@@ -29,7 +30,7 @@ export async function prepareJoin(
       const { archiveId, owner } = plan.view.head;
       await directory.setColdArchive(String(archiveId));
       await directory.replaceSmallFile(PREPARED_FOR_FILE, Buffer.from(owner));
-      await fillForJoin({ ...access, ...plan, log });
+      await fillForJoin({ ...access, ...plan, log, newState: () => new ProducerTable() });
       observer.log("info", "archive.join-prepared", { cluster_id: owner, index: log.lastIndex });
     });
   } catch (error) {

@@ -1,6 +1,6 @@
 import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
-import type { ColdSource, Cursor, PrefixMarker } from "#storage/log";
+import type { ColdSource, Cursor, KnownErasure, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { readHead, readHeadSummary } from "../catalog/head.ts";
@@ -10,6 +10,7 @@ import type { Reliance } from "../catalog/only-copy.ts";
 import { readPage } from "../catalog/pages.ts";
 import { inParallel, noArchive } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
+import { erasureTable } from "../packs/cleanup.ts";
 import { isSameCursor, keyOf, objectOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
@@ -92,6 +93,13 @@ export class ColdPacks implements ColdSource {
   ): Promise<void> {
     for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal))
       await take(entries, row.needs);
+  }
+
+  async pendingErasures(): Promise<(erasure: KnownErasure) => boolean> {
+    const { erasures, packsEnd } = (await this.#list()).head;
+    const listed = erasureTable(erasures);
+    // `head` gets an erasure with the pack that has its entry.
+    return (erasure) => erasure.index >= packsEnd || listed.within(erasure, erasure).length > 0;
   }
 
   /** The state before the first entry that `read` passes. */

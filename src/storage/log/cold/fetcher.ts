@@ -23,10 +23,11 @@ export interface Span {
   bytes: number;
 }
 
-/** The reader for which entries are fetched, and how far ahead of it. */
+/** The reader for which entries are fetched, and how far ahead of it: in bytes, and up to which offset. */
 export interface Demand {
   readonly subject: string;
   readonly aheadBytes: number;
+  readonly limit?: number | undefined;
   /** When one of this reader's chunks was last loaded or read. All of them share this object. */
   readonly active: { atMs: number };
 }
@@ -228,7 +229,8 @@ export class Fetcher {
   }
 
   /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
-  #begin(span: Span, { subject, aheadBytes, active }: Demand, from = span.from): Chunk | undefined {
+  #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
+    const { subject, aheadBytes, limit, active } = demand;
     if (!this.#turns.mayWait(turnOf(subject), limits.waitingFetchesMax)) return undefined;
     const place = this.#placeOf(from);
     const to = Math.min(span.to, this.#chunks[place]?.from ?? Infinity);
@@ -238,6 +240,7 @@ export class Fetcher {
       bytes: (span.bytes * (to - from)) / (span.to - span.from) + CHUNK_MEMORY_BYTES,
       subject,
       aheadBytes,
+      limit,
       active,
       entries: undefined,
       loaded: Promise.resolve(),

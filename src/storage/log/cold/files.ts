@@ -1,17 +1,18 @@
 /** The files that stand for cold segments: their list, and their indexes. */
 import { join } from "node:path";
-import { ProglogError, TOPICS_LEVEL } from "#base";
+import { assert, concatBytes, TOPICS_LEVEL } from "#base";
 import { durably, isIoError } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
 import type { ColdList, ColdRow } from "../format/cold-list.ts";
-import { encodeSide } from "../format/side-file.ts";
+import { encodeSide, markerAt, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Indexes } from "../segment/indexes.ts";
-import { PartsFile } from "../segment/parts-index.ts";
+import { PartsFile, PartsIndex } from "../segment/parts-index.ts";
 import {
   COLD_FILE,
+  COLD_FILES,
   damagedFile,
   INDEX_FILES,
   readHead,
@@ -23,7 +24,7 @@ import {
 } from "../segment/segment-files.ts";
 import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
-import type { ColdPacks } from "./source.ts";
+import type { ColdPack, ColdPacks, LostPack } from "./source.ts";
 
 type Place = Pick<ResolvedLogOptions, "disk" | "directory">;
 
@@ -87,7 +88,8 @@ export async function removeCold(place: Place, installIndex: number): Promise<bo
   if (list.installIndex === installIndex) return false;
   for (const { head } of list.rows) {
     await removeSegmentFiles(place.disk, place.directory, head.firstIndex);
-    await unlinkIfThere(place.disk, segmentPath(place.directory, head.firstIndex, "kept"));
+    for (const extension of COLD_FILES)
+      await unlinkIfThere(place.disk, segmentPath(place.directory, head.firstIndex, extension));
   }
   await writeColdList(place, { installIndex: 0, rows: [] });
   return true;
@@ -146,14 +148,15 @@ export async function stageCold(
   { installIndex, salt }: { readonly installIndex: number; readonly salt: Uint8Array },
 ): Promise<ColdRow[]> {
   const rows: ColdRow[] = [];
-  for await (const { side, sizeBytes, index, time, parts } of packs) {
+  for await (const pack of packs) {
+    const isLost = "next" in pack;
+    const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
     const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
-    if (indexes === undefined) {
-      const message = `the indexes of the pack that begins with entry ${side.firstIndex} are damaged in the archive`;
-      throw new ProglogError("DATA_LOSS", message);
-    }
+    assert(indexes !== undefined, "the archive has checked the indexes");
     const head = { ...side, salt, ...linkTo(rows.at(-1)) };
-    const files = { side: encodeSide(head), index, time, parts };
+    // A file without its body counts as damaged, so no reader or follower gets an invented state.
+    const sideBytes = pack.side === undefined ? SIDE_HEAD_BYTES : undefined;
+    const files = { side: encodeSide(head).subarray(0, sideBytes), index, time, parts };
     let indexBytes = 0;
     for (const extension of [...INDEX_FILES, "side"] as const) {
       const path = segmentPath(place.directory, side.firstIndex, extension);
@@ -162,8 +165,34 @@ export async function stageCold(
     }
     const termRuns = indexes.offsets.termRuns();
     // `Tiering` finds out later whether it needs a `.kept` file.
-    rows.push({ head: headOnly(head), sizeBytes, indexBytes, keptBytes: 1, termRuns });
+    const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
+    rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
   }
   await writeColdList(place, { installIndex, rows });
   return rows;
+}
+
+/**
+ * Indexes without batches, which say that any entry may have aborted a transaction. All entries get the term
+ * of the last one: a follower that matches it has its entry from the same leader, so Raft sees no false match.
+ */
+async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
+  const { offsets, times } = new Indexes(start.term);
+  offsets.add({
+    index: start.index,
+    baseOffset: start.offset,
+    position: 0,
+    term: next.previousTerm,
+  });
+  const parts = new PartsIndex();
+  parts.aborted.noteDamage([{ fromIndex: start.index, toIndex: next.firstIndex - 1, position: 0 }]);
+  const pieces: Uint8Array[] = [];
+  await parts.write({ write: (piece) => Promise.resolve(void pieces.push(piece)) }, sizeBytes);
+  return {
+    side: side ?? markerAt(start, next, start.index - 1, next.state),
+    sizeBytes,
+    index: offsets.encode(sizeBytes),
+    time: times.encode(sizeBytes),
+    parts: concatBytes(pieces),
+  };
 }

@@ -24,10 +24,11 @@ import type { Partition } from "../topics/topic-table.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { linkTo, secureIndexes, writeColdList } from "./files.ts";
 import { isInternal, KeptFile, originOf, writeKept } from "./kept-file.ts";
+import { writeNewest } from "./newest-file.ts";
 import { behindArchive } from "./reads.ts";
 import type { ColdSource } from "./source.ts";
 
-export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committed"> {
+export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committed" | "reader"> {
   readonly options: ResolvedLogOptions;
   readonly repairLock: RepairLock;
   readonly fetcher: Fetcher;
@@ -57,7 +58,7 @@ export class Moves {
   }
 
   /** Makes the indexes and the `.kept` file durable, then the row in the list, and only then deletes the entries. */
-  async evict(segment: Segment, keepsDelayed: boolean): Promise<void> {
+  async evict(segment: Segment, keepsDelayed: boolean, inflates: boolean): Promise<void> {
     const { options, segments } = this.#deps;
     const place = this.#placing(segment);
     const next = segments.after(segment) as Segment;
@@ -71,6 +72,7 @@ export class Moves {
     }
     if (indexes === undefined || lossesIn(segment).length > 0)
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
+    await writeNewest(options.disk, this.#deps.reader, segment, inflates);
     const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
     await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
       place(async () => {
@@ -123,7 +125,7 @@ export class Moves {
         await segment.replaceFile(checked, () => file.putInPlace());
         if (side !== undefined) await this.#replaceFirst(cold, segment);
         await segment.writeIndexes(log.control.featureLevel);
-        await segment.removeKept();
+        await segment.removeColdFiles();
         await this.#writeList([]);
       });
       segments.markIndexesUsed(segment);

@@ -1,5 +1,5 @@
 import { ColdRead, ProglogError, unlessAborted } from "#base";
-import type { Clock, Entry } from "#base";
+import type { Clock, ColdSpan, Entry } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -39,6 +39,7 @@ interface ColdReadsDeps {
   readonly committed: CommittedTopics;
   readonly fetcher: Fetcher;
   readonly clock: Clock;
+  readonly spansOf: (segment: Segment, id?: PartitionId) => Promise<ColdSpan[]>;
   /** Fetches back a segment that needs its file. */
   readonly fetchBack: () => Promise<unknown>;
 }
@@ -68,6 +69,7 @@ export class ColdReads {
   /** Passes on the entries that are in memory. Throws `ColdRead` if the reader has got nothing from them. */
   async walk(segment: Segment, walk: ColdWalk): Promise<WalkResult> {
     const { fetcher } = this.#deps;
+    if (segment.cold?.indexBytes === 0) return this.#withoutIndexes(segment, walk);
     const result = { isPaused: false, hasLost: false };
     let index = walk.id === undefined ? walk.next() : 0;
     let fresh: Chunk | undefined;
@@ -110,6 +112,21 @@ export class ColdReads {
     });
   }
 
+  /** Such a segment is lost until the archive has all its entries again, and is then fetched back. */
+  #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
+    const { fetcher, fetchBack } = this.#deps;
+    const { firstIndex: from, end } = segment;
+    const isLost = (): boolean => fetcher.lostEnd(from, end.index) !== undefined;
+    if (walk.hasSome() || isLost()) return { isPaused: walk.hasSome(), hasLost: isLost() };
+    if (fetcher.source === undefined) throw notLocal(segment);
+    const fetch = async (subject: string): Promise<void> => {
+      await fetcher.fetch({ from, to: from + 1, bytes: 0 }, newDemand(subject));
+      if (!isLost()) await fetchBack();
+      if (!isLost() && segment.isCold) throw notLocal(segment);
+    };
+    throw new ColdRead((subject, signal) => unlessAborted(fetch(subject), signal));
+  }
+
   #use(chunk: Chunk, { id }: ColdWalk): void {
     // Only readers of records must know the removals. A new leader may have to send emptied entries
     // to a follower before it can commit.
@@ -121,25 +138,25 @@ export class ColdReads {
   #miss(segment: Segment, walk: ColdWalk, block: Block, from: number): ProglogError {
     const { fetcher } = this.#deps;
     if (fetcher.source === undefined) return notLocal(segment);
-    const fetch = async (subject: string): Promise<void> => {
-      const demand = newDemand(subject);
+    const fetch = async (subject: string, limit?: number): Promise<void> => {
+      const demand = { ...newDemand(subject), limit };
       const [planned] = await this.#plan(segment, walk, demand);
       if (planned !== undefined && planned.from <= from && from < planned.to)
         return fetcher.fetch({ ...planned, from }, demand);
       const to = from < block.likelyTo ? block.likelyTo : block.to;
       return fetcher.fetch({ from, to, bytes: block.bytes }, demand);
     };
-    return new ColdRead((subject, signal) => unlessAborted(fetch(subject), signal));
+    return new ColdRead(
+      (subject, signal, limit) => unlessAborted(fetch(subject, limit), signal),
+      () => this.#deps.spansOf(segment, walk.id),
+    );
   }
 
-  async #readAhead(
-    segment: Segment,
-    walk: ColdWalk,
-    { subject, aheadBytes, active }: Demand,
-  ): Promise<void> {
+  async #readAhead(segment: Segment, reader: ColdWalk, former: Demand): Promise<void> {
+    const walk = { ...reader, limit: Math.min(reader.limit, former.limit ?? Infinity) };
     if (walk.next() >= walk.limit) return;
-    const grown = Math.min(aheadBytes * AHEAD_FACTOR, limits.readerAheadBytesMax);
-    const demand = { subject, aheadBytes: grown, active };
+    const aheadBytes = Math.min(former.aheadBytes * AHEAD_FACTOR, limits.readerAheadBytesMax);
+    const demand = { ...former, aheadBytes };
     this.#deps.fetcher.fetchAhead(await this.#plan(segment, walk, demand), demand);
   }
 
@@ -227,6 +244,7 @@ export class ColdReads {
 /** The error for records that have left the archive, before this replica has the entry that removes them. */
 export function behindArchive(): ProglogError {
   const message =
-    "this server is behind the archive, which has removed some of these records: try again";
+    "the archive has removed some of these records. If this server is catching up, try again. " +
+    "If another cluster has taken the archive over, it has deleted them: use that cluster";
   return new ProglogError("UNAVAILABLE", message);
 }

@@ -2,6 +2,7 @@
 import type { Entry } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
 import type { Cursor } from "../segment/scan.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
 
 export interface ColdSource {
   /** Whether listed and verified packs have all entries between two positions. */
@@ -19,6 +20,8 @@ export interface ColdSource {
     take: (entries: readonly Entry[], needs: number) => Promise<void> | void,
     signal: AbortSignal,
   ): Promise<void>;
+  /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
+  pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
   /** The state before the first pack. */
   start(signal: AbortSignal): Promise<PrefixMarker>;
 }
@@ -33,7 +36,16 @@ export interface ColdPack {
   readonly parts: Uint8Array;
 }
 
-export type ColdPacks = AsyncIterable<ColdPack> | Iterable<ColdPack>;
+/** Entries whose indexes the archive has lost. */
+export interface LostPack {
+  readonly start: Cursor;
+  /** The states before and after them. The first one can be lost too. */
+  readonly side: PrefixMarker | undefined;
+  readonly next: PrefixMarker;
+  readonly sizeBytes: number;
+}
+
+export type ColdPacks = AsyncIterable<ColdPack | LostPack> | Iterable<ColdPack | LostPack>;
 
 /** The counters are totals since the log was opened. */
 export interface TieringStatus {

@@ -8,6 +8,7 @@ import { until } from "../../../../test/support/until.ts";
 import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, seededRandom, withFetches } from "#base";
 import { noSideState } from "../format/control-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
+import { cursorOfMarker } from "../format/side-file.ts";
 import { encodeRemovals, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
@@ -212,6 +213,8 @@ test("cleanup downloads nothing and finds no damage, and erased content is in no
   put(log, ENTRY_TYPE.removal, encodeRemovals([], erasures));
   await commit(log);
   await log.reclaim();
+  assert.equal(log.reclaimStatus.pendingErasures, 4, "the archive was not asked yet");
+  await log.tiering.step();
   assert.equal(log.reclaimStatus.pendingErasures, 1, "the .kept files have content");
   await settle(log);
   assert.equal(log.reclaimStatus.pendingErasures, 0);
@@ -348,4 +351,39 @@ test("a new log takes packs as cold segments, all or none, and then keeps its in
   await settle(joined);
   await joined.close();
   assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
+});
+
+test("a new log starts without the state before a lost first pack, and fetches the pack when it is back", async () => {
+  const { log, source } = await archived();
+  await removeBefore(log, source, 40);
+  const end = source.entries.length + 1;
+  const pack = await source.pack(log, 60, end);
+  const lost = {
+    start: cursorOfMarker(source.first),
+    side: undefined,
+    next: pack.side,
+    sizeBytes: 1,
+  };
+  await log.startAt(log.control.logStart);
+  const content = await contentOf(log);
+  const disk = await newDisk();
+  const joined = await open(disk);
+  await joined.resetCold([lost, pack], await log.committedEntries.stateAt(end, noSideState));
+  for (const entry of await log.readEntries(end, { maxBytes: 5_000 })) joined.append(entry);
+  await commit(joined);
+  await joined.close();
+  source.lost = { from: 40, to: 59 };
+  const without = await open(disk, source);
+  assert.equal(await without.prefixMarker(), undefined);
+  const texts = source.entries
+    .slice(39, 59)
+    .map(({ payload }) => Buffer.from(payload))
+    .join();
+  assert.deepEqual(
+    await contentOf(without),
+    content.map((values) => values.map((value) => (texts.includes(value) ? "lost" : value))),
+  );
+  await without.close();
+  source.lost = { from: 0, to: 0 };
+  assert.deepEqual(await contentOf(await open(disk, source)), content);
 });

@@ -10,13 +10,14 @@ import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
 import { lossesIn } from "../recovery/repair.ts";
 import type { Segment } from "../segment/segment.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
 import { Moves, type MovesDeps } from "./moves.ts";
+import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
 
 export interface TieringDeps extends Omit<MovesDeps, "fetcher" | "withoutRemoved"> {
-  readonly reader: Reader;
   readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isStarted">;
   readonly space: SpaceGuard;
   /** Makes everything durable that was written. */
@@ -55,6 +56,8 @@ export class Tiering {
   #localBytes = Infinity;
   #isListStale = true;
   #evictions = 0;
+  #isInArchive: (erasure: KnownErasure) => boolean = () => true;
+  #nextPollAtMs = -Infinity;
 
   constructor(deps: TieringDeps) {
     const { log, committed, options } = (this.#deps = deps);
@@ -68,7 +71,8 @@ export class Tiering {
     const fetcher = (this.#fetcher = new Fetcher(options, emptied));
     const fetchBack = (): Promise<unknown> =>
       this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
-    const reads = new ColdReads({ ...deps, fetcher, fetchBack, clock: options.clock });
+    const spansOf = readNewest.bind(undefined, options.disk);
+    const reads = new ColdReads({ ...deps, fetcher, spansOf, fetchBack, clock: options.clock });
     this.reader = deps.reader.withCold(reads);
     this.finder = deps.finder.withCold(reads);
     this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
@@ -96,13 +100,13 @@ export class Tiering {
     return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
   }
 
-  /** Whether a `.kept` file may have the content of erased records. */
-  get keepsErased(): boolean {
-    const { table } = this.#deps.committed;
-    return (
-      table.erasures.count > 0 &&
-      this.#deps.segments.all.some(({ kept }) => kept?.isCurrent(table) === false)
-    );
+  /** The erased ranges whose content may be in the archive of cold segments; at least 1 if a `.kept` file may have some. */
+  get pendingErasures(): number {
+    const { segments, committed } = this.#deps;
+    const { table } = committed;
+    if (table.erasures.count === 0 || !segments.hasCold) return 0;
+    const isKept = segments.all.some(({ kept }) => kept?.isCurrent(table) === false);
+    return table.erasures.all.filter(this.#isInArchive).length || Number(isKept);
   }
 
   /** Whether any of these entries is in a cold segment. */
@@ -131,6 +135,7 @@ export class Tiering {
 
   /** Moves one segment now. Returns false if there is nothing to do. */
   async step(): Promise<boolean> {
+    await this.#pollErasures();
     return (await this.#inTurn("evict")) || this.#inTurn("fetch");
   }
 
@@ -156,6 +161,17 @@ export class Tiering {
     return done;
   }
 
+  async #pollErasures(): Promise<void> {
+    const { segments, committed, options } = this.#deps;
+    const { source } = this.#fetcher;
+    if (source === undefined || options.clock.monotonic() < this.#nextPollAtMs) return;
+    if (!segments.hasCold || !committed.table.erasures.all.some(this.#isInArchive)) return;
+    this.#nextPollAtMs = Infinity;
+    const found = await source.pendingErasures().catch((error: unknown) => this.#report(error));
+    this.#isInArchive = found ?? this.#isInArchive;
+    this.#nextPollAtMs = options.clock.monotonic() + limits.coldErasuresPollMs;
+  }
+
   async #evictOne(source: ColdSource): Promise<boolean> {
     const { segments, committed, log, reclaim, options } = this.#deps;
     const { localBytes, indexBytes, coldSegments } = this.status;
@@ -173,7 +189,8 @@ export class Tiering {
       return this.#move(segment, async () => {
         await source.setOnlyCopy(true);
         await reclaim.release((each) => each === segment);
-        await this.#moves.evict(segment, this.#keepsDelayed);
+        const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
+        await this.#moves.evict(segment, this.#keepsDelayed, inflates);
         this.#evictions += 1;
         options.observer.log("debug", "log.segment-evicted", { file: segment.path("log") });
       });
@@ -287,6 +304,7 @@ export class Tiering {
   async #turn(lane: Lane): Promise<void> {
     const { segments } = this.#deps;
     this.#fetcher.tidy(segments.first.firstIndex);
+    void this.#pollErasures();
     try {
       while (await this.#inTurn(lane));
     } catch (error) {
@@ -296,7 +314,7 @@ export class Tiering {
     else this.#fetcher.clear();
   }
 
-  #report(error: unknown): void {
+  #report(error: unknown): undefined {
     const { options, onFailed } = this.#deps;
     if (this.#stop.signal.aborted) return;
     if (hasCode(error, "STORAGE_FAILED")) {

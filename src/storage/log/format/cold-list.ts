@@ -16,7 +16,7 @@ export interface ColdRow {
   readonly head: SideHead;
   /** The size of the deleted `.log` file. The positions in the indexes refer to it. */
   readonly sizeBytes: number;
-  /** The size of the `.side` and index files. */
+  /** The size of the `.side` and index files; 0 if the indexes were lost before this server joined. */
   readonly indexBytes: number;
   /** About the size of the `.kept` file; 0 only if the segment needs none. */
   readonly keptBytes: number;

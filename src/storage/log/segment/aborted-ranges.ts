@@ -53,7 +53,7 @@ export class AbortedRanges {
   }
 
   /** Adds the damage that the scan of the segment has found, in order. */
-  noteDamage(damage: readonly DamagedRange[]): void {
+  noteDamage(damage: readonly Pick<DamagedRange, "fromIndex" | "toIndex" | "position">[]): void {
     for (const { fromIndex: from, toIndex: to, position } of damage) {
       if (to >= from) this.#add({ ...DEFAULT_PARTITION, producerId: 0, from, to }, position);
     }

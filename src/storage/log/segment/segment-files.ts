@@ -10,10 +10,12 @@ import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "../format/side-file
 import type { Side, SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 
-export type SegmentExtension = "log" | "index" | "time" | "parts" | "side" | "kept";
+export type SegmentExtension = "log" | "index" | "time" | "parts" | "side" | "kept" | "newest";
 
 /** The files that are rebuilt from the entries if they are missing. */
 export const INDEX_FILES = ["index", "time", "parts"] as const;
+/** The files that only cold segments have. */
+export const COLD_FILES = ["kept", "newest"] as const;
 
 /** The path of a segment's file. The name is the first index with 20 digits. */
 export function segmentPath(
@@ -30,7 +32,7 @@ export const INSTALL_FILE = "install.side";
 /** What an embedded log had deleted before its end was truncated. */
 export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
-const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side|kept)$/;
+const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side|kept|newest)$/;
 
 /** A segment as found in the directory, before it is validated. */
 export interface FoundSegment {
@@ -167,7 +169,9 @@ export async function sweep(
     const orphan = match !== null && !segments.has(first) && !isClosing;
     const isOld = first === keep.scanned && INDEX_FILES.some((index) => index === match?.[2]);
     const wasCold =
-      name === COLD_FILE ? keep.cold.size === 0 : match?.[2] === "kept" && !keep.cold.has(first);
+      name === COLD_FILE
+        ? keep.cold.size === 0
+        : COLD_FILES.some((each) => each === match?.[2]) && !keep.cold.has(first);
     if (orphan || isOld || wasCold || name.endsWith(".tmp"))
       await unlinkIfThere(disk, join(directory, name));
   }

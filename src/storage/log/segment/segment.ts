@@ -21,6 +21,7 @@ import { ReadGate } from "./read-gate.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
 import type { Cursor, DamagedRange, ScanOptions, ScanResult } from "./scan.ts";
 import {
+  COLD_FILES,
   INDEX_FILES,
   readReplaceable,
   segmentPath,
@@ -49,7 +50,7 @@ export class Segment {
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
   /** Whether it is cold, and a read cannot succeed until it is fetched back. */
-  needsFile: boolean = false;
+  needsFile: boolean;
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
@@ -81,6 +82,7 @@ export class Segment {
     this.#sizeBytes = sizeBytes;
     this.#end = end;
     this.cold = cold;
+    this.needsFile = cold?.indexBytes === 0;
     if ((cold?.keptBytes ?? 0) > 0) this.kept = new KeptFile(this.#files, this.path("kept"));
   }
 
@@ -206,8 +208,8 @@ export class Segment {
     await this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
   }
 
-  async removeKept(): Promise<void> {
-    await unlinkIfThere(this.#disk, this.path("kept"));
+  async removeColdFiles(): Promise<void> {
+    for (const extension of COLD_FILES) await unlinkIfThere(this.#disk, this.path(extension));
     await this.#files.forget(this.path("kept"));
   }
 
@@ -465,7 +467,7 @@ export class Segment {
     if (this.isCold) {
       // A cold segment exists as long as its `.side` file does.
       await unlinkIfThere(this.#disk, this.path("side"));
-      await this.removeKept();
+      await this.removeColdFiles();
     }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log"));

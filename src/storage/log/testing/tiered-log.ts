@@ -141,6 +141,8 @@ export class MemoryArchive implements ColdSource {
 
   readonly start: ColdSource["start"] = () => Promise.resolve(this.first);
 
+  readonly pendingErasures: ColdSource["pendingErasures"] = () => Promise.resolve(() => false);
+
   setOnlyCopy(isOnlyCopy: boolean): Promise<void> {
     this.isOnlyCopy = isOnlyCopy;
     return Promise.resolve();

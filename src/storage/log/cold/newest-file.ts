@@ -1,0 +1,113 @@
+/**
+ * The `.newest` file of a cold segment has the largest timestamps of its records, so that a search by timestamp
+ * downloads only a span that can have its result. It is a cache: without it, the search reads the records.
+ */
+import { crc32 } from "node:zlib";
+import {
+  ENTRY_TYPE,
+  getU32,
+  getU64,
+  isCompressed,
+  isEmptiedBatch,
+  isMarkerBatch,
+  ProglogError,
+  putU32,
+  putU64,
+} from "#base";
+import type { ColdSpan, Entry } from "#base";
+import { cursorIn, inflateSmallBatch } from "#storage/compression";
+import { isDiskError } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
+import { DEFAULT_PARTITION, offsetsOf, type PartitionId, partsIn } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Reader } from "../read/reader.ts";
+import { readReplaceable } from "../segment/segment-files.ts";
+import type { Segment } from "../segment/segment.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+
+const ROW_BYTES = 36;
+/** The timestamp of a span that was not read. */
+const UNKNOWN = Number.MAX_SAFE_INTEGER;
+
+type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
+
+/** Reads a local segment, and writes its file. With an unreadable batch or a full disk, the segment gets none. */
+export async function writeNewest(
+  disk: Disk,
+  reader: Reader,
+  segment: Segment,
+  inflates: boolean,
+): Promise<void> {
+  try {
+    const rows = await rowsOf(reader, segment, inflates);
+    const bytes = new Uint8Array(rows.length * ROW_BYTES + 4);
+    for (const [at, { topicId, partition, from, to, newestMs }] of rows.entries()) {
+      putU64(bytes, at * ROW_BYTES, topicId);
+      putU32(bytes, at * ROW_BYTES + 8, partition);
+      [from, to, newestMs].forEach((each, i) => putU64(bytes, at * ROW_BYTES + 12 + 8 * i, each));
+    }
+    putU32(bytes, bytes.length - 4, crc32(bytes.subarray(0, -4)));
+    const file = await disk.open(segment.path("newest"), "replace");
+    await file.write(bytes, 0).finally(() => file.close());
+  } catch (error) {
+    if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+  }
+}
+
+async function rowsOf(reader: Reader, { start, end }: Segment, inflates: boolean): Promise<Row[]> {
+  const rows: Row[] = [];
+  const last = new PartitionMap<Row>();
+  const options = { maxBytes: limits.copyStepBytes, toIndex: end.index - 1 };
+  for (let index = start.index; index < end.index;) {
+    const entries = await reader.entries(index, options);
+    index = (entries.at(-1)?.index ?? Infinity) + 1;
+    for (const part of entries.flatMap(batchesOf)) {
+      const { topicId, partition, batch } = part;
+      if (isEmptiedBatch(batch)) continue;
+      const { from, to } = offsetsOf(batch);
+      let row = last.get(part);
+      if (row?.to !== from || row.bytes >= limits.fetchBytesMax) {
+        rows.push((row = { topicId, partition, from, to, newestMs: 0, bytes: 0 }));
+        last.set(part, row);
+      }
+      row.to = to;
+      row.bytes += batch.length;
+      const small = inflates && isCompressed(batch) ? await inflateSmallBatch(batch) : undefined;
+      row.newestMs = Math.max(row.newestMs, newestIn(batch, small?.records));
+    }
+  }
+  return rows;
+}
+
+function batchesOf(entry: Entry): readonly (PartitionId & { readonly batch: Uint8Array })[] {
+  if (entry.type !== ENTRY_TYPE.records) return partsIn(entry);
+  return [{ ...DEFAULT_PARTITION, batch: entry.payload }];
+}
+
+/** The time in a header can be a wrong claim of the producer, so this looks at each record. */
+function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
+  if (isMarkerBatch(batch)) return 0;
+  if (isCompressed(batch) && records === undefined) return UNKNOWN;
+  let newestMs = 0;
+  for (const cursor = cursorIn(batch, records); cursor.next();)
+    newestMs = Math.max(newestMs, cursor.timestampMs);
+  return Math.min(newestMs, UNKNOWN);
+}
+
+/** The spans of a partition, in order; none if the file is missing or damaged. */
+export async function readNewest(
+  disk: Disk,
+  segment: Segment,
+  id?: PartitionId,
+): Promise<ColdSpan[]> {
+  const bytes = (await readReplaceable(disk, segment.path("newest"))) ?? new Uint8Array(0);
+  const end = bytes.length - 4;
+  if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end))) return [];
+  const spans: ColdSpan[] = [];
+  for (let at = 0; at < end; at += ROW_BYTES) {
+    if (getU64(bytes, at) !== id?.topicId || getU32(bytes, at + 8) !== id.partition) continue;
+    const [from, to, ms] = [getU64(bytes, at + 12), getU64(bytes, at + 20), getU64(bytes, at + 28)];
+    spans.push({ from, to, newestMs: ms < UNKNOWN ? ms : Infinity });
+  }
+  return spans;
+}

@@ -1,0 +1,255 @@
+/** Features of a server whose oldest segments are cold, and joins while packs are lost. */
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { z } from "zod";
+import { Deferred, hasCode } from "../../src/base/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { LIST_OFFSETS } from "../../src/protocols/kafka/messages/index.ts";
+import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import { rebuildHead } from "../../src/storage/archive/index.ts";
+import { readHead } from "../../src/storage/archive/catalog/head.ts";
+import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
+import { ErasedSegments } from "../../src/storage/log/cleanup/erased-segments.ts";
+import { fetchesMax, subjectFetchesMax } from "../../src/storage/log/limits.ts";
+import { append, ArchivedServers } from "../support/archived-server.ts";
+import { BOOK_POLICY, credentials, writeServerFiles } from "../support/credentials.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { until } from "../support/until.ts";
+
+const SETTINGS = {
+  segmentBytes: 16_384,
+  localBytes: 131_072,
+  kafkaPort: "auto",
+  fsync: "relaxed",
+} as const;
+const LARGE = ".".repeat(6_000);
+
+/** A server on which all that `fill` has appended is cold, and not in memory. */
+async function coldServer(
+  t: TestContext,
+  fill: (client: ReturnType<typeof connect>) => Promise<unknown>,
+) {
+  const released = new Deferred<undefined>();
+  t.after(() => released.resolve(undefined));
+  const servers = new ArchivedServers(t);
+  let agent = await servers.start("data", { ...SETTINGS, nodeName: "first" });
+  await using client = connect(agent.rpcAddress);
+  await fill(client);
+  const end = agent.replica.committedIndex;
+  await append(agent, ...Array<string>(30).fill(LARGE));
+  const folder = servers.path("data/logs/default");
+  await until(
+    () => !readdirSync(folder).some((name) => name.endsWith(".log") && parseInt(name, 10) <= end),
+  );
+  /** A download of a pack that begins while the store `hangs` waits for `release`. */
+  const store = { hangs: false, waiting: 0, release: () => released.resolve(undefined) };
+  const get = Reflect.get(DirectoryStore.prototype, "get");
+  t.mock.method(
+    DirectoryStore.prototype,
+    "get",
+    async function (this: DirectoryStore, ...args: Parameters<typeof get>) {
+      if (store.hangs && args[0].startsWith("packs/")) {
+        store.waiting += 1;
+        await released.promise;
+      }
+      return get.apply(this, args);
+    },
+  );
+  const restart = async (
+    settings: Partial<AgentConfig> = {},
+    meanwhile?: () => Promise<unknown>,
+  ): Promise<Agent> => {
+    await agent.close();
+    await meanwhile?.();
+    return (agent = await servers.start("data", { ...SETTINGS, ...settings }));
+  };
+  const packs = (): string[] =>
+    readdirSync(join(servers.archive, "packs"))
+      .sort()
+      .map((name) => join(servers.archive, "packs", name));
+  return { servers, folder, store, restart, packs };
+}
+
+test("schemas and delayed records of cold segments need no store", async (t) => {
+  const hourMs = 3_600_000;
+  const { store, restart } = await coldServer(t, async (client) => {
+    await client.createTopic("orders", { settings: { "schema.validation": "value" } });
+    const codec = await client.registerSchema("orders", z.object({ cents: z.number() }));
+    await client.topic("orders").typed(codec).produce({ cents: 1 }, { delayMs: hourMs });
+  });
+  const agent = await restart({}, () => {
+    const now = Date.now;
+    t.mock.method(Date, "now", () => now() + hourMs);
+    return Promise.resolve((store.hangs = true));
+  });
+  await using client = connect(agent.rpcAddress);
+  await assert.rejects(client.registerSchema("orders", z.object({ cents: z.string() })), /cents/);
+  await assert.rejects(client.topic("orders").produce({ value: '{"cents":"1"}' }), /cents/);
+  await until(async () => (await client.delayed("orders")).count === 0);
+  assert.equal((await client.topic("orders").read(0)).text(), '{"cents":1}');
+  assert.equal(agent.replica.tiering.fetches, 0);
+});
+
+test("the reads of one subject leave room for the fetches of another", async (t) => {
+  const offsets = Array.from({ length: 2 * fetchesMax }, (_, offset) => offset);
+  const { servers, store, restart } = await coldServer(t, async (client) => {
+    await client.topic("small", { create: true }).produce({ value: "small" });
+    for (let n = 0; n < 4 + offsets.length; n++) await client.produce({ value: LARGE.repeat(3) });
+  });
+  const made = await credentials();
+  const agent = await restart(
+    writeServerFiles(servers.path("tls"), made, `${BOOK_POLICY}p, nobody, *, consume\n`),
+  );
+  await using greedy = connect(agent.rpcAddress, {
+    tls: { ca: made.authority.cert, ...made.root },
+  });
+  await using other = connect(agent.rpcAddress, {
+    tls: { ca: made.authority.cert, ...made.nobody },
+  });
+  store.hangs = true;
+  const replay = Promise.all(offsets.map((offset) => greedy.read(4 + offset)));
+  await until(() => store.waiting >= subjectFetchesMax);
+  await greedy.read((await greedy.produce({ value: "local" })).offset);
+  store.hangs = false;
+  assert.equal((await other.topic("small").read(0)).text(), "small");
+  assert.equal(agent.replica.tiering.fetches, subjectFetchesMax + 1);
+  store.release();
+  await replay;
+});
+
+test(
+  "a stream of a whole topic sends new records while other partitions wait for the store",
+  { timeout: 30_000 },
+  async (t) => {
+    const { store, restart } = await coldServer(t, async (client) => {
+      await client.createTopic("wide", { partitions: 3 });
+      for (let n = 0; n < 20; n++)
+        await client.topic("wide", { partition: n % 2 }).produce({ value: LARGE });
+    });
+    await using client = connect((await restart()).rpcAddress);
+    store.hangs = true;
+    const produce = () => client.topic("wide", { partition: 2 }).produce({ value: "new" });
+    await produce();
+    const seen: number[][] = [[], [], []];
+    for await (const { partition, offset } of client
+      .topic("wide", { partition: "all" })
+      .records({ follow: true })) {
+      seen[partition]?.push(offset);
+      if (seen.flat().length === 1) await produce();
+      else store.release();
+      if (seen.flat().length === 22) break;
+    }
+    const ten = Array.from({ length: 10 }, (_, offset) => offset);
+    assert.deepEqual(seen, [ten, ten, [0, 1]]);
+  },
+);
+
+test("ListOffsets downloads only the segment with its result, also if timestamps are out of order", async (t) => {
+  const times = Array.from({ length: 120 }, (_, n) => (n === 30 ? 1_080 : 1_000 + n));
+  const { folder, restart } = await coldServer(t, async (client) => {
+    const topic = client.topic("old", { create: true });
+    await using compressing = topic.producer({ compression: "lz4" });
+    for (const [n, timestampMs] of times.entries()) {
+      const record = { value: LARGE, timestampMs };
+      await (n === 30 ? (await compressing.send(record)).ack : topic.produce(record));
+    }
+  });
+  const find = async (timestamp: number): Promise<[number | undefined, number]> => {
+    const agent = await restart();
+    using kafka = await KafkaClient.open(agent.kafkaAddress ?? "");
+    const topics = [{ name: "old", partitions: [{ partitionIndex: 0, timestamp }] }];
+    const answer = await kafka.ask(LIST_OFFSETS, 7, { replicaId: -1, topics });
+    return [answer.topics[0]?.partitions[0]?.offset, agent.replica.tiering.fetchedBytes];
+  };
+  for (const [time, expected] of [
+    [2_000, -1],
+    [1_080, 30],
+    [1_081, 81],
+    [-3, 119],
+  ] as const) {
+    const [offset, bytes] = await find(time);
+    assert.equal(offset, expected);
+    // This allows for the read-ahead, and for a hurried eviction of the compressed batch.
+    assert.ok(bytes < 6 * SETTINGS.segmentBytes, `${bytes} bytes`);
+  }
+  for (const name of readdirSync(folder).filter((each) => each.endsWith(".newest")))
+    writeFileSync(join(folder, name), readFileSync(join(folder, name)).fill(0, 28, 36));
+  assert.equal((await find(1_081))[0], 81);
+});
+
+test("an erasure is pending until no pack has its content", async (t) => {
+  const { restart, packs } = await coldServer(t, (client) =>
+    client.topic("people", { create: true }).produce({ key: "k", value: "secret" }),
+  );
+  const isArchived = (): boolean => packs().some((path) => readFileSync(path).includes("secret"));
+  let agent = await restart();
+  await using client = connect(agent.rpcAddress);
+  const onDisk = t.mock.method(ErasedSegments.prototype, "next");
+  await client.eraseKey("people", "k");
+  await until(
+    () =>
+      onDisk.mock.callCount() > 0 && (onDisk.mock.calls[0]?.this as ErasedSegments).pending === 0,
+  );
+  assert.deepEqual([isArchived(), (await client.reclaimStatus()).pendingErasures], [true, 1]);
+  // A new leader does not wait for the next round of its maintenance.
+  agent = await restart();
+  await until(() => agent.replica.reclaimStatus.pendingErasures === 0);
+  assert.equal(isArchived(), false);
+});
+
+/** The offsets that this server cannot read. It must not ask another one. */
+async function lostOn({ commitLog }: Agent, topic: string): Promise<number[]> {
+  const log = commitLog.partition({ topic, partition: 0 }) ?? commitLog;
+  const lost: number[] = [];
+  for (let offset = log.lowestOffset; offset < log.highWatermark; offset++) {
+    await log.read(offset, 1).catch((error: unknown) => {
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      lost.push(offset);
+    });
+  }
+  return lost;
+}
+
+for (const isRebuilt of [false, true]) {
+  test(`a server joins despite ${isRebuilt ? "gaps after a rebuild" : "lost packs"}, and lacks only their offsets`, async (t) => {
+    const { servers, restart, packs } = await coldServer(t, async (client) => {
+      for (let n = 0; n < 20; n++) {
+        await client.topic("old", { create: true }).produce({ value: LARGE });
+        await client.produce({ value: LARGE });
+      }
+    });
+    const gone = packs().filter((_, at) => [isRebuilt ? 2 : 0, 4, 5, 8].includes(at));
+    const leader = await restart({}, async () => {
+      for (const [at, path] of gone.entries()) renameSync(path, servers.path(`pack-${at}`));
+      for (const name of readdirSync(servers.archive))
+        if (isRebuilt && name.startsWith("head")) rmSync(join(servers.archive, name));
+      await rebuildHead({ store: servers.store });
+    });
+    await until(async () => {
+      const { head } = (await readHead(servers.store)) ?? assert.fail();
+      return head.verifiedEnd === head.packsEnd && (isRebuilt || head.lostPacks.length > 0);
+    });
+    const lost = async (agent: Agent) => [
+      await lostOn(agent, "old"),
+      await lostOn(agent, "default"),
+    ];
+    const expected = await lost(leader);
+    assert.ok(expected.every(({ length }) => length > 0 && length < 10));
+    const settings = { ...SETTINGS, nodeName: "second", startJoinAddrs: [leader.gossipAddress] };
+    let second = await servers.start("second", settings);
+    await until(() => second.replica.status.configuration.voters.length === 2);
+    assert.deepEqual(await lost(second), expected);
+    if (isRebuilt) return;
+    await second.close();
+    for (const [at, path] of gone.entries()) renameSync(servers.path(`pack-${at}`), path);
+    second = await servers.start("second", settings);
+    await until(() =>
+      lost(second).then(
+        (all) => all.flat().length === 0,
+        () => false,
+      ),
+    );
+  });
+}
