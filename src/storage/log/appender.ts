@@ -204,12 +204,16 @@ export class Appender {
 
   /** Continues at the end of the active segment after a truncation. */
   async restart(file: DiskFile): Promise<void> {
-    if (file !== this.#file) {
-      await this.#file.close();
-      this.#file = file;
-    }
+    if (file !== this.#file) await this.#switchTo(file);
     this.#control = await this.#replay();
     this.#continueAtEnd();
+  }
+
+  /** Cleanup may fsync `file` at any time, so that is never one that is being closed. */
+  #switchTo(file: DiskFile): Promise<void> {
+    const former = this.#file;
+    this.#file = file;
+    return former.close();
   }
 
   #continueAtEnd(): void {
@@ -474,8 +478,7 @@ export class Appender {
     this.#segments.push(segment);
     this.#segments.markIndexesUsed(ended);
     this.#segments.markIndexesUsed(segment);
-    await this.#file.close();
-    this.#file = file;
+    await this.#switchTo(file);
     await this.#saveMark();
   }
 

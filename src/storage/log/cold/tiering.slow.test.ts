@@ -114,6 +114,22 @@ async function removeBefore(log: Log, source: MemoryArchive, index: number): Pro
   await commit(log);
 }
 
+test("with relaxed fsync, segments are evicted while the appender closes a file", async () => {
+  const disk = await newDisk();
+  const log = await open(disk, undefined, 0, { fsync: false });
+  await fill(log, 40, 1_500);
+  const source = await MemoryArchive.of(log);
+  const hold = disk.hold({ kind: "close", path: filesOf(disk, ".log").at(-1) as string });
+  put(log, ENTRY_TYPE.noop, new Uint8Array(12_000));
+  const rolled = log.sync();
+  await hold.arrived;
+  log.tiering.start({ source, localBytes: 1 });
+  await settle(log);
+  assert.ok(log.tiering.status.coldSegments > 0);
+  hold.release();
+  await rolled;
+});
+
 test("cold segments give the same records, entries, terms and offsets by time", async () => {
   const { disk, log, source, content } = await archived();
   const answersOf = async (each: Log): Promise<unknown[]> => {
