@@ -87,6 +87,20 @@ describe("entries for a follower that is behind", () => {
     assert.equal(await ask(5), "here");
   });
 
+  test("correct the terms that were assumed for a lost pack", async (t) => {
+    const { log, storage, ask } = await behind();
+    const runs = (...starts: [number, number][]) =>
+      Promise.resolve(starts.map(([fromIndex, term]) => ({ fromIndex, term })));
+    const termRuns = t.mock.method(log, "termRuns", () => runs([0, 0], [1, 2], [30, 3]));
+    await storage.reread(() => Promise.resolve());
+    termRuns.mock.mockImplementation(() => runs([0, 0], [1, 1], [10, 2]));
+    await ask(1);
+    assert.deepEqual(
+      [1, 9, 10, 30].map((index) => storage.term(index)),
+      [1, 1, 2, 3],
+    );
+  });
+
   test("are read at once if pending appends are not committed during the pause", async () => {
     const { clock, log, ask } = await behind();
     log.commitIndex = ENTRIES - 1;

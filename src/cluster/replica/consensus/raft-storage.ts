@@ -259,6 +259,9 @@ export class RaftStorage implements Storage {
     const generation = this.#generation;
     const options = { maxBytes: limits.raftMessageBytesMax, toIndex: this.#lastIndex };
     const entries = await this.#log.readEntries(low, options);
+    const misjudged = entries.find(({ index, term }) => term < (this.term(index) ?? 0));
+    if (misjudged !== undefined && generation === this.#generation)
+      await this.#correctTerms(misjudged.index);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
     const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
     const chunks = this.#chunks;
@@ -268,6 +271,19 @@ export class RaftStorage implements Storage {
       chunks.shift();
     this.#countLarge(entries);
     this.#pace.read(bytes);
+  }
+
+  /**
+   * A server that has joined while a pack was lost assumes the term of its last entry for all of them. Once the
+   * pack is back, followers would reject that term. Later runs stay, because appends continue meanwhile.
+   */
+  async #correctTerms(index: number): Promise<void> {
+    if (index > this.#log.commitIndex) return;
+    const generation = this.#generation;
+    const assumed = this.term(index) as number;
+    const earlier = (await this.#log.termRuns()).filter(({ term }) => term <= assumed);
+    if (generation === this.#generation)
+      this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > assumed)];
   }
 
   /**
