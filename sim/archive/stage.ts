@@ -1,5 +1,5 @@
 import type { WriterLimits } from "../../src/storage/archive/index.ts";
-import { below, chance, type Random } from "../../src/base/index.ts";
+import { below, chance } from "../../src/base/index.ts";
 import type { Report, Violation } from "../checkers/index.ts";
 import { drawSwarm, type Swarm, type World } from "../world/index.ts";
 import { Auditor } from "./auditor.ts";
@@ -29,7 +29,15 @@ export interface Mixture {
   readonly limits: Partial<WriterLimits>;
 }
 
-function drawMixture(random: Random): Mixture {
+/** A fifth of the seeds treat their small load as heavy, so that packs replace the tail. */
+export function earlyPackLimits({ seed }: World): Partial<WriterLimits> {
+  return seed % 10 < 8
+    ? {}
+    : { earlyPackBytesMin: seed % 2 === 0 ? 1 : 1_000, earlyPackSidesMin: 0 };
+}
+
+function drawMixture(world: World): Mixture {
+  const random = world.random("mixture");
   const pick = <T>(of: readonly [T, ...T[]]): T => of[below(random, of.length)] ?? of[0];
   const share = (): number => pick([0, 0, 0.02, 0.1]);
   const rival = pick(["none", "none", "none", "successor", "successors", "copy"] as const);
@@ -78,6 +86,7 @@ function drawMixture(random: Random): Mixture {
       checkIntervalMs: 5_000,
       headPollMs: 1_000,
       pageRowsMax: pick([3, 4_096]),
+      ...earlyPackLimits(world),
     },
   };
 }
@@ -93,7 +102,7 @@ export class Stage {
   violations: Violation[] = [];
   readonly counts: Record<string, number> = {};
 
-  constructor(world: World, mixture: Mixture = drawMixture(world.random("mixture"))) {
+  constructor(world: World, mixture: Mixture = drawMixture(world)) {
     this.world = world;
     this.mixture = mixture;
     const auditor = (name: string): Auditor =>

@@ -20,6 +20,7 @@ import {
 } from "../../src/base/index.ts";
 import { keyNumber } from "../../src/storage/archive/packs/row.ts";
 import { Bucket, type HeldRequests, NO_STORE_FAULTS } from "../archive/bucket.ts";
+import { earlyPackLimits } from "../archive/stage.ts";
 import { drawMixture } from "../compaction/mixture.ts";
 import { CompactionRun, resultOf } from "../compaction/run.ts";
 import type { Server } from "../compaction/server.ts";
@@ -74,6 +75,7 @@ class TieringRun {
       bucket: this.#bucket,
       localBytes: 4_096 << below(random, 2),
       retentionMs: below(random, 4) === 0 ? 0 : 500,
+      limits: earlyPackLimits(world),
       beginsTiering: () => this.#beginsTiering,
       onDiskCall: (tier: Tier, call: DiskCall) => this.#onDiskCall(tier, call),
       count: (name: string) => this.#stage.count(name),

@@ -28,6 +28,7 @@ export interface TierOptions {
   readonly bucket: Bucket;
   readonly localBytes: number;
   readonly retentionMs: number;
+  readonly limits: Partial<WriterLimits>;
   readonly beginsTiering: () => boolean;
   readonly onDiskCall: (tier: Tier, call: DiskCall) => void;
   readonly count: (name: string) => void;
@@ -68,7 +69,8 @@ export class Tier implements Companion {
       machine.replica?.readBarrier(signal) ??
       Promise.reject(new ProglogError("UNAVAILABLE", "the replica has not started"));
     this.writer = new ArchiveWriter({
-      ...{ ...ports, retentionMs, beginsTiering, intervalMs: 500, limits: LIMITS },
+      ...{ ...ports, retentionMs, beginsTiering, intervalMs: 500 },
+      limits: { ...LIMITS, ...this.#options.limits },
       source: packSourceOf(data, barrier),
       reliance: relianceOf(data),
     });

@@ -78,7 +78,10 @@ export class PackSource implements BackupSource {
   readonly #log: Log;
   readonly #entries: Log["committedEntries"];
   readonly #options: LogSourceOptions;
-  /** The state after the last pack, if that ended inside a segment. The next one then needs no replay. */
+  /**
+   * The state after the last pack, if that ended inside a segment. The next one then needs no replay. It is never
+   * stale: it depends only on committed entries, and an erasure changes the state only from its own entry on.
+   */
   #stateAfter: PrefixMarker | undefined;
 
   constructor(log: Log, options: LogSourceOptions) {

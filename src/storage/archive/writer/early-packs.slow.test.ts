@@ -16,7 +16,7 @@ import { ArchiveWriter } from "./archive-writer.ts";
 /** Records in each of the ten appends of a second. */
 const [LIGHT, HEAVY] = [4, 30];
 
-async function start(t: TestContext, earlyPackSidesMin = 1) {
+async function start(t: TestContext, earlyPackSidesMin = 1, tiers = false) {
   const [program, time, store] = [orders(2), new Time(), new MemoryStore()];
   const server = await (await Server.open({ segmentBytesMax: 300_000 })).follow(program);
   const writer = new ArchiveWriter({
@@ -26,7 +26,8 @@ async function start(t: TestContext, earlyPackSidesMin = 1) {
     retentionMs: 0,
     clock: time.clock,
     random: seededRandom(1),
-    limits: { earlyPackBytesMin: 20_000, earlyPackSidesMin },
+    limits: { earlyPackBytesMin: 20_000, earlyPackSidesMin, earlyPackRowsMax: 2 },
+    ...(tiers && { beginsTiering: () => false }),
   });
   t.after(() => writer.close());
   writer.setLeading(true);
@@ -83,4 +84,9 @@ test("the tail continues while packs fail", async (t) => {
 test("a large state is not uploaded in each interval", async (t) => {
   const { load } = await start(t, 10_000);
   assert.equal((await load(HEAVY, 3)).packs, 0);
+});
+
+test("with tiering, an archive with many packs gets no early ones", async (t) => {
+  const { load } = await start(t, 1, true);
+  assert.equal((await load(HEAVY, 4)).packs, 1);
 });

@@ -12,6 +12,11 @@ export interface WriterLimits {
   readonly earlyPackBytesMin: number;
   /** They must also be this many times as large as the state that each pack begins with. */
   readonly earlyPackSidesMin: number;
+  /**
+   * With tiering, an archive with this many packs gets no early ones. A new server makes a cold segment of each
+   * pack, and evicts nothing once it has `coldSegmentsMax` of them.
+   */
+  readonly earlyPackRowsMax: number;
   /** A pack is made before its segment ends if the tail has this many objects or epochs, or this age. */
   readonly tailObjectsMax: number;
   readonly tailEpochsMax: number;
@@ -44,6 +49,7 @@ export const writerLimits: WriterLimits = {
   waitingSegmentsMax: 2,
   earlyPackBytesMin: 32 * MiB,
   earlyPackSidesMin: 64,
+  earlyPackRowsMax: 10_000,
   tailObjectsMax: 3_600,
   tailEpochsMax: 64,
   tailAgeMsMax: DAY_MS,

@@ -92,7 +92,7 @@ export class Session {
   #earlyEnd = 0;
   /** The tail has left the entries of this interval to a pack. */
   #isTailSkipped = false;
-  #doPacksFail = false;
+  #arePacksFailing = false;
 
   constructor(options: SessionOptions) {
     const { claimed, clock, retentionMs, limits, observer } = options;
@@ -177,8 +177,8 @@ export class Session {
     const onOutcome = (error: ProglogError | undefined): number | undefined => {
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
-      if (name === "packs") this.#doPacksFail = error !== undefined;
-      if (name === "packs" && this.#doPacksFail && this.#isTailSkipped) this.#tasks.tail.wake();
+      if (name === "packs") this.#arePacksFailing = error !== undefined;
+      if (name === "packs" && this.#arePacksFailing && this.#isTailSkipped) this.#tasks.tail.wake();
       // Damage stays for long, and each attempt would download the pack again.
       const downloads = name === "maintenance" || name === "scrub";
       const waitsForRound = downloads && error !== undefined && isLasting(error);
@@ -235,7 +235,7 @@ export class Session {
     // A tail has no state before its entries, so a new archive and the part after a gap begin with a pack.
     if (from > commitIndex || this.#packsEnd === 0 || from < source.firstIndex) return undefined;
     if (source.segmentEnds(this.#packsEnd).length > limits.waitingSegmentsMax) return undefined;
-    this.#isTailSkipped = this.#packsEarly(commitIndex);
+    this.#isTailSkipped = this.#requestEarlyPack(commitIndex);
     if (this.#isTailSkipped) return undefined;
     const tail = await source.tail(from, commitIndex, stop.signal);
     return tail.named({ epoch: this.#catalog.head.epoch, serial: 0 });
@@ -243,14 +243,16 @@ export class Session {
 
   /**
    * Asks for a pack if the new entries are large enough for one, so that they are uploaded only once.
-   * Returns whether they can wait for it: that pack begins with what the tail already has.
+   * Returns whether the tail can skip them. After a longer tail it cannot: the pack repeats those entries first.
    */
-  #packsEarly(commitIndex: number): boolean {
+  #requestEarlyPack(commitIndex: number): boolean {
     const { source, limits } = this.#options;
-    const sideBytes = this.#catalog.packs.at(-1)?.sectionBytes.side ?? 0;
+    const { packs, verifies: mayTier } = this.#catalog;
+    if (mayTier && packs.length >= limits.earlyPackRowsMax) return false;
+    const sideBytes = packs.at(-1)?.sectionBytes.side ?? 0;
     const bytesMin = Math.max(limits.earlyPackBytesMin, limits.earlyPackSidesMin * sideBytes);
     const newBytes = source.bytesBetween(this.#nextIndex, commitIndex + 1);
-    if (newBytes < bytesMin || this.#doPacksFail) return false;
+    if (newBytes < bytesMin || this.#arePacksFailing) return false;
     this.#earlyEnd = commitIndex + 1;
     this.#tasks.packs.wake();
     return source.bytesBetween(this.#packsEnd, this.#nextIndex) <= newBytes;
