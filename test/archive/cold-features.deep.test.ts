@@ -5,9 +5,14 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { z } from "zod";
 import { Deferred, hasCode } from "../../src/base/index.ts";
-import { connect } from "../../src/clients/node/index.ts";
-import { LIST_OFFSETS } from "../../src/protocols/kafka/messages/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import {
+  LIST_OFFSETS,
+  OFFSET_COMMIT,
+  OFFSET_FETCH,
+} from "../../src/protocols/kafka/messages/index.ts";
 import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import { StateGrowth } from "../../src/server/service/index.ts";
 import { rebuildHead } from "../../src/storage/archive/index.ts";
 import { readHead } from "../../src/storage/archive/catalog/head.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
@@ -29,14 +34,14 @@ const LARGE = ".".repeat(6_000);
 /** A server on which all that `fill` has appended is cold, and not in memory. */
 async function coldServer(
   t: TestContext,
-  fill: (client: ReturnType<typeof connect>) => Promise<unknown>,
+  fill: (client: ReturnType<typeof connect>, agent: Agent) => Promise<unknown>,
 ) {
   const released = new Deferred<undefined>();
   t.after(() => released.resolve(undefined));
   const servers = new ArchivedServers(t);
   let agent = await servers.start("data", { ...SETTINGS, nodeName: "first" });
   await using client = connect(agent.rpcAddress);
-  await fill(client);
+  await fill(client, agent);
   const end = agent.replica.committedIndex;
   await append(agent, ...Array<string>(30).fill(LARGE));
   const folder = servers.path("data/logs/default");
@@ -252,4 +257,73 @@ for (const isRebuilt of [false, true]) {
       ),
     );
   });
+}
+
+for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
+  test(
+    `a leader that joined without a pack of ${lost} refuses them, and an older server continues`,
+    { timeout: 60_000 },
+    async (t) => {
+      const hourMs = 3_600_000;
+      const commit = async (agent: Agent, groupId: string): Promise<boolean> => {
+        using kafka = await KafkaClient.open(agent.kafkaAddress ?? "");
+        const topics = [
+          { name: "orders", partitions: [{ partitionIndex: 0, committedOffset: 1 }] },
+        ];
+        const answer = await kafka.ask(OFFSET_COMMIT, 2, { groupId, topics });
+        return answer.topics[0]?.partitions[0]?.errorCode === 0;
+      };
+      /** Stores something under a name. Resolves with the number of records that a consumer got. */
+      const use = async (agent: Agent, name: string): Promise<number> => {
+        await using client = connect(agent.rpcAddress);
+        const orders = client.topic("orders");
+        let count = 0;
+        if (lost === "schemas") await client.registerSchema(name, z.object({ [name]: z.number() }));
+        else if (lost === "delays") await orders.produce({ value: name }, { delayMs: hourMs });
+        else if (lost === "groups") await until(() => commit(agent, name));
+        else await orders.consumer(name, { follow: false }).run(() => void (count += 1));
+        return count;
+      };
+      const { servers, restart, packs } = await coldServer(t, async (client, agent) => {
+        await client.topic("orders", { create: true }).produce({ value: "now" });
+        for (const name of ["earlier", "precious", "later"]) {
+          await append(agent, ...Array<string>(6).fill(LARGE));
+          // Delays also write to the state of consumers, whose loss would hide theirs.
+          if (lost === "delays" && name === "later")
+            t.mock.method(StateGrowth.prototype, "isRewriteDue", () => true, { times: 2 });
+          await use(agent, name);
+        }
+      });
+      const first = await restart({}, () => {
+        rmSync(packs().find((path) => readFileSync(path).includes("precious")) ?? assert.fail());
+        return Promise.resolve();
+      });
+      const settings = { ...SETTINGS, nodeName: "second", startJoinAddrs: [first.gossipAddress] };
+      const second = await servers.start("second", settings);
+      await until(() => second.replica.status.configuration.voters.length === 2);
+      await using operator = new ClusterClient(first.rpcAddress);
+      await using client = connect(first.rpcAddress);
+      await operator.ask("TransferLeadership", { to: "second" });
+      await until(() => second.replica.isLeading);
+
+      if (lost === "schemas") await assert.rejects(use(second, "new"), /pack is missing/);
+      else if (lost === "consumers") await assert.rejects(use(second, "new"), /transfer-leader/);
+      else if (lost === "groups") assert.equal(await commit(second, "new"), false);
+      else {
+        // This stores a new floor, which must not pass the unread records.
+        await use(second, "new");
+        await assert.rejects(client.delayed("orders"), /delayed records .* pack is missing/);
+      }
+
+      await operator.ask("TransferLeadership", { to: "first" });
+      await until(() => first.replica.isLeading);
+      if (lost === "delays") assert.equal((await client.delayed("orders")).count, 4);
+      else if (lost === "consumers") assert.equal(await use(first, "precious"), 0);
+      else await use(first, "new");
+      if (lost !== "groups") return;
+      using kafka = await KafkaClient.open(first.kafkaAddress ?? "");
+      const { topics } = await kafka.ask(OFFSET_FETCH, 7, { groupId: "precious", topics: null });
+      assert.equal(topics[0]?.partitions[0]?.committedOffset, 1);
+    },
+  );
 }

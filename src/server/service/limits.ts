@@ -59,7 +59,7 @@ export const drainTimeoutMs = 10_000;
 export const largeBatchesMax = 2;
 /** The share of the memory for callers that one large batch, or one large record, waits for. */
 export const largeBatchMeterShare: number = 1 / 3;
-/** Large entries take at most this share of the meter, so that a small server can still serve their readers. */
+/** `heldEntries` take at most this share of the meter, so that a small server can still serve their readers. */
 export const heldEntriesMeterShare: number = 1 / 2;
 /**
  * While others wait, a large batch stays in memory for this time, or for this multiple of the time

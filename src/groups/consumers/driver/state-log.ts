@@ -123,7 +123,9 @@ function damaged(cause: ProglogError): ProglogError {
   const remedy =
     cause.code === "UNSUPPORTED_FORMAT"
       ? "If a newer version has written it, upgrade this server"
-      : "Other servers of the cluster repair it if they have a copy";
+      : "cold" in cause.details
+        ? "Servers that joined before that loss still have the state: make one of them the leader with proglog cluster transfer-leader"
+        : "Other servers of the cluster repair it if they have a copy";
   return new ProglogError(
     cause.code,
     `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire`,

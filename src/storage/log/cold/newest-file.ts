@@ -31,7 +31,10 @@ const UNKNOWN = Number.MAX_SAFE_INTEGER;
 
 type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
 
-/** Reads a local segment, and writes its file. With an unreadable batch or a full disk, the segment gets none. */
+/**
+ * Reads a local segment, and writes its file. With an unreadable batch or a full disk, the segment gets none.
+ * Unless it `inflates`, spans with compressed batches get an unknown timestamp.
+ */
 export async function writeNewest(
   disk: Disk,
   reader: Reader,

@@ -112,7 +112,7 @@ export class ColdReads {
     });
   }
 
-  /** Such a segment is lost until the archive has all its entries again, and is then fetched back. */
+  /** A segment whose packs were lost at the join stays lost until the archive has all its entries again, and is then fetched back. */
   #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
     const { fetcher, fetchBack } = this.#deps;
     const { firstIndex: from, end } = segment;
