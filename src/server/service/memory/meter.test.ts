@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { heldEntries } from "#base";
 import * as limits from "../limits.ts";
-import { headersCost, Holding, Meter } from "./meter.ts";
-import type { Account } from "./meter.ts";
+import { headersCost, Holding, Meter, processMeter } from "./meter.ts";
+import type { Account, processMeter } from "./meter.ts";
 
 /** Creates accounts of one meter by name, and records the names of the closed ones. */
 function accounts(
@@ -112,12 +112,20 @@ test("a header costs more than its text", () => {
   assert.ok(headersCost(["a", "b".repeat(1_000)]) > 1_100);
 });
 
-test("large entries take up to half of the room, and close no connection", (t) => {
-  t.after(() => (heldEntries.bytes = 0));
-  const { cut, of } = accounts(1_000, "a");
+test("held entries take up to half of the room, and close no connection", () => {
+  const held = { bytes: 300 };
+  const meter = new Meter({ bytesMax: 1_000, held });
+  assert.equal(meter.free, 700);
+  held.bytes = 3_000;
+  meter.open((reason) => assert.fail(reason)).hold(600);
+  assert.equal(meter.free, -100);
+});
+
+test("held entries count only in the meter of the process", (t) => {
+  const { bytes } = heldEntries;
+  t.after(() => (heldEntries.bytes = bytes));
+  heldEntries.bytes = 0;
+  const { free } = processMeter();
   heldEntries.bytes = 300;
-  assert.equal(of("a").meter.free, 700);
-  heldEntries.bytes = 3_000;
-  of("a").hold(600);
-  assert.deepEqual([of("a").meter.free, cut], [-100, []]);
+  assert.deepEqual([processMeter().free, new Meter({ bytesMax: 1_000 }).free], [free - 300, 1_000]);
 });

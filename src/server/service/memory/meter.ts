@@ -15,6 +15,8 @@ export interface MeterOptions {
   readonly bytesMax?: number | undefined;
   /** The limit for the calls themselves. Default: a share of the heap. */
   readonly callsBytesMax?: number | undefined;
+  /** Entries that the server holds itself, and that take from the same room. Default: none. */
+  readonly held?: typeof heldEntries;
 }
 
 /**
@@ -33,13 +35,15 @@ export class Meter {
   readonly bytesMax: number;
   readonly callsBytesMax: number;
   #bytes = 0;
+  readonly #held: typeof heldEntries;
   readonly #calls = new Quota(limits.callsMax, limits.clientShareOfFree);
   readonly #callsBytes: Quota;
   readonly #accounts = new Set<Account>();
   /** The number of changes so far. `Account.movedAt` uses it as a logical clock. */
   #changes = 0;
 
-  constructor({ bytesMax, callsBytesMax }: MeterOptions = {}) {
+  constructor({ bytesMax, callsBytesMax, held = { bytes: 0 } }: MeterOptions = {}) {
+    this.#held = held;
     const { memory, heap } = processMemory();
     this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
     this.callsBytesMax = callsBytesMax ?? limits.callsHeapShare * heap;
@@ -51,7 +55,7 @@ export class Meter {
    * make calls wait, but close no connection, because no client can release them.
    */
   get free(): number {
-    const ownBytes = Math.min(heldEntries.bytes, limits.heldEntriesMeterShare * this.bytesMax);
+    const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterShare * this.bytesMax);
     return this.bytesMax - this.#bytes - ownBytes;
   }
 
@@ -287,7 +291,7 @@ let shared: Meter | undefined;
 
 /** The meter of this process. All servers and ports share it, because they share the memory. */
 export function processMeter(): Meter {
-  return (shared ??= new Meter());
+  return (shared ??= new Meter({ held: heldEntries }));
 }
 
 /** The memory limit of a container may be lower than the memory of the machine. */

@@ -37,6 +37,7 @@ test("the stalled fetches of one subject leave room for another, and end with UN
   clock.advance(limits.fetchMsMax);
   await Promise.all(stalled);
   await fetch(2);
+  fetcher.close();
 });
 
 test("readers share a download, and fetched entries have limited memory", async () => {
@@ -74,4 +75,5 @@ test("a reader keeps its room for read-ahead while it reads, and loses it soon a
   clock.advance(limits.aheadClaimMs);
   assert.equal(await readAhead(100), 16);
   assert.equal(await readAhead(200, newDemand("b")), 19);
+  fetcher.close();
 });
