@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { Deferred, ProglogError, silentObserver } from "#base";
 import * as limits from "../limits.ts";
-import { ManualClock, PeerServer, until } from "../testing/peer-server.ts";
+import { CLUSTER_ID, ManualClock, PeerServer, until } from "../testing/peer-server.ts";
 import type { PeerServerOptions } from "../testing/peer-server.ts";
 import { PeerCalls } from "./calls.ts";
 import type { PeerCallsOptions } from "./calls.ts";
@@ -88,6 +88,18 @@ describe("calls between servers", () => {
       const refused = { code: "PERMISSION_DENIED", notAppended: true };
       await assert.rejects(a.calls.call(b.member, method, bytes(""), PATIENT), refused, method);
     }
+  });
+
+  test("after its join, a server may call members that it had connected to before", async (t) => {
+    const identity = { clusterId: "" };
+    const [a, b] = await pair(t, { identity });
+    b.calls.handle("work", () => bytes("done"));
+    a.server.links.connect([b.member]);
+    await until(() => a.server.links.isOpen(b.member.replicaId));
+    identity.clusterId = CLUSTER_ID;
+    a.server.links.renew();
+    await until(() => a.server.links.isOpen(b.member.replicaId));
+    assert.equal(text(await a.calls.call(b.member, "work", bytes(""), PATIENT)), "done");
   });
 
   test("a stopping server waits for the calls to it, and gets no further ones", async (t) => {

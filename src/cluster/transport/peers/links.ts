@@ -64,13 +64,16 @@ export class PeerLinks implements AsyncDisposable {
   }
 
   /**
-   * Reconnects to replicas that are not members here, because this server's identity has changed.
+   * Reconnects to all replicas, because this server's identity has changed. A log that was prepared from
+   * an archive has members before its server has joined.
    */
-  renewLearned(): void {
+  renew(): void {
     if (this.#isClosed) return;
-    for (const [id, link] of [...this.#learned]) {
-      this.#drop(this.#learned, id, link);
-      this.learn(link.member);
+    for (const links of [this.#members, this.#learned]) {
+      for (const [id, link] of [...links]) {
+        this.#drop(links, id, link);
+        links.set(id, new PeerLink(link.member, this.#options));
+      }
     }
   }
 

@@ -219,7 +219,7 @@ export class Links {
       await checkPrepared(this.#directory, clusterId);
     await this.#directory.joinCluster(clusterId);
     // These connections were opened without a cluster, and servers do not send log messages on them.
-    this.links.renewLearned();
+    this.links.renew();
     // Connections from servers of other clusters were accepted while this server had none.
     this.#listener.cut(({ from }) => from.clusterId !== "" && from.clusterId !== clusterId);
     this.#options.observer.log("info", "cluster.joined", { cluster_id: clusterId });
