@@ -14,7 +14,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   archive: 0.1,
   transactions: 0.07,
   compaction: 0.04,
-  tiering: 0.01,
+  tiering: 0.03,
 };
 
 /**
