@@ -1,6 +1,6 @@
 import { archiveEntrySource, ArchiveWriter, openStore } from "#storage/archive";
 import type { ObjectStore, PackSource } from "#storage/archive";
-import { assert, keepAlive, ProglogError, systemClock, TIERING_LEVEL } from "#base";
+import { assert, heldEntries, keepAlive, ProglogError, systemClock, TIERING_LEVEL } from "#base";
 import type { ArchiveStatus, Observer } from "#base";
 import type { EntrySource } from "#storage/log";
 import type { Replica } from "#cluster/replica";
@@ -76,7 +76,7 @@ export class Archiving {
       return this.#replica.readBarrier(signal);
     });
     const { localBytes } = config;
-    startTiering(data, { store, localBytes, signal: this.#closing.signal });
+    startTiering(data, { store, localBytes, held: heldEntries, signal: this.#closing.signal });
     const isSupported = (): boolean => this.#replica?.levelRefusal(TIERING_LEVEL) === undefined;
     this.#writer = new ArchiveWriter({
       store,

@@ -25,7 +25,11 @@ export function relianceOf({ log, directory }: TieredLog): Reliance {
 /** With `localBytes` 0, the log fetches its cold segments back. With `Infinity`, it only reads them. */
 export function startTiering(
   data: TieredLog,
-  { localBytes, ...options }: CommandOptions & { readonly localBytes: number },
+  {
+    localBytes,
+    held = { bytes: 0 },
+    ...options
+  }: CommandOptions & { readonly localBytes: number; readonly held?: { bytes: number } },
 ): void {
   const source = new ColdPacks({
     ...options,
@@ -33,7 +37,7 @@ export function startTiering(
     reliance: relianceOf(data),
     storeArchiveId: (archiveId) => data.directory.setColdArchive(archiveId),
   });
-  data.log.tiering.start({ source, localBytes });
+  data.log.tiering.start({ source, localBytes, held });
 }
 
 /**

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
-import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
+import { ENTRY_TYPE, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 import { Fetcher, newDemand } from "./fetcher.ts";
 import type { ColdSource } from "./source.ts";
@@ -42,18 +42,17 @@ test("the stalled fetches of one subject leave room for another, and end with UN
 
 test("readers share a download, and fetched entries have limited memory", async () => {
   const { fetcher, fetch, clock } = newFetcher();
-  const heldBytes = heldEntries.bytes;
   const indexes = Array.from({ length: 200 }, (_, at) => at);
   for (const index of indexes) await Promise.all([fetch(index, "a"), fetch(index, "b")]);
   assert.equal(fetcher.totals.fetches, indexes.length);
   const keptBytes = (): number =>
     indexes.filter((index) => fetcher.chunkWith(index)).length * payload.length;
   assert.ok(keptBytes() <= limits.fetchedBytesMax && fetcher.chunkWith(199));
-  assert.ok(heldEntries.bytes - heldBytes >= keptBytes());
+  assert.ok(fetcher.held.bytes >= keptBytes());
   clock.advance(limits.fetchedIdleMs);
   fetcher.tidy(0);
   assert.equal(keptBytes(), 0);
-  assert.equal(heldEntries.bytes, heldBytes);
+  assert.equal(fetcher.held.bytes, 0);
 });
 
 test("a reader keeps its room for read-ahead while it reads, and loses it soon after its end", async () => {

@@ -1,11 +1,4 @@
-import {
-  errorText,
-  firstIndexWhere,
-  heldEntries,
-  ProglogError,
-  Semaphore,
-  unlessAborted,
-} from "#base";
+import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -52,6 +45,8 @@ export interface Chunk extends Span, Demand {
 export class Fetcher {
   readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
   source: ColdSource | undefined;
+  /** See `TieringOptions.held`. */
+  held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
   readonly #withoutRemoved: (entry: Entry) => Entry;
   readonly #turns = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
@@ -289,7 +284,7 @@ export class Fetcher {
   /** Reports the loaded chunks to the memory meter. */
   #count(): void {
     const bytes = bytesOf(this.#chunks.filter(({ entries }) => entries !== undefined));
-    heldEntries.bytes += bytes - this.#countedBytes;
+    this.held.bytes += bytes - this.#countedBytes;
     this.#countedBytes = bytes;
   }
 

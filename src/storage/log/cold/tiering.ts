@@ -30,6 +30,8 @@ export interface TieringOptions {
   readonly source: ColdSource;
   /** 0 fetches all cold segments back. `Infinity` only reads them, and changes no file. */
   readonly localBytes: number;
+  /** The count to which fetched entries are added while they are in memory. */
+  readonly held?: { bytes: number };
 }
 
 /** Evictions have their own turns, so that they never wait for a download. */
@@ -78,7 +80,8 @@ export class Tiering {
     this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
   }
 
-  start({ source, localBytes }: TieringOptions): void {
+  start({ source, localBytes, held }: TieringOptions): void {
+    if (held !== undefined) this.#fetcher.held = held;
     this.#fetcher.source = source;
     this.#localBytes = localBytes;
     this.#schedule("fetch");
