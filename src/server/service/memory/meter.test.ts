@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { heldEntries } from "#base";
 import * as limits from "../limits.ts";
 import { headersCost, Holding, Meter, processMeter } from "./meter.ts";
-import type { Account, processMeter } from "./meter.ts";
+import type { Account } from "./meter.ts";
 
 /** Creates accounts of one meter by name, and records the names of the closed ones. */
 function accounts(
