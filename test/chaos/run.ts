@@ -11,6 +11,7 @@ import { heal } from "./drain.ts";
 import type { FaultEvent } from "./faults/stage.ts";
 import type { Part, Scene } from "./features/feature.ts";
 import { FEATURES } from "./features/index.ts";
+import { stopLateFetchers } from "./features/kafkajs-stop.ts";
 import { Lab } from "./lab.ts";
 import { Histories } from "./load/histories.ts";
 import type { Journal } from "./load/journal.ts";
@@ -46,6 +47,8 @@ export interface RunOptions {
 }
 
 const LAST_RELEASE = "0.3.0";
+
+stopLateFetchers();
 const FORMED_PATIENCE_MS = 120_000;
 const WRITERS_PATIENCE_MS = 90_000;
 /** A run on a slow machine continues until enough has happened, but not for longer than this. */
