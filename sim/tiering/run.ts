@@ -19,6 +19,7 @@ import {
   withFetches,
 } from "../../src/base/index.ts";
 import { keyNumber } from "../../src/storage/archive/packs/row.ts";
+import { tieringRetryMs } from "../../src/storage/log/limits.ts";
 import { Bucket, type HeldRequests, NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { earlyPackLimits } from "../archive/stage.ts";
 import { drawMixture } from "../compaction/mixture.ts";
@@ -253,8 +254,8 @@ class TieringRun {
     if (this.#members.length > 2) this.#stage.cluster.replace(tier.machine);
     await this.#evictAll();
     await this.#readAt(tier, [STATE, MIXED, FORMER]);
-    // It fetches the state of the groups in the background.
-    await this.base.play.run(5 * LOOK_MS);
+    // It fetches the state of the groups in the background. An attempt before it has caught up can fail.
+    await this.base.play.run(tieringRetryMs + 5 * LOOK_MS);
   }
 
   /** A follower turns tiering off, while the packs still have a record that is erased. */
