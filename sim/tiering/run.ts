@@ -19,7 +19,6 @@ import {
   withFetches,
 } from "../../src/base/index.ts";
 import { keyNumber } from "../../src/storage/archive/packs/row.ts";
-import { tieringRetryMs } from "../../src/storage/log/limits.ts";
 import { Bucket, type HeldRequests, NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { earlyPackLimits } from "../archive/stage.ts";
 import { drawMixture } from "../compaction/mixture.ts";
@@ -34,6 +33,8 @@ import { Objects } from "./objects.ts";
 import { CLUSTER_ID, Tier } from "./tier.ts";
 
 const LOOK_MS = 200;
+/** The `tieringRetryMs` of a log. */
+const RETRY_MS = 5_000;
 /** It allows for the longest backoff of the archive's writer. */
 const SETTLE_MS = 60_000;
 const OUTAGE_MS_MAX = 3_000;
@@ -255,7 +256,7 @@ class TieringRun {
     await this.#evictAll();
     await this.#readAt(tier, [STATE, MIXED, FORMER]);
     // It fetches the state of the groups in the background. An attempt before it has caught up can fail.
-    await this.base.play.run(tieringRetryMs + 5 * LOOK_MS);
+    await this.base.play.run(RETRY_MS + 5 * LOOK_MS);
   }
 
   /** A follower turns tiering off, while the packs still have a record that is erased. */
