@@ -33,8 +33,6 @@ import { Objects } from "./objects.ts";
 import { CLUSTER_ID, Tier } from "./tier.ts";
 
 const LOOK_MS = 200;
-/** The `tieringRetryMs` of a log. */
-const RETRY_MS = 5_000;
 /** It allows for the longest backoff of the archive's writer. */
 const SETTLE_MS = 60_000;
 const OUTAGE_MS_MAX = 3_000;
@@ -255,8 +253,8 @@ class TieringRun {
     if (this.#members.length > 2) this.#stage.cluster.replace(tier.machine);
     await this.#evictAll();
     await this.#readAt(tier, [STATE, MIXED, FORMER]);
-    // It fetches the state of the groups in the background. An attempt before it has caught up can fail.
-    await this.base.play.run(RETRY_MS + 5 * LOOK_MS);
+    // It fetches the state of the groups in the background.
+    await this.base.play.run(5 * LOOK_MS);
   }
 
   /** A follower turns tiering off, while the packs still have a record that is erased. */

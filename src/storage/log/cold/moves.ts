@@ -139,7 +139,7 @@ export class Moves {
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
-      if (needs > log.syncedIndex) throw behindArchive();
+      if (needs > log.syncedIndex) throw behindArchive(needs);
       for (const entry of entries.map(withoutRemoved))
         writer.take(
           entry,

@@ -130,7 +130,8 @@ export class ColdReads {
   #use(chunk: Chunk, { id }: ColdWalk): void {
     // Only readers of records must know the removals. A new leader may have to send emptied entries
     // to a follower before it can commit.
-    if (id !== undefined && chunk.needs > this.#deps.committed.index) throw behindArchive();
+    if (id !== undefined && chunk.needs > this.#deps.committed.index)
+      throw behindArchive(chunk.needs);
     chunk.isRead = true;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
@@ -242,9 +243,10 @@ export class ColdReads {
 }
 
 /** The error for records that have left the archive, before this replica has the entry that removes them. */
-export function behindArchive(): ProglogError {
+export function behindArchive(removalIndex?: number): ProglogError {
   const message =
     "the archive has removed some of these records. If this server is catching up, try again. " +
     "If another cluster has taken the archive over, it has deleted them: use that cluster";
-  return new ProglogError("UNAVAILABLE", message);
+  const details = removalIndex === undefined ? {} : { removal_index: String(removalIndex) };
+  return new ProglogError("UNAVAILABLE", message, { details });
 }

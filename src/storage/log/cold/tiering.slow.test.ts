@@ -369,6 +369,22 @@ test("a new log takes packs as cold segments, all or none, and then keeps its in
   assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
 });
 
+test("a new log that is behind the archive keeps its internal topics as soon as it has caught up", async () => {
+  const { log, source, content } = await archived(22);
+  const end = (source.needs = log.lastIndex + 1);
+  const marker = await log.committedEntries.stateAt(end, noSideState);
+  const disk = await newDisk();
+  const joined = await open(disk, source, 1, { clock: new ManualClock() });
+  await joined.resetCold([await source.pack(log, 1, end)], marker);
+  await assert.rejects(settle(joined), { code: "UNAVAILABLE" });
+  assert.equal(await joined.tiering.step(), false);
+  put(joined, ENTRY_TYPE.noop, new Uint8Array());
+  await commit(joined);
+  await settle(joined);
+  await joined.close();
+  assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
+});
+
 test("a new log starts without the state before a lost first pack, and fetches the pack when it is back", async () => {
   const { log, source } = await archived();
   await removeBefore(log, source, 40);

@@ -52,8 +52,8 @@ export class Tiering {
   readonly #steps = new Map<Lane, Promise<unknown>>();
   readonly #cancelTimers = new Map<Lane, () => void>();
   readonly #moving = new Set<Segment>();
-  /** The monotonic time of the next attempt for segments that could not be moved. */
-  readonly #retryAtMs = new WeakMap<Segment, number>();
+  /** A segment that could not be moved is tried again at this monotonic time, or once this entry is committed. */
+  readonly #retries = new WeakMap<Segment, { atMs: number; atIndex: number }>();
   #reportedAtMs = -Infinity;
   #localBytes = Infinity;
   #isListStale = true;
@@ -273,8 +273,13 @@ export class Tiering {
   }
 
   #mayMove(segment: Segment): boolean {
-    const retryAtMs = this.#retryAtMs.get(segment) ?? -Infinity;
-    return !this.#moving.has(segment) && retryAtMs <= this.#deps.options.clock.monotonic();
+    const { options, committed } = this.#deps;
+    const retry = this.#retries.get(segment);
+    const isDue =
+      retry === undefined ||
+      retry.atMs <= options.clock.monotonic() ||
+      retry.atIndex <= committed.index;
+    return isDue && !this.#moving.has(segment);
   }
 
   async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
@@ -287,7 +292,12 @@ export class Tiering {
       await space.refresh();
       return true;
     } catch (error) {
-      this.#retryAtMs.set(segment, options.clock.monotonic() + limits.tieringRetryMs);
+      // A new server can be elected as soon as it has caught up, and then needs its `.kept` files.
+      const removalIndex = hasCode(error, "UNAVAILABLE")
+        ? error.details["removal_index"]
+        : undefined;
+      const atMs = options.clock.monotonic() + limits.tieringRetryMs;
+      this.#retries.set(segment, { atMs, atIndex: Number(removalIndex ?? Infinity) });
       throw error;
     } finally {
       this.#moving.delete(segment);
