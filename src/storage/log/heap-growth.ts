@@ -4,6 +4,12 @@ import { setFlagsFromString } from "node:v8";
 const HEAP_GROWING_PERCENT = 300;
 
 /**
+ * V8 frees short-lived buffers when they reach a multiple of this size. Node 24 raises it from 8 to 32, and a full
+ * collection then comes first, for each 64 MB. Setting it after the start does not shrink the young generation.
+ */
+const NEW_SPACE_MB = 8;
+
+/**
  * Lets the heap grow to four times the live data between two garbage collections. V8 counts the bytes of buffers, but
  * chooses the growth by the allocation rate of objects, which is low in a server. By default it would mark 20 MB of
  * objects for each 20 MB of appended data, forty times a second, which costs more than all other work.
@@ -12,4 +18,7 @@ const HEAP_GROWING_PERCENT = 300;
  */
 export function letHeapGrow(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWING_PERCENT}`);
+  // Node 25 has no such flag, and Node 26 does not need it.
+  if (process.versions.node.startsWith("24."))
+    setFlagsFromString(`--scavenger-max-new-space-capacity-mb=${NEW_SPACE_MB}`);
 }
