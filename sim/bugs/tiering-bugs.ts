@@ -31,6 +31,13 @@ export const TIERING_BUGS: readonly Mistake[] = [
     why: "a server evicts entries between two packs",
   },
   {
+    name: "votes-before-copy",
+    file: "src/cluster/replica/members.ts",
+    find: "if (!isComplete) {",
+    replace: "if (false) {",
+    why: "a new server replaces another one before it has the entries that the archive has lost",
+  },
+  {
     name: "unlink-before-mark",
     file: "src/storage/log/cold/moves.ts",
     find: "await this.#writeList([row]);",

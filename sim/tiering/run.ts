@@ -3,9 +3,10 @@
  * into a store with faults. Its rules:
  *
  * - E1: every live entry is on a server's disk, or in an intact, listed and verified pack of its own archive.
- *   A server with cold segments begins no new archive.
- * - E2: a read equals the ledger, or is `UNAVAILABLE`. L1 to L6 report that. In the end, no object has
- *   erased content.
+ *   A server with cold segments begins no new archive. A new server may lack what the archive lacked at its
+ *   join, but only until it votes.
+ * - E2: a read equals the ledger, or is `UNAVAILABLE`. L1 to L6 report that. No voter counts entries as
+ *   lost. In the end, no object has erased content.
  * - E3: an eviction changes no offset, log start or state of a group, also if a crash interrupts it. I6, T3, T4 and
  *   W1 to W5 report that. A server whose disk was not damaged finds no damage.
  * - E4: while the store is down, servers start, elect a leader, append, and read new records and groups.
@@ -40,6 +41,8 @@ const OUTAGE_MS_MAX = 3_000;
 const LARGE_BYTES = 1_800;
 /** More than the archive's retention and a round of its maintenance. */
 const REWRITE_MS = 2_400;
+/** More than the leader waits until it replaces a server. */
+const SLOW_COPY_MS = 15_000;
 const GROUPS: TopicPartition = { topic: CONSUMERS_TOPIC, partition: 0 };
 
 export async function runTiering(options: RunOptions): Promise<RunResult> {
@@ -133,6 +136,7 @@ class TieringRun {
     if (oddity === "foreign") stranger.clusterId = "another cluster";
     const repairs = oddity === "gap" ? await this.#makeGap() : [];
     this.#beginsTiering = true;
+    if (oddity === "gap" && stage.chance(0.5)) await this.#replaceAcrossGap();
     await this.base.storm(ms);
     for (const held of repairs) held.release();
     stranger.clusterId = CLUSTER_ID;
@@ -147,6 +151,19 @@ class TieringRun {
     await play.run(SETTLE_MS, () => (this.#objects.head?.rows.length ?? 0) > 2);
     const prefix = `packs/${keyNumber(this.#objects.makeGap()?.before.index ?? 0)}`;
     return this.#tiers.map(({ machine }) => this.#bucket.hold(machine.process, "put", prefix));
+  }
+
+  /** The new server catches up long before the entries of the gap reach it. */
+  async #replaceAcrossGap(): Promise<void> {
+    const { cluster, world } = this.#stage;
+    if (this.#members.length < 3) return;
+    await this.base.play.run(SETTLE_MS, () => this.#objects.head?.isOnlyCopy === true);
+    cluster.replace(this.#follower.machine);
+    const untilMs = world.nowMs + SLOW_COPY_MS;
+    cluster.isLost = (_, message) =>
+      message.kind === "fetchedEntries" && message.entries.length > 0 && world.nowMs < untilMs;
+    await this.#until("E1", () => (cluster.hasConverged() ? undefined : cluster.describe()));
+    cluster.isLost = undefined;
   }
 
   async #abortSome(): Promise<void> {
@@ -177,7 +194,13 @@ class TieringRun {
       const { name, replica, log, wasDamaged } = tier.machine;
       if (replica === undefined || log === undefined) continue;
       if (!wasDamaged && log.damage.length > 0) stage.report("E3", `${name} finds damage`);
+      const votes = replica.status.configuration.voters.some(
+        ({ replicaId }) => replicaId === replica.replicaId,
+      );
+      if (votes && log.tiering.status.lostSegments > 0)
+        stage.report("E2", `${name} counts entries as lost`);
       for (const [from, end] of tier.coldRanges) {
+        if (!votes && end <= tier.joinedEnd) continue;
         const doubt = this.#objects.doubt(tier.clusterId, from, end);
         if (doubt === undefined) continue;
         stage.report("E1", `${name} has evicted the entries ${from} to ${end - 1}, but ${doubt}`);
@@ -245,6 +268,7 @@ class TieringRun {
       SETTLE_MS / 6,
     );
     await play.answer(readers.readAll(stage.leader ?? stage.anyServer, FORMER, SETTLE_MS / 6));
+    this.#audit();
     this.#bucket.downUntilMs = 0;
   }
 

@@ -42,6 +42,8 @@ export class Tier implements Companion {
   /** The cluster id with which it evicts and fetches. */
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
+  /** The index after the entries that its last join took from the archive. */
+  joinedEnd = 0;
   readonly #options: TierOptions;
   /** What `meta.json` has. */
   #coldArchive: string | undefined;
@@ -112,6 +114,7 @@ export class Tier implements Companion {
     if (plan === undefined) return;
     this.#coldArchive = String(plan.view.head.archiveId);
     await fillForJoin({ ...ports, ...plan, log, newState: () => new ProducerTable() });
+    this.joinedEnd = log.lastIndex + 1;
     this.#options.count("joinsFromTheArchive");
   }
 

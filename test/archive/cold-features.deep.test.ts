@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { z } from "zod";
-import { Deferred, hasCode } from "../../src/base/index.ts";
+import { Deferred, hasCode, ProglogError } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import {
   LIST_OFFSETS,
@@ -18,7 +18,7 @@ import { readHead } from "../../src/storage/archive/catalog/head.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
 import { ErasedSegments } from "../../src/storage/log/cleanup/erased-segments.ts";
 import { fetchesMax, subjectFetchesMax } from "../../src/storage/log/limits.ts";
-import { append, ArchivedServers } from "../support/archived-server.ts";
+import { append, ArchivedServers, valuesOf } from "../support/archived-server.ts";
 import { BOOK_POLICY, credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { until } from "../support/until.ts";
@@ -258,6 +258,61 @@ for (const isRebuilt of [false, true]) {
     );
   });
 }
+
+test("a pack that only a follower still has survives the replacement of all servers, and is uploaded again", async (t) => {
+  const servers = new ArchivedServers(t);
+  let first = await servers.start("first", { ...SETTINGS, nodeName: "first" });
+  const joining = (nodeName: string, { gossipAddress }: Agent, more = {}) =>
+    servers.start(nodeName, { ...SETTINGS, nodeName, startJoinAddrs: [gossipAddress], ...more });
+  const votersOf = ({ replica }: Agent): number => replica.status.configuration.voters.length;
+  const keeper = await joining("keeper", first, { localBytes: 2 ** 30 });
+  await until(() => votersOf(keeper) === 2);
+  const values = Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`);
+  await append(first, ...values);
+  await until(() => first.replica.tiering.coldBytes > 100_000);
+  // The newest entries are in its memory until then.
+  await first.close();
+  first = await joining("first", keeper);
+
+  const store = { refusesPacks: true };
+  const put = Reflect.get(DirectoryStore.prototype, "put");
+  t.mock.method(
+    DirectoryStore.prototype,
+    "put",
+    function (this: DirectoryStore, ...args: Parameters<typeof put>) {
+      if (!store.refusesPacks || !args[0].startsWith("packs/")) return put.apply(this, args);
+      return Promise.reject(new ProglogError("UNAVAILABLE", "refused"));
+    },
+  );
+  const folder = join(servers.archive, "packs");
+  const packsWith = (text: string): string[] =>
+    readdirSync(folder).filter((name) => readFileSync(join(folder, name)).includes(text));
+  for (const name of packsWith("<5>")) rmSync(join(folder, name));
+
+  const second = await joining("second", first);
+  await until(() => votersOf(second) === 3);
+  assert.ok(second.replica.tiering.coldBytes > 0);
+  assert.deepEqual(await lostOn(second, "default"), []);
+  // This server has evicted the entries. Its reads are UNAVAILABLE until it has copied them.
+  await until(async () => {
+    const lost = await lostOn(first, "default").catch((error: unknown) => {
+      if (!hasCode(error, "UNAVAILABLE")) throw error;
+    });
+    assert.deepEqual(lost ?? [], []);
+    return lost !== undefined;
+  });
+
+  await using operator = new ClusterClient(second.rpcAddress);
+  await operator.ask("TransferLeadership", { to: "second" });
+  await until(() => second.replica.isLeading);
+  for (const name of ["first", "keeper"]) await operator.ask("RemoveMember", { name, force: true });
+  await Promise.all([first.close(), keeper.close()]);
+  await second.close();
+  store.refusesPacks = false;
+  const last = await servers.start("second", { ...SETTINGS, nodeName: "second" });
+  assert.deepEqual(await valuesOf(last), values);
+  await until(() => packsWith("<5>").length > 0);
+});
 
 for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
   test(

@@ -77,4 +77,9 @@ export type ReplicaLog = Pick<
   | "termRuns"
   | "topics"
   | "truncateBack"
-> & { readonly tiering: Pick<Log["tiering"], "status" | "localFrom"> };
+> & {
+  readonly tiering: Pick<
+    Log["tiering"],
+    "status" | "localFrom" | "hasArchive" | "awaitsPeers" | "copyLostFrom"
+  >;
+};

@@ -17,7 +17,11 @@ test("a learner that is slightly behind keeps pace; one that falls further behin
   const learner = { perMs: 1, delayMs: 60 };
   const matched = (): number => Math.max(1, learner.perMs * (time.ms - learner.delayMs));
   const consensus = Object.assign(leads, { heard: { matched } }) as unknown as Consensus;
-  const members = new Members(consensus, { ...systemClock, monotonic: () => time.ms });
+  const members = new Members(
+    consensus,
+    { ...systemClock, monotonic: () => time.ms },
+    () => undefined,
+  );
   /** One entry is committed per millisecond. */
   const looked = (): boolean[] =>
     Array.from({ length: 10 }, () => {

@@ -10,6 +10,9 @@ interface Change {
   readonly reject: (error: ProglogError) => void;
 }
 
+/** Asks a learner whether it has all entries that the others have. Undefined if that needs no question. */
+type CompletenessCheck = (replicaId: ReplicaId) => Promise<boolean> | undefined;
+
 /**
  * Membership changes, made by the leader (thesis chapter 4). A new member starts as a learner and
  * becomes a voter when it has caught up. A known name with a new id is a replica that lost its
@@ -19,6 +22,7 @@ interface Change {
 export class Members {
   readonly #consensus: Consensus;
   readonly #clock: Clock;
+  readonly #isComplete: CompletenessCheck;
   #changes: Change[] = [];
   /** The commit index a short time ago, with the configuration of that time. */
   #goal: { readonly of?: Configuration; readonly atMs: number; readonly index: number } = {
@@ -26,9 +30,10 @@ export class Members {
     index: 0,
   };
 
-  constructor(consensus: Consensus, clock: Clock) {
+  constructor(consensus: Consensus, clock: Clock, isComplete: CompletenessCheck) {
     this.#consensus = consensus;
     this.#clock = clock;
+    this.#isComplete = isComplete;
   }
 
   /**
@@ -45,9 +50,11 @@ export class Members {
 
   /**
    * Makes a learner a voter; it replaces an earlier replica with its name. Rejects with
-   * `UNAVAILABLE` if it is behind.
+   * `UNAVAILABLE` if it is behind, or still copies entries that the archive has lost.
    */
   async promote(replicaId: ReplicaId): Promise<void> {
+    const answer = this.#isComplete(replicaId);
+    const isComplete = answer === undefined || (await answer);
     const { learners } = this.#consensus.configuration;
     const member = learners.find((learner) => learner.replicaId === replicaId);
     if (member === undefined) throw refused(`replica ${replicaId} is not a learner`);
@@ -55,6 +62,12 @@ export class Members {
       throw new ProglogError(
         "UNAVAILABLE",
         `${member.name} has not caught up with the leader yet; retry later`,
+      );
+    }
+    if (!isComplete) {
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `${member.name} has not confirmed that it has all entries. It may be copying some that the archive has lost: see its log`,
       );
     }
     const old = this.#namesakes(member);

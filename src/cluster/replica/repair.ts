@@ -1,16 +1,14 @@
 import { problemOf, ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
 import type { DamagedRange, Entry, EntrySource, InTurn } from "#storage/log";
-import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "#cluster/raft";
-import { checkReceived } from "./consensus/entry-checks.ts";
-import type { Peers, ReplicaLog } from "./dependencies.ts";
+import type { ReplicaId } from "#cluster/raft";
+import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
+import type { PeerEntries } from "./peer-entries.ts";
 
 export interface RepairDeps {
   readonly log: ReplicaLog;
-  readonly name: string;
-  readonly replicaId: ReplicaId;
-  readonly peers: Peers;
+  readonly peerEntries: Pick<PeerEntries, "ask">;
   readonly clock: Clock;
   readonly observer: Observer;
   readonly commitIndex: () => number;
@@ -27,11 +25,6 @@ export interface RepairDeps {
   readonly onFailed: (error: ProglogError) => void;
 }
 
-interface Asked {
-  readonly request: number;
-  readonly resolve: (entries: readonly Entry[]) => void;
-}
-
 /**
  * Restores a damaged log with entries from other replicas. A damaged segment is rebuilt in a second
  * file from entries that another replica has committed. If the damage is in the active segment,
@@ -40,8 +33,7 @@ interface Asked {
  */
 export class Repair {
   readonly #deps: RepairDeps;
-  #asked: Asked | undefined;
-  #requests = 0;
+  #endFetch: ((entries: readonly Entry[]) => void) | undefined;
   #cancel: (() => void) | undefined;
   #closed = false;
   #repairing: Promise<void> | undefined;
@@ -102,13 +94,8 @@ export class Repair {
   async close(): Promise<void> {
     this.#closed = true;
     this.#cancel?.();
-    this.#asked?.resolve([]);
+    this.#endFetch?.([]);
     await this.#repairing;
-  }
-
-  take(message: PeerMessage): void {
-    if (message.kind === "fetchEntries") void this.#answer(message);
-    else if (message.kind === "fetchedEntries") this.#received(message);
   }
 
   async #pass(): Promise<void> {
@@ -145,67 +132,22 @@ export class Repair {
     );
   }
 
+  /** A source has its own timeouts, but must not delay `close`. */
   #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const { peers, name: log, replicaId: from, clock } = this.#deps;
+    const { log, peerEntries } = this.#deps;
     const all = this.#sources();
     const to = all[this.#failures % Math.max(all.length, 1)];
     if (to === undefined || this.#closed) return Promise.resolve([]);
-    if (typeof to === "function") return this.#untilClosed(to(fromIndex, toIndex));
-    const request = ++this.#requests;
-    return new Promise((resolve) => {
-      const end = (entries: readonly Entry[]): void => {
-        cancel();
-        this.#asked = undefined;
-        resolve(entries);
-      };
-      const cancel = clock.after(this.#timeoutMs(), () => end([]));
-      this.#asked = { request, resolve: end };
-      peers.send({ kind: "fetchEntries", log, from, to, request, fromIndex, toIndex });
-    });
-  }
-
-  /** A large entry must have the time to arrive over a slow link. */
-  #timeoutMs(): number {
-    const { damage, hiddenDamage } = this.#deps.log;
     let bytes = 0;
-    for (const range of [...damage, ...hiddenDamage]) bytes += range.endPosition - range.position;
-    const seconds = Math.min(bytes, limits.largeEntryBytesMax) / limits.repairBytesPerSecondMin;
-    return limits.repairTimeoutMs + 1_000 * Math.max(0, Math.floor(seconds));
-  }
-
-  /** The last source has its own timeouts, but must not delay `close`. */
-  #untilClosed(entries: Promise<readonly Entry[]>): Promise<readonly Entry[]> {
+    for (const range of [...log.damage, ...log.hiddenDamage])
+      bytes += range.endPosition - range.position;
+    const answer =
+      typeof to === "function"
+        ? to(fromIndex, toIndex)
+        : peerEntries.ask(to, fromIndex, toIndex, bytes);
     return new Promise((resolve, reject) => {
-      // No answer of a replica has this number.
-      this.#asked = { request: -1, resolve };
-      entries.then(resolve, reject);
+      this.#endFetch = resolve;
+      answer.then((entries) => resolve(entries ?? []), reject);
     });
-  }
-
-  #received({ request, entries }: FetchedEntries): void {
-    if (this.#asked?.request !== request) return;
-    try {
-      checkReceived(entries, undefined);
-      this.#asked.resolve(entries);
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      this.#asked.resolve([]);
-    }
-  }
-
-  /** Returns only committed entries, read from disk with verified checksums. */
-  async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
-    const { log, name, peers, commitIndex } = this.#deps;
-    const last = Math.min(toIndex, commitIndex());
-    let entries: readonly Entry[] = [];
-    if (fromIndex >= log.firstIndex && fromIndex <= last) {
-      const options = { maxBytes: limits.raftMessageBytesMax, toIndex: last };
-      entries = await log.readEntries(fromIndex, options).catch((error: unknown) => {
-        if (error instanceof ProglogError) return [];
-        throw error;
-      });
-    }
-    if (this.#closed) return;
-    peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries });
   }
 }

@@ -67,6 +67,7 @@ import type {
   ReplicaStatus,
   ReplicaTiming,
 } from "./options.ts";
+import { PeerEntries } from "./peer-entries.ts";
 import { Repair } from "./repair.ts";
 import { Retention } from "./retention.ts";
 import type { RetentionRule } from "./retention.ts";
@@ -91,6 +92,7 @@ export class Replica implements AsyncDisposable {
   readonly #consensus: Consensus;
   readonly #reads: ReadRounds;
   readonly #retention: Retention;
+  readonly #peerEntries: PeerEntries;
   readonly #repair: Repair;
   readonly #changeListeners = new Set<() => void>();
   /** The configuration last reported to the change listeners. */
@@ -140,20 +142,30 @@ export class Replica implements AsyncDisposable {
       relocate: (id) => this.compaction.relocate(id),
       ...ports,
     });
-    this.members = new Members(consensus, ports.clock);
-    this.#repair = new Repair({
-      log,
+    // Includes committed entries that cannot be applied because they are damaged.
+    const commitIndex = (): number => consensus.agreedIndex;
+    const forCopies = { log, commitIndex, sources: () => this.#sources(), ...ports };
+    const peerEntries = (this.#peerEntries = new PeerEntries({
       name: this.name,
       replicaId,
-      // Includes committed entries that cannot be applied because they are damaged.
-      commitIndex: () => consensus.agreedIndex,
-      sources: () => this.#sources(),
+      leader: () => consensus.leader,
+      readBarrier: () => this.readBarrier(),
+      isIncomplete: () => this.isIncomplete,
+      ...forCopies,
+    }));
+    log.tiering.copyLostFrom((fromIndex, toIndex) => peerEntries.fromAny(fromIndex, toIndex));
+    // Only in a cluster with an archive can a learner lack entries that it has acknowledged.
+    const isComplete = (id: ReplicaId): Promise<boolean> | undefined =>
+      log.tiering.hasArchive ? peerEntries.ping(id) : undefined;
+    this.members = new Members(consensus, ports.clock, isComplete);
+    this.#repair = new Repair({
+      peerEntries,
       lastSource: options.lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
       onFailed: (error) => consensus.fail(error),
-      ...ports,
+      ...forCopies,
     });
   }
 
@@ -302,6 +314,13 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.tiering.status;
   }
 
+  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  get isIncomplete(): boolean {
+    const { voters, votersOutgoing } = this.#consensus.configuration;
+    const votes = [...voters, ...votersOutgoing].some((each) => each.replicaId === this.replicaId);
+    return !votes && this.#options.log.tiering.awaitsPeers;
+  }
+
   /** The committed records of a partition in `topicTable`; undefined if it is not there. */
   recordsAt({ topic, partition }: TopicPartition): CommittedPartition | undefined {
     const found = this.topicTable.named(topic)?.partitions[partition];
@@ -353,15 +372,17 @@ export class Replica implements AsyncDisposable {
     });
   }
 
-  /**
-   * Records that this disk has lost are being restored from other servers, so the error is
-   * temporary.
-   */
+  /** Readers skip lost records, so a loss is temporary while another server may still have them. */
   #temporaryIfRepairable(error: unknown): unknown {
     if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
-    if (!this.#repair.hasUntriedSources || "cold" in error.details) return error;
     const { details } = error;
-    const orArchive = this.#options.lastSource === undefined ? "" : " or the archive";
+    const { log, lastSource } = this.#options;
+    const isCold = "cold" in details;
+    const mayReturn = isCold
+      ? !this.#consensus.isAlone && log.tiering.awaitsPeers
+      : this.#repair.hasUntriedSources;
+    if (!mayReturn) return error;
+    const orArchive = isCold || lastSource === undefined ? "" : " or the archive";
     const message = `${error.message}; they are being restored from the other servers${orArchive}`;
     return new ProglogError("UNAVAILABLE", message, { cause: error, details });
   }
@@ -576,6 +597,7 @@ export class Replica implements AsyncDisposable {
     await this.appends.close();
     await compacted;
     await this.#repair.close();
+    this.#peerEntries.close();
     await this.#consensus.close();
     this.#reads.fail(closed);
     this.members.fail(closed);
@@ -600,7 +622,7 @@ export class Replica implements AsyncDisposable {
       coreRestarted: () => this.#coreRestarted(),
       diskFull: (error) => this.#diskFull(error),
       logFailed: (error) => this.#logFailed(error),
-      received: (message) => this.#repair.take(message),
+      received: (message) => this.#peerEntries.take(message),
       holdsAppends: () => this.#repair.holdsAppends,
     });
     this.#retention.start();

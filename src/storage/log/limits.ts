@@ -208,5 +208,9 @@ export const waitingFetchesMax = 2_048;
 export const fetchMsMax = 30_000;
 /** The interval at which the archive is asked again for entries that it has lost. */
 export const lostRetryMs = 10_000;
+/** The interval at which a log asks the archive which entries it has lost, and the other replicas for them. */
+export const lostPollMs = 30_000;
+/** A copy of such entries leaves room for this many segments, so that appends continue. */
+export const spareSegmentsMin = 2;
 /** Cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;

@@ -265,6 +265,9 @@ export class FakeLog implements ReplicaLog {
     return {
       status: { limitBytes: 0, localBytes: this.sizeBytes, ...cold, ...fetched },
       localFrom: () => local,
+      hasArchive: false,
+      awaitsPeers: false,
+      copyLostFrom: () => undefined,
     };
   }
 

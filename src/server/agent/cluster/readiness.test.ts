@@ -17,7 +17,7 @@ const membersWith = (voters: number[], learners: number[] = []) => ({
 /** A replica whose read barriers the test confirms and ends. */
 function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
   const clock = new ManualClock();
-  const status = { leader: 0, configuration, isEstablished: false };
+  const status = { leader: 0, configuration, isEstablished: false, isIncomplete: false };
   let changed = (): void => undefined;
   let barrier: { confirm(): void; resolve(): void; reject(error: Error): void } | undefined;
   const replica = {
@@ -25,6 +25,9 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
     status,
     get isLeading() {
       return status.isEstablished;
+    },
+    get isIncomplete() {
+      return status.isIncomplete;
     },
     onChange: (listener: () => void) => {
       changed = listener;
@@ -153,4 +156,13 @@ test("after ten seconds without a leader, a server ends waiting reads with NOT_L
   server.readiness.close();
   server.pass(limits.leaderlessWaitMsMax);
   assert.equal(server.dismissed.length, 2);
+});
+
+test("a new server is not ready while the others may have entries that it lacks", async () => {
+  const server = watched(membersWith([OTHER, THIRD], [OWN]));
+  server.set({ leader: OTHER, isIncomplete: true });
+  await server.apply();
+  assert.match(server.state()[0] ?? "", /checking the archive/);
+  server.set({ isIncomplete: false });
+  assert.deepEqual(server.state(), READY);
 });

@@ -6,10 +6,12 @@ import * as limits from "../limits.ts";
 const NOT_JOINED = "the server has not joined a cluster yet";
 const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
+const INCOMPLETE =
+  "the server is checking the archive, and copies what it has lost from the others";
 
 type WatchedReplica = Pick<
   Replica,
-  "replicaId" | "status" | "isLeading" | "onChange" | "readBarrier"
+  "replicaId" | "status" | "isLeading" | "isIncomplete" | "onChange" | "readBarrier"
 >;
 
 /**
@@ -90,6 +92,7 @@ export class ClusterReadiness {
     if (!isMember) reason = NOT_JOINED;
     else if (!isAlone && leader === 0) reason = NO_LEADER;
     else if (!this.#isCaughtUp) reason = CATCHING_UP;
+    else if (this.#replica.isIncomplete) reason = INCOMPLETE;
     // Without a majority, an operator needs the records that the remaining voters have.
     const isLastResort =
       this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);

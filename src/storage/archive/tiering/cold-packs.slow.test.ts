@@ -317,7 +317,8 @@ describe("an archive that is the only copy", () => {
     const firstIndex = head().rows[0]?.before.index ?? 0;
     assert.ok(firstIndex > 1);
     assert.deepEqual(await read(1, 70), range(firstIndex, 70));
-    assert.equal((await time.answer(cold.start(NEVER))).firstIndex, firstIndex);
+    assert.equal((await time.answer(cold.startAfter(1, NEVER)))?.firstIndex, firstIndex);
+    assert.equal(await time.answer(cold.startAfter(firstIndex, NEVER)), undefined);
   });
 
   test("is taken over only by force", async (t) => {

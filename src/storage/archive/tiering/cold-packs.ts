@@ -1,6 +1,6 @@
 import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
-import type { ColdSource, Cursor, KnownErasure, PrefixMarker } from "#storage/log";
+import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { readHead, readHeadSummary } from "../catalog/head.ts";
@@ -26,8 +26,8 @@ export interface ColdPacksOptions extends CommandOptions {
 }
 
 /**
- * The packs of a continuous archive as the source of a log's cold segments. It sends requests only for
- * an eviction or a fetch, and changes nothing in the store.
+ * The packs of a continuous archive as the source of a log's cold segments. It changes nothing
+ * in the store.
  *
  * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
  * archive answers and lacks the entries.
@@ -82,7 +82,7 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Passes the entries from `fromIndex` to `toIndex` in order, each once, without those before `start`.
+   * Passes the entries from `fromIndex` to `toIndex` in order, each once, without those that retention has deleted.
    * `DATA_LOSS` has the details `from_index` and `to_index`.
    */
   async read(
@@ -102,11 +102,17 @@ export class ColdPacks implements ColdSource {
     return (erasure) => erasure.index >= packsEnd || listed.within(erasure, erasure).length > 0;
   }
 
-  /** The state before the first entry that `read` passes. */
-  async start(signal: AbortSignal): Promise<PrefixMarker> {
+  async missing(): Promise<IndexRange[]> {
+    return (await this.#list()).missing;
+  }
+
+  /** The state before the first entry that `read` passes, if that is after `index`. */
+  async startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined> {
     const { store } = this.#ports;
-    const [first] = (await unlessAborted(this.#list(), signal)).rows;
+    const { rows, firstIndex } = await unlessAborted(this.#list(), signal);
+    const [first] = rows;
     if (first === undefined) throw unavailable(noArchive(store));
+    if (firstIndex <= index) return undefined;
     return readSide({ store, signal }, first).catch((error: unknown) => {
       throw unavailable(error);
     });

@@ -88,7 +88,7 @@ export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
 
 /**
  * The log must be new. It then is that of a follower which is a little behind. The entries between two
- * readable packs become one lost segment, because no leader can send them either.
+ * readable packs become one lost segment, which the log copies from the other replicas if they have it.
  */
 export async function fillForJoin(options: JoinOptions): Promise<void> {
   const { log, view, packs, newState } = options;

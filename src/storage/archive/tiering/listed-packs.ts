@@ -1,4 +1,5 @@
 import { firstIndexWhere } from "#base";
+import type { IndexRange } from "#storage/log";
 import type { Head } from "../catalog/head.ts";
 import type { Page } from "../catalog/pages.ts";
 import type { Row } from "../packs/row.ts";
@@ -21,6 +22,19 @@ export class ListedPacks {
     this.pages = pages;
     this.rows = all.slice(Math.max(0, first));
     this.firstIndex = all[first]?.before.index ?? 0;
+  }
+
+  /** The gaps between the packs, and the packs that the leader has found lost or damaged. */
+  get missing(): IndexRange[] {
+    const lost = new Set(this.head.lostPacks);
+    const ranges: IndexRange[] = [];
+    let end = this.firstIndex;
+    for (const { before, after } of this.rows) {
+      if (before.index > end) ranges.push({ from: end, to: before.index });
+      if (lost.has(before.index)) ranges.push({ from: before.index, to: after.index });
+      end = after.index;
+    }
+    return ranges;
   }
 
   /** The pack with this entry, or else the first one after it. */

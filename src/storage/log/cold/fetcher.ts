@@ -3,7 +3,7 @@ import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { ColdSource } from "./source.ts";
+import type { ColdSource, IndexRange } from "./source.ts";
 
 /** About the memory of an entry besides its payload, and of a chunk besides its entries. */
 const ENTRY_MEMORY_BYTES = 200;
@@ -79,6 +79,16 @@ export class Fetcher {
     for (let at = this.#placeOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
       next = (this.#chunks[at] as Chunk).to;
     return next;
+  }
+
+  /** The entries that a download has found missing. */
+  get lost(): IndexRange[] {
+    return [...this.#lost].map(([to, from]) => ({ from, to }));
+  }
+
+  /** Forgets the lost ranges that overlap these entries. */
+  forgetLost(from: number, to: number): void {
+    for (const [end, first] of this.#lost) if (first < to && from < end) this.#lost.delete(end);
   }
 
   /** The end of a lost range that overlaps these entries. */

@@ -15,7 +15,12 @@ import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
-import { changedMeanwhile, lossesIn, type RepairLock } from "../recovery/repair.ts";
+import {
+  changedMeanwhile,
+  type EntrySource,
+  lossesIn,
+  type RepairLock,
+} from "../recovery/repair.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { damagedFile, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
@@ -100,21 +105,28 @@ export class Moves {
 
   /**
    * Writes the `.log` file of a cold segment again, without removed and erased records. Retention can have
-   * deleted the pack in which the first segment begins. A shorter segment then takes its place.
+   * deleted the pack in which the first segment begins. A shorter segment then takes its place. `copy` returns
+   * entries that the archive has lost, or throws.
    */
-  async fetchBack(cold: Segment, source: ColdSource, signal: AbortSignal): Promise<void> {
+  async fetchBack(
+    cold: Segment,
+    source: ColdSource,
+    copy: EntrySource,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { options, segments, log } = this.#deps;
     const { disk, directory } = options;
     const place = this.#placing(cold);
-    const start = cold === segments.first ? await source.start(signal) : undefined;
-    const isShorter = start !== undefined && start.firstIndex > cold.firstIndex;
+    const start =
+      cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
+    const isShorter = start !== undefined;
     if (isShorter && start.firstIndex > Math.min(log.control.logStart.index, cold.end.index - 1))
       throw behindArchive();
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const file = await Replacement.open(disk, segment, "fetch");
     try {
-      await this.#download(segment, file);
+      await this.#download(segment, file, copy);
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await place(async () => {
@@ -134,10 +146,11 @@ export class Moves {
     }
   }
 
-  async #download({ start, end }: Segment, file: Replacement): Promise<void> {
+  async #download({ start, end }: Segment, file: Replacement, copy: EntrySource): Promise<void> {
     const { fetcher, committed, log, withoutRemoved } = this.#deps;
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
+    let next = start.index;
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
       if (needs > log.syncedIndex) throw behindArchive(needs);
       for (const entry of entries.map(withoutRemoved))
@@ -145,9 +158,20 @@ export class Moves {
           entry,
           entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
         );
+      next = (entries.at(-1)?.index ?? next - 1) + 1;
       await writer.flush();
     };
-    await fetcher.download({ from: start.index, to: end.index, bytes: 0 }, "", write);
+    while (next < end.index) {
+      try {
+        await fetcher.download({ from: next, to: end.index, bytes: 0 }, "", write);
+        break;
+      } catch (error) {
+        const lostEnd = hasCode(error, "DATA_LOSS") ? fetcher.lostEnd(next) : undefined;
+        if (lostEnd === undefined) throw error;
+        const to = Math.min(lostEnd, end.index);
+        while (next < to) await write(await copy(next, to - 1), 0);
+      }
+    }
     await writer.end();
   }
 

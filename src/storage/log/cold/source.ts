@@ -22,8 +22,16 @@ export interface ColdSource {
   ): Promise<void>;
   /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
   pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
-  /** The state before the first pack. */
-  start(signal: AbortSignal): Promise<PrefixMarker>;
+  /** The entries that the archive knows to be lost, without reading its packs. Throws `UNAVAILABLE`. */
+  missing(): Promise<IndexRange[]>;
+  /** The state before the first pack, if retention has deleted the one with this entry. */
+  startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
+}
+
+/** The entries from `from` up to but not including `to`. */
+export interface IndexRange {
+  readonly from: number;
+  readonly to: number;
 }
 
 /** A pack without its entries, from which a new log makes a cold segment. */

@@ -5,7 +5,7 @@ import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { DIRECTORY, openOn, prepare } from "../../../../test/log/workload.ts";
 import { until } from "../../../../test/support/until.ts";
-import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, seededRandom, withFetches } from "#base";
+import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, ProglogError, seededRandom, withFetches } from "#base";
 import { noSideState } from "../format/control-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
 import { cursorOfMarker } from "../format/side-file.ts";
@@ -219,6 +219,81 @@ test("a lost pack costs exactly its offsets, until it is back", async () => {
   clock.advance(limits.lostRetryMs);
   await until(() => log.tiering.status.lostSegments === 0);
   assert.deepEqual(await contentOf(log), content);
+});
+
+/** Other replicas that have the entries of the archive up to `end`, and return one for each request. */
+function peersOf(log: Log, { entries }: MemoryArchive) {
+  const peers = { end: Infinity, isDown: false, asked: new Set<number>() };
+  log.tiering.copyLostFrom((index) => {
+    if (peers.isDown) return Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
+    peers.asked.add(index);
+    return Promise.resolve(index < peers.end ? entries.slice(index - 1, index) : []);
+  });
+  return peers;
+}
+
+test("a log copies what the archive has lost from other replicas, without a reader and across crashes", async () => {
+  const { disk, log, source, content } = await evicted(20);
+  Object.assign(source, { lost: { from: 1, to: 9 }, knowsLoss: true, coveredEnd: 0 });
+  const peers = peersOf(log, source);
+  for (const crashed of await crashesIn(disk, () => settle(log))) {
+    await using again = await open(crashed, source);
+    peersOf(again, source);
+    await settle(again);
+    assert.equal(again.tiering.awaitsPeers, false);
+    assert.deepEqual(await contentOf(again), content);
+  }
+  assert.deepEqual([...peers.asked], [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+  assert.ok(log.tiering.status.coldSegments > 0, "it has fetched segments that were not lost");
+
+  // The leader has uploaded the entries again. The log must not copy them after each eviction.
+  Object.assign(source, { lost: { from: 0, to: 0 }, knowsLoss: false, coveredEnd: Infinity });
+  await settle(log);
+  assert.equal(filesOf(disk, ".log").length, 2);
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("a loss is final only when the other replicas have answered, and they are asked again later", async () => {
+  const { log, clock, source, content } = await evicted();
+  const peers = Object.assign(peersOf(log, source), { isDown: true, end: 29 });
+  await settle(log);
+  assert.equal(log.tiering.awaitsPeers, false);
+  Object.assign(source, { lost: { from: 27, to: 30 }, coveredEnd: 0 });
+  await contentOf(log);
+  await assert.rejects(settle(log), { code: "UNAVAILABLE" });
+  assert.equal(log.tiering.awaitsPeers, true);
+
+  peers.isDown = false;
+  clock.advance(limits.tieringRetryMs);
+  await until(() => !log.tiering.awaitsPeers);
+  assert.equal(log.tiering.status.lostSegments, 1);
+  peers.asked.clear();
+  clock.advance(limits.lostPollMs);
+  await settle(log);
+  assert.deepEqual([...peers.asked], [29], "it downloads a segment that cannot become whole");
+
+  peers.end = Infinity;
+  clock.advance(limits.lostPollMs);
+  await until(() => log.tiering.status.lostSegments === 0);
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("a copy from other replicas has no erased content, and leaves room for appends", async () => {
+  const { disk, clock, log, source } = await evicted();
+  const { topicId, highWatermark: to } = recordsOf(log, "busy");
+  put(log, ENTRY_TYPE.removal, encodeRemovals([], [{ topicId, partition: 0, from: 1, to }]));
+  await commit(log);
+  await log.reclaim();
+  Object.assign(source, { lost: { from: 1, to: 20 }, knowsLoss: true, coveredEnd: 0 });
+  peersOf(log, source);
+  disk.capacityBytes = 2 ** 30;
+  disk.capacityBytes -= (await disk.free(DIRECTORY)) - log.space.reserveBytes - 30_000;
+  await assert.rejects(settle(log), { code: "RESOURCE_EXHAUSTED" });
+  assert.ok(log.tiering.awaitsPeers && !hasText(disk, "<busy 0>"));
+  disk.capacityBytes = 2 ** 30;
+  clock.advance(limits.tieringRetryMs);
+  await until(() => !log.tiering.awaitsPeers);
+  assert.ok(hasText(disk, "<busy 0>") && !hasText(disk, "<busy 1>"));
 });
 
 test("cleanup downloads nothing and finds no damage, and erased content is in no read and no file", async () => {

@@ -8,10 +8,11 @@ import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { lossesIn } from "../recovery/repair.ts";
+import { type EntrySource, lossesIn } from "../recovery/repair.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
+import { LostSegments } from "./lost-segments.ts";
 import { Moves, type MovesDeps } from "./moves.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
@@ -47,6 +48,7 @@ export class Tiering {
   readonly finder: BatchFinder;
   readonly #deps: TieringDeps;
   readonly #fetcher: Fetcher;
+  readonly #lost: LostSegments;
   readonly #moves: Moves;
   readonly #stop = new AbortController();
   readonly #steps = new Map<Lane, Promise<unknown>>();
@@ -77,6 +79,7 @@ export class Tiering {
     const reads = new ColdReads({ ...deps, fetcher, spansOf, fetchBack, clock: options.clock });
     this.reader = deps.reader.withCold(reads);
     this.finder = deps.finder.withCold(reads);
+    this.#lost = new LostSegments({ ...deps, fetcher, clock: options.clock });
     this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
   }
 
@@ -86,6 +89,22 @@ export class Tiering {
     this.#localBytes = localBytes;
     this.#schedule("fetch");
     if (localBytes > 0) this.#schedule("evict");
+  }
+
+  /** Names the other replicas as the source of entries that the archive has lost. See `LostSegments.peers`. */
+  copyLostFrom(peers: EntrySource): void {
+    this.#lost.peers = peers;
+    // A new server is not ready until the archive has answered.
+    void this.#pollLosses();
+  }
+
+  get hasArchive(): boolean {
+    return this.#fetcher.source !== undefined;
+  }
+
+  /** See `LostSegments.awaitsPeers`. */
+  get awaitsPeers(): boolean {
+    return this.#lost.awaitsPeers;
   }
 
   get status(): TieringStatus {
@@ -139,6 +158,7 @@ export class Tiering {
   /** Moves one segment now. Returns false if there is nothing to do. */
   async step(): Promise<boolean> {
     await this.#pollErasures();
+    await this.#pollLosses();
     return (await this.#inTurn("evict")) || this.#inTurn("fetch");
   }
 
@@ -175,6 +195,12 @@ export class Tiering {
     this.#nextPollAtMs = options.clock.monotonic() + limits.coldErasuresPollMs;
   }
 
+  async #pollLosses(): Promise<void> {
+    const { source } = this.#fetcher;
+    if (source !== undefined)
+      await this.#lost.poll(source).catch((error: unknown) => this.#report(error));
+  }
+
   async #evictOne(source: ColdSource): Promise<boolean> {
     const { segments, committed, log, reclaim, options } = this.#deps;
     const { localBytes, indexBytes, coldSegments } = this.status;
@@ -190,6 +216,7 @@ export class Tiering {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
       return this.#move(segment, async () => {
+        this.#lost.archived(segment);
         await source.setOnlyCopy(true);
         await reclaim.release((each) => each === segment);
         const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
@@ -204,18 +231,19 @@ export class Tiering {
   async #fetchOne(source: ColdSource): Promise<boolean> {
     const { segments, committed, log } = this.#deps;
     const isOff = this.#localBytes === 0;
+    const mayFetch = (each: Segment): boolean =>
+      each.end.index > log.control.logStart.index &&
+      // The fetched file can be larger, and recovery would then delete an empty active segment after it.
+      (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
+      this.#mayMove(each);
+    const { unasked, again } = this.#lost.due();
+    const urgent = unasked.find(mayFetch);
+    if (urgent !== undefined) return this.#copyLost(urgent, source);
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
     );
     const wanted = segments.all.findLast(
-      (each) =>
-        each.isCold &&
-        (isOff || each.needsFile) &&
-        !this.#isLost(each) &&
-        each.end.index > log.control.logStart.index &&
-        // The fetched file can be larger, and recovery would then delete an empty active segment after it.
-        (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
-        this.#mayMove(each),
+      (each) => each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && mayFetch(each),
     );
     if (stale !== undefined && wanted?.needsFile !== true) {
       return this.#move(stale, async () => {
@@ -223,19 +251,39 @@ export class Tiering {
         this.#isListStale ||= stale.kept === undefined;
       });
     }
-    if (wanted !== undefined) return this.#move(wanted, () => this.#fetchBack(wanted, source));
+    if (wanted !== undefined) {
+      return this.#move(wanted, async () => {
+        await this.#checkRoomForAll(wanted);
+        await this.#fetchBack(wanted, source);
+      });
+    }
+    const lost = again.find(mayFetch);
+    if (lost !== undefined) return this.#copyLost(lost, source);
     if (!this.#isListStale || (isOff && segments.hasCold)) return false;
     await this.#moves.saveList();
     if (isOff) await source.setOnlyCopy(false);
     return (this.#isListStale = false);
   }
 
+  #copyLost(segment: Segment, source: ColdSource): Promise<true> {
+    return this.#move(segment, async () => {
+      if (!(await unlessAborted(this.#lost.isHeld(segment), this.#stop.signal))) return;
+      await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
+      await this.#fetchBack(segment, source);
+    });
+  }
+
   async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
     const { reclaim, options } = this.#deps;
-    await this.#checkRoom(segment);
+    const { signal } = this.#stop;
+    const copy: EntrySource = async (fromIndex, toIndex) => {
+      // The size of a gap between packs is unknown.
+      await this.#checkRoom(segment, this.#spareBytes);
+      return unlessAborted(this.#lost.copy(segment, fromIndex, toIndex), signal);
+    };
     this.#isListStale = true;
     // Records may be erased during the download.
-    await this.#moves.fetchBack(segment, source, this.#stop.signal).finally(() => {
+    await this.#moves.fetchBack(segment, source, copy, signal).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
@@ -245,19 +293,30 @@ export class Tiering {
    * A forgotten `local-bytes` must not fill the disk and stop the appends. `coldBytes` includes removed
    * records, so a log that seems too large is still fetched until it takes half of its room.
    */
-  async #checkRoom(segment: Segment): Promise<void> {
+  async #checkRoomForAll(segment: Segment): Promise<void> {
+    const roomBytes = await this.#checkRoom(segment, segment.needsFile ? segment.sizeBytes : 0);
+    const { coldBytes, localBytes } = this.status;
+    if (
+      segment.needsFile ||
+      roomBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
+    )
+      return;
+    const message = `the disk has no room for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message);
+  }
+
+  /** Returns the free bytes above the reserve. */
+  async #checkRoom(segment: Segment, bytes: number): Promise<number> {
     const { space } = this.#deps;
     await space.refresh();
-    const { coldBytes, localBytes } = this.status;
-    const roomBytes = space.freeBytes - space.reserveBytes;
-    if (!segment.needsFile && roomBytes < Math.min(coldBytes, localBytes)) {
-      const message = `the disk has no room for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
-      throw new ProglogError("RESOURCE_EXHAUSTED", message);
-    }
-    if (roomBytes < segment.sizeBytes) {
-      const message = `fetching ${segment.path("log")} needs ${segment.sizeBytes} free bytes above the reserve: free some space`;
-      throw new ProglogError("RESOURCE_EXHAUSTED", message);
-    }
+    const roomBytes = Math.max(0, space.freeBytes - space.reserveBytes);
+    if (roomBytes >= bytes) return roomBytes;
+    const message = `fetching ${segment.path("log")} needs ${bytes} free bytes above the reserve: free some space`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message);
+  }
+
+  get #spareBytes(): number {
+    return limits.spareSegmentsMin * this.#deps.options.segmentBytesMax;
   }
 
   get #keepsDelayed(): boolean {
@@ -318,6 +377,7 @@ export class Tiering {
     const { segments } = this.#deps;
     this.#fetcher.tidy(segments.first.firstIndex);
     void this.#pollErasures();
+    void this.#pollLosses();
     try {
       while (await this.#inTurn(lane));
     } catch (error) {

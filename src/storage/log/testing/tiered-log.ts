@@ -126,6 +126,7 @@ export class MemoryArchive implements ColdSource {
   coveredEnd: number = Infinity;
   needs = 0;
   lost = { from: 0, to: 0 };
+  knowsLoss = false;
 
   constructor(entries: readonly Entry[], first: PrefixMarker) {
     this.entries = entries;
@@ -139,7 +140,11 @@ export class MemoryArchive implements ColdSource {
   readonly covers: ColdSource["covers"] = (_, { index }) =>
     Promise.resolve(index <= Math.min(this.coveredEnd, this.entries.length + 1));
 
-  readonly start: ColdSource["start"] = () => Promise.resolve(this.first);
+  readonly startAfter: ColdSource["startAfter"] = (index) =>
+    Promise.resolve(this.first.firstIndex > index ? this.first : undefined);
+
+  readonly missing: ColdSource["missing"] = () =>
+    Promise.resolve(this.knowsLoss ? [{ from: this.lost.from, to: this.lost.to + 1 }] : []);
 
   readonly pendingErasures: ColdSource["pendingErasures"] = () => Promise.resolve(() => false);
 
