@@ -259,6 +259,20 @@ for (const isRebuilt of [false, true]) {
   });
 }
 
+function packsWith({ archive }: ArchivedServers, text: string): string[] {
+  const paths = readdirSync(join(archive, "packs")).map((name) => join(archive, "packs", name));
+  return paths.filter((path) => unlessDeleted(path).includes(text));
+}
+
+/** The leader deletes a pack after it has replaced it. */
+function unlessDeleted(path: string): Buffer {
+  try {
+    return readFileSync(path);
+  } catch {
+    return Buffer.alloc(0);
+  }
+}
+
 test("a pack that only a follower still has survives the replacement of all servers, and is uploaded again", async (t) => {
   const servers = new ArchivedServers(t);
   let first = await servers.start("first", { ...SETTINGS, nodeName: "first" });
@@ -284,10 +298,7 @@ test("a pack that only a follower still has survives the replacement of all serv
       return Promise.reject(new ProglogError("UNAVAILABLE", "refused"));
     },
   );
-  const folder = join(servers.archive, "packs");
-  const packsWith = (text: string): string[] =>
-    readdirSync(folder).filter((name) => readFileSync(join(folder, name)).includes(text));
-  for (const name of packsWith("<5>")) rmSync(join(folder, name));
+  for (const path of packsWith(servers, "<5>")) rmSync(path);
 
   const second = await joining("second", first);
   await until(() => votersOf(second) === 3);
@@ -311,7 +322,35 @@ test("a pack that only a follower still has survives the replacement of all serv
   store.refusesPacks = false;
   const last = await servers.start("second", { ...SETTINGS, nodeName: "second" });
   assert.deepEqual(await valuesOf(last), values);
-  await until(() => packsWith("<5>").length > 0);
+  await until(() => packsWith(servers, "<5>").length > 0);
+});
+
+test("a read that finds a damaged pack makes the leader upload it again from a follower's copy", async (t) => {
+  const servers = new ArchivedServers(t);
+  const settings = { ...SETTINGS, nodeName: "first", scrubBytesPerSecond: 0 };
+  let first = await servers.start("first", settings);
+  const keeper = await servers.start("keeper", {
+    ...settings,
+    nodeName: "keeper",
+    localBytes: 2 ** 30,
+    startJoinAddrs: [first.gossipAddress],
+  });
+  await until(() => keeper.replica.status.configuration.voters.length === 2);
+  await append(first, ...Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`));
+  await until(() => first.replica.tiering.coldBytes > 100_000);
+  await first.close();
+  first = await servers.start("first", { ...settings, startJoinAddrs: [keeper.gossipAddress] });
+  await until(() => keeper.replica.isLeading || first.replica.isLeading);
+  await using operator = new ClusterClient(keeper.rpcAddress);
+  await operator.ask("TransferLeadership", { to: "first" });
+  await until(() => first.replica.isLeading);
+  const [path = ""] = packsWith(servers, "<5>");
+  const bytes = readFileSync(path);
+  writeFileSync(path, bytes.with(bytes.indexOf("<5>"), 0));
+
+  await assert.rejects(lostOn(first, "default"), { code: "UNAVAILABLE" });
+  await until(() => packsWith(servers, "<5>").length > 0);
+  assert.deepEqual(await lostOn(first, "default"), []);
 });
 
 for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {

@@ -24,6 +24,7 @@ export interface FetchEntries extends Addressed {
   readonly kind: "fetchEntries";
   /** Copied to the response. */
   readonly request: number;
+  /** 0 has a special meaning in these two; see `PeerEntries`. */
   readonly fromIndex: number;
   readonly toIndex: number;
 }

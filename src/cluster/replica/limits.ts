@@ -61,8 +61,10 @@ export const repairTimeoutMs = 2_000;
 export const repairRetryMs = 500;
 /** The timeout is a second longer for each this many damaged bytes, up to the size of one entry. */
 export const repairBytesPerSecondMin: number = 1 * MiB;
-/** How long a replica that asks for the entries of lost packs remembers which of the others answer. */
-export const answeringKeptMs = 10_000;
+/** A replica that asks for entries of lost packs pings the voters again after this time. */
+export const pingKeptMs = 5_000;
+/** It waits this long for a voter that does not answer, which is enough for a restart. */
+export const silentVoterWaitMs = 300_000;
 
 /** Concurrent requests with forwarded appends. Further appends are queued. */
 export const forwardCallsMax = 16;

@@ -20,7 +20,7 @@ test("a learner that is slightly behind keeps pace; one that falls further behin
   const members = new Members(
     consensus,
     { ...systemClock, monotonic: () => time.ms },
-    () => undefined,
+    { mayBeIncomplete: false, ping: () => Promise.resolve(true) },
   );
   /** One entry is committed per millisecond. */
   const looked = (): boolean[] =>

@@ -3,6 +3,7 @@ import type { Clock, Configuration, ConfigurationMember } from "#base";
 import type { ConfigurationOperation, ReplicaId } from "#cluster/raft";
 import type { Consensus } from "./consensus/consensus.ts";
 import * as limits from "./limits.ts";
+import type { PeerEntries } from "./peer-entries.ts";
 
 interface Change {
   readonly index: number;
@@ -10,8 +11,7 @@ interface Change {
   readonly reject: (error: ProglogError) => void;
 }
 
-/** Asks a learner whether it has all entries that the others have. Undefined if that needs no question. */
-type CompletenessCheck = (replicaId: ReplicaId) => Promise<boolean> | undefined;
+type Learners = Pick<PeerEntries, "mayBeIncomplete" | "ping">;
 
 /**
  * Membership changes, made by the leader (thesis chapter 4). A new member starts as a learner and
@@ -22,7 +22,7 @@ type CompletenessCheck = (replicaId: ReplicaId) => Promise<boolean> | undefined;
 export class Members {
   readonly #consensus: Consensus;
   readonly #clock: Clock;
-  readonly #isComplete: CompletenessCheck;
+  readonly #learners: Learners;
   #changes: Change[] = [];
   /** The commit index a short time ago, with the configuration of that time. */
   #goal: { readonly of?: Configuration; readonly atMs: number; readonly index: number } = {
@@ -30,10 +30,10 @@ export class Members {
     index: 0,
   };
 
-  constructor(consensus: Consensus, clock: Clock, isComplete: CompletenessCheck) {
+  constructor(consensus: Consensus, clock: Clock, learners: Learners) {
     this.#consensus = consensus;
     this.#clock = clock;
-    this.#isComplete = isComplete;
+    this.#learners = learners;
   }
 
   /**
@@ -53,8 +53,7 @@ export class Members {
    * `UNAVAILABLE` if it is behind, or still copies entries that the archive has lost.
    */
   async promote(replicaId: ReplicaId): Promise<void> {
-    const answer = this.#isComplete(replicaId);
-    const isComplete = answer === undefined || (await answer);
+    const isComplete = !this.#learners.mayBeIncomplete || (await this.#learners.ping(replicaId));
     const { learners } = this.#consensus.configuration;
     const member = learners.find((learner) => learner.replicaId === replicaId);
     if (member === undefined) throw refused(`replica ${replicaId} is not a learner`);
@@ -67,7 +66,7 @@ export class Members {
     if (!isComplete) {
       throw new ProglogError(
         "UNAVAILABLE",
-        `${member.name} has not confirmed that it has all entries. It may be copying some that the archive has lost: see its log`,
+        `${member.name} has not confirmed that it has all entries. It may be waiting for the archive, or copying entries that the archive has lost: see its log`,
       );
     }
     const old = this.#namesakes(member);

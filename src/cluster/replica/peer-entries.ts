@@ -1,6 +1,7 @@
 import { ProglogError } from "#base";
 import type { Clock, Entry } from "#base";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "#cluster/raft";
+import type { Consensus } from "./consensus/consensus.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
@@ -11,20 +12,17 @@ export interface PeerEntriesDeps {
   readonly replicaId: ReplicaId;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly commitIndex: () => number;
-  /** Replicas that may have missing entries, the leader first. */
-  readonly sources: () => readonly ReplicaId[];
-  readonly leader: () => ReplicaId;
+  readonly consensus: Pick<Consensus, "agreedIndex" | "configuration" | "isLeader">;
   readonly readBarrier: () => Promise<void>;
-  /** Whether this replica must not become a voter yet. It then answers no ping. */
-  readonly isIncomplete: () => boolean;
 }
 
-/** Undefined if none has come in time. */
+/** Undefined after a timeout. */
 type Answer = readonly Entry[] | undefined;
 
 /** No entry has this index, so replicas of all releases answer a request for it at once. */
 const PING_INDEX = 0;
+/** As `toIndex`, it requests one entry that the archive has lost. A replica for which it is cold answers at once. */
+const PROBE = 0;
 
 /** Requests committed entries from other replicas outside of Raft, and answers their requests. */
 export class PeerEntries {
@@ -33,13 +31,28 @@ export class PeerEntries {
   readonly #asked = new Map<number, (answer: Answer) => void>();
   #requests = 0;
   #isClosed = false;
-  /** The sources that have answered a ping. The one that has last returned entries is first. */
-  #answering: { ids: ReplicaId[]; untilMs: number } = { ids: [], untilMs: -Infinity };
+  /** The voters that have answered a ping, and whether the others have been silent for long enough. */
+  #answering = { ids: [] as ReplicaId[], isEnough: false, atMs: -Infinity };
+  /** Since when some voter has answered no ping. */
+  #silentSinceMs = Infinity;
   /** The size of lost entries is unknown, so this grows with each timeout. */
   #expectedBytes = 0;
 
   constructor(deps: PeerEntriesDeps) {
     this.#deps = deps;
+  }
+
+  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  get isIncomplete(): boolean {
+    const { log, replicaId, consensus } = this.#deps;
+    const { voters, votersOutgoing } = consensus.configuration;
+    const votes = [...voters, ...votersOutgoing].some((each) => each.replicaId === replicaId);
+    return !votes && log.tiering.awaitsOthers;
+  }
+
+  /** Whether that can hold for another replica of this cluster. */
+  get mayBeIncomplete(): boolean {
+    return this.#deps.log.tiering.hasArchive;
   }
 
   take(message: PeerMessage): void {
@@ -71,47 +84,61 @@ export class PeerEntries {
     });
   }
 
-  /** Whether a replica answers. */
+  /** Whether a replica answers. An incomplete one does not. */
   async ping(to: ReplicaId): Promise<boolean> {
     return (await this.ask(to, PING_INDEX, PING_INDEX, 0)) !== undefined;
   }
 
-  /**
-   * Entries from any source that has the first of them. Empty if the leader and all others that are reachable
-   * lack it. Throws `UNAVAILABLE` if that is not known.
-   */
+  /** See `OtherReplicas.read`. */
   async fromAny(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const ids = await this.#findAnswering();
+    const { log, consensus, readBarrier } = this.#deps;
+    if (consensus.isLeader) log.tiering.doubt(fromIndex);
+    const { ids, isEnough } = await this.#findAnswering();
     let hasAllAnswers = true;
-    for (const [place, id] of ids.entries()) {
-      const entries = await this.ask(id, fromIndex, toIndex, this.#expectedBytes);
-      hasAllAnswers &&= entries !== undefined;
-      if (entries?.[0]?.index !== fromIndex) continue;
-      ids.unshift(...ids.splice(place, 1));
-      // The entries can lack records, whose removal this replica must know before it stores them.
-      await this.#deps.readBarrier();
-      return entries;
+    for (const id of ids) {
+      let entries = await this.ask(id, fromIndex, PROBE, this.#expectedBytes);
+      if (entries?.length === 0) continue;
+      if (entries !== undefined && toIndex > fromIndex)
+        entries = await this.ask(id, fromIndex, toIndex, this.#expectedBytes);
+      if (entries?.[0]?.index === fromIndex) {
+        // The entries can lack records, whose removal this replica must know before it stores them.
+        await readBarrier();
+        return entries;
+      }
+      hasAllAnswers = false;
     }
-    if (hasAllAnswers) return [];
-    this.#answering.untilMs = -Infinity;
-    this.#expectedBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
-    throw unanswered();
+    if (hasAllAnswers && isEnough) return [];
+    if (!hasAllAnswers) {
+      const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
+      this.#expectedBytes = Math.min(grownBytes, limits.largeEntryBytesMax);
+    }
+    const message =
+      "another server has not answered a request for entries that the archive has lost";
+    throw new ProglogError("UNAVAILABLE", message);
   }
 
   /** The result is kept for a while, or a server that is down would cost a timeout for each request. */
-  async #findAnswering(): Promise<ReplicaId[]> {
-    const { clock, sources, leader, readBarrier } = this.#deps;
-    if (clock.monotonic() < this.#answering.untilMs) return this.#answering.ids;
+  async #findAnswering(): Promise<{ ids: readonly ReplicaId[]; isEnough: boolean }> {
+    const { clock, consensus, replicaId, readBarrier } = this.#deps;
+    const ageMs = clock.monotonic() - this.#answering.atMs;
+    if (ageMs < limits.pingKeptMs) return this.#answering;
     // A replica that is behind does not know the present voters.
     await readBarrier();
-    const all = sources();
-    const answers = await Promise.all(
-      all.map(async (id) => (await this.ping(id)) || this.ping(id)),
-    );
-    if (answers[all.indexOf(leader())] === false) throw unanswered();
+    const { voters, votersOutgoing, learners } = consensus.configuration;
+    // A voter with the name of a learner has lost its disk.
+    const others = [...voters, ...votersOutgoing]
+      .filter((voter) => !learners.some(({ name }) => name === voter.name))
+      .map((voter) => voter.replicaId);
+    const all = [...new Set(others)].filter((id) => id !== replicaId);
+    const answers = await Promise.all(all.map((id) => this.ping(id)));
     const ids = all.filter((_, at) => answers[at]);
-    this.#answering = { ids, untilMs: clock.monotonic() + limits.answeringKeptMs };
-    return ids;
+    const atMs = clock.monotonic();
+    const hasAll = ids.length === all.length;
+    if (hasAll || ageMs > limits.silentVoterWaitMs) this.#silentSinceMs = Infinity;
+    if (!hasAll) this.#silentSinceMs = Math.min(this.#silentSinceMs, atMs);
+    const isEnough = hasAll || atMs - this.#silentSinceMs >= limits.silentVoterWaitMs;
+    this.#answering = { ids, isEnough, atMs };
+    return this.#answering;
   }
 
   #received({ request, entries }: FetchedEntries): void {
@@ -122,29 +149,28 @@ export class PeerEntries {
       end(entries);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      end([]);
+      end(undefined);
     }
   }
 
   /** Returns only committed entries, read from disk with verified checksums. */
   async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
-    const { log, name, peers, commitIndex, isIncomplete } = this.#deps;
-    if (fromIndex === PING_INDEX && isIncomplete()) return;
-    const last = Math.min(toIndex, commitIndex());
-    let entries: readonly Entry[] = [];
-    if (fromIndex >= log.firstIndex && fromIndex <= last) {
+    const { log, name, peers, consensus } = this.#deps;
+    if (fromIndex === PING_INDEX && this.isIncomplete) return;
+    const isProbe = toIndex === PROBE && fromIndex !== PING_INDEX;
+    if (isProbe && consensus.isLeader) log.tiering.doubt(fromIndex);
+    const last = Math.min(isProbe ? fromIndex : toIndex, consensus.agreedIndex);
+    const isRefused = isProbe && log.tiering.isCold(fromIndex, fromIndex);
+    let entries: Answer = [];
+    if (fromIndex >= log.firstIndex && fromIndex <= last && !isRefused) {
       const options = { maxBytes: limits.raftMessageBytesMax, toIndex: last };
       entries = await log.readEntries(fromIndex, options).catch((error: unknown) => {
-        if (error instanceof ProglogError) return [];
-        throw error;
+        if (!(error instanceof ProglogError)) throw error;
+        // After an empty answer to a probe, readers skip the entry.
+        return isProbe && error.code === "UNAVAILABLE" ? undefined : [];
       });
     }
-    if (this.#isClosed) return;
+    if (this.#isClosed || entries === undefined) return;
     peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries });
   }
-}
-
-function unanswered(): ProglogError {
-  const message = "another server has not answered a request for entries that the archive has lost";
-  return new ProglogError("UNAVAILABLE", message);
 }

@@ -142,30 +142,31 @@ export class Replica implements AsyncDisposable {
       relocate: (id) => this.compaction.relocate(id),
       ...ports,
     });
-    // Includes committed entries that cannot be applied because they are damaged.
-    const commitIndex = (): number => consensus.agreedIndex;
-    const forCopies = { log, commitIndex, sources: () => this.#sources(), ...ports };
     const peerEntries = (this.#peerEntries = new PeerEntries({
+      log,
       name: this.name,
       replicaId,
-      leader: () => consensus.leader,
+      consensus,
       readBarrier: () => this.readBarrier(),
-      isIncomplete: () => this.isIncomplete,
-      ...forCopies,
+      ...ports,
     }));
-    log.tiering.copyLostFrom((fromIndex, toIndex) => peerEntries.fromAny(fromIndex, toIndex));
-    // Only in a cluster with an archive can a learner lack entries that it has acknowledged.
-    const isComplete = (id: ReplicaId): Promise<boolean> | undefined =>
-      log.tiering.hasArchive ? peerEntries.ping(id) : undefined;
-    this.members = new Members(consensus, ports.clock, isComplete);
+    log.tiering.copyLostFrom({
+      exist: () => !consensus.isAlone,
+      read: (fromIndex, toIndex) => peerEntries.fromAny(fromIndex, toIndex),
+    });
+    this.members = new Members(consensus, ports.clock, peerEntries);
     this.#repair = new Repair({
+      log,
       peerEntries,
+      // Includes committed entries that cannot be applied because they are damaged.
+      commitIndex: () => consensus.agreedIndex,
+      sources: () => this.#sources(),
       lastSource: options.lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
       onFailed: (error) => consensus.fail(error),
-      ...forCopies,
+      ...ports,
     });
   }
 
@@ -314,11 +315,9 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.tiering.status;
   }
 
-  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  /** See `PeerEntries.isIncomplete`. */
   get isIncomplete(): boolean {
-    const { voters, votersOutgoing } = this.#consensus.configuration;
-    const votes = [...voters, ...votersOutgoing].some((each) => each.replicaId === this.replicaId);
-    return !votes && this.#options.log.tiering.awaitsPeers;
+    return this.#peerEntries.isIncomplete;
   }
 
   /** The committed records of a partition in `topicTable`; undefined if it is not there. */
@@ -372,17 +371,15 @@ export class Replica implements AsyncDisposable {
     });
   }
 
-  /** Readers skip lost records, so a loss is temporary while another server may still have them. */
+  /**
+   * Records that this disk has lost are being restored from other servers, so the error is
+   * temporary.
+   */
   #temporaryIfRepairable(error: unknown): unknown {
     if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
+    if (!this.#repair.hasUntriedSources || "cold" in error.details) return error;
     const { details } = error;
-    const { log, lastSource } = this.#options;
-    const isCold = "cold" in details;
-    const mayReturn = isCold
-      ? !this.#consensus.isAlone && log.tiering.awaitsPeers
-      : this.#repair.hasUntriedSources;
-    if (!mayReturn) return error;
-    const orArchive = isCold || lastSource === undefined ? "" : " or the archive";
+    const orArchive = this.#options.lastSource === undefined ? "" : " or the archive";
     const message = `${error.message}; they are being restored from the other servers${orArchive}`;
     return new ProglogError("UNAVAILABLE", message, { cause: error, details });
   }

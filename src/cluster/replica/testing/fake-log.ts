@@ -266,7 +266,9 @@ export class FakeLog implements ReplicaLog {
       status: { limitBytes: 0, localBytes: this.sizeBytes, ...cold, ...fetched },
       localFrom: () => local,
       hasArchive: false,
-      awaitsPeers: false,
+      awaitsOthers: false,
+      isCold: () => false,
+      doubt: () => undefined,
       copyLostFrom: () => undefined,
     };
   }

@@ -7,7 +7,7 @@ const NOT_JOINED = "the server has not joined a cluster yet";
 const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
 const INCOMPLETE =
-  "the server is checking the archive, and copies what it has lost from the others";
+  "the server is checking the archive for lost packs, or copying their entries from other servers";
 
 type WatchedReplica = Pick<
   Replica,
@@ -114,7 +114,8 @@ export class ClusterReadiness {
       [this.#isCaughtUp, this.#isBehind] = [false, true];
     }
     const reason = this.#update();
-    if (reason === CATCHING_UP || (reason === undefined && !isLeader)) void this.#passBarrier();
+    const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
+    if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Also at later ticks, because streams that were reading old records reach the end later.
     const refusal = this.readRefusal;
     if (refusal !== undefined) this.dismissReads(refusal);

@@ -20,6 +20,8 @@ export interface Reliance {
   /** The id of the archive that has their entries; undefined while no segment is cold. */
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
+  /** The entries that a server has missed in the archive since the last call. */
+  takeDoubted(): readonly number[];
 }
 
 /** It is never undone, because no server knows whether the others still have cold segments. */

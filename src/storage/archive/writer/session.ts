@@ -369,7 +369,7 @@ export class Session {
 
   /** Reads the next packs back, and states in `head` which ones the servers can rely on. */
   async #verify(): Promise<number> {
-    const { clock, limits, beginsTiering, observer } = this.#options;
+    const { clock, limits, beginsTiering, observer, reliance } = this.#options;
     const catalog = this.#catalog;
     await catalog.settle();
     if (!catalog.head.isOnlyCopy) {
@@ -381,8 +381,13 @@ export class Session {
     const lostRows = (): Row[] =>
       this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));
     const [known, listed] = [new Set(lostRows()), new Set(head.lostPacks)];
-    // A former leader has found these losses, or they have ended.
-    const doubted = packs.filter((row) => listed.has(row.before.index) && !known.has(row));
+    const missed = reliance?.takeDoubted() ?? [];
+    const isMissed = ({ before, after }: Row): boolean =>
+      missed.some((index) => before.index <= index && index < after.index);
+    // A former leader or a read has found these losses, or they have ended.
+    const doubted = packs.filter(
+      (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
+    );
     await this.#scrubber.readBack(doubted.map(keyOf));
     const untilMs = clock.monotonic() + limits.packIntervalMs;
     let { verifiedEnd } = head;

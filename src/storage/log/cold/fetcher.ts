@@ -156,11 +156,15 @@ export class Fetcher {
     for (const stop of this.#running) stop.abort();
   }
 
-  /** One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. */
+  /**
+   * One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. With `notesLoss`,
+   * readers skip what it finds lost. In a damaged pack that is the rest of the span, which smaller requests may get.
+   */
   async download(
     span: Span,
     subject: string,
     take: Parameters<ColdSource["read"]>[2],
+    notesLoss = true,
   ): Promise<void> {
     const { clock } = this.#options;
     const stop = new AbortController();
@@ -209,7 +213,7 @@ export class Fetcher {
       const late = "the archive has not sent the records in time: try again";
       const error = stop.signal.aborted ? new ProglogError("UNAVAILABLE", late) : caught;
       if (error instanceof ProglogError && this.source !== undefined)
-        this.#noteFailure(error, next);
+        this.#noteFailure(error, next, notesLoss);
       throw error;
     } finally {
       cancel();
@@ -217,7 +221,7 @@ export class Fetcher {
     }
   }
 
-  #noteFailure(error: ProglogError, fromIndex: number): void {
+  #noteFailure(error: ProglogError, fromIndex: number, notesLoss: boolean): void {
     const { observer } = this.#options;
     const reason = errorText(error);
     const toIndex = Number(error.details["to_index"]);
@@ -226,7 +230,7 @@ export class Fetcher {
       const known = this.#lost.get(toIndex + 1);
       if (known === undefined)
         observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex, reason });
-      this.#lost.set(toIndex + 1, Math.min(fromIndex, known ?? fromIndex));
+      if (notesLoss) this.#lost.set(toIndex + 1, Math.min(fromIndex, known ?? fromIndex));
     } else if (!this.#isFailing) {
       this.#isFailing = true;
       observer.log("warn", "log.fetch-failed", { reason });

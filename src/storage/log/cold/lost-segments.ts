@@ -7,6 +7,13 @@ import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
 import type { ColdSource, IndexRange } from "./source.ts";
 
+/** The other replicas of a log. */
+export interface OtherReplicas {
+  readonly exist: () => boolean;
+  /** Returns no entries if the first one is on none of their disks. Throws `UNAVAILABLE` if that is not known. */
+  readonly read: EntrySource;
+}
+
 interface LostSegmentsDeps extends Pick<LogParts, "log" | "segments"> {
   readonly fetcher: Fetcher;
   readonly clock: Clock;
@@ -14,44 +21,45 @@ interface LostSegmentsDeps extends Pick<LogParts, "log" | "segments"> {
 
 /**
  * Finds the cold segments of which the archive lacks entries, and asks the other replicas for these. One that
- * had not evicted them has the last copy, which would be gone when its server is replaced.
+ * has not evicted them has the last copy, which would be gone when its server is replaced.
  */
 export class LostSegments {
-  /** Returns no entries only if the other replicas lack them. Throws `UNAVAILABLE` if that is not known. */
-  peers: EntrySource | undefined;
+  others: OtherReplicas | undefined;
   readonly #deps: LostSegmentsDeps;
-  /** What the archive itself knows to be missing. Undefined until it has answered. */
+  /** The losses that the archive lists. Undefined until it has answered. */
   #missing: readonly IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
   /** The entry that the other replicas lacked, and when they said so. */
-  readonly #lacked = new Map<Segment, { index: number; atMs: number }>();
+  readonly #lacked = new WeakMap<Segment, { index: number; atMs: number }>();
 
   constructor(deps: LostSegmentsDeps) {
     this.#deps = deps;
   }
 
   /** Whether another replica may have entries that neither this disk nor the archive has. */
-  get awaitsPeers(): boolean {
-    if (this.peers === undefined || !this.#deps.segments.hasCold) return false;
-    return this.#missing === undefined || this.due().unasked.length > 0;
+  get awaitsOthers(): boolean {
+    if (this.others === undefined || !this.#deps.segments.hasCold) return false;
+    if (this.#missing === undefined) return true;
+    return [...this.#find().keys()].some((segment) => !this.isFinal(segment));
   }
 
-  /** The segments for which the other replicas were never asked, and those for which that is long ago. */
-  due(): { unasked: Segment[]; again: Segment[] } {
-    const found = this.peers === undefined ? new Map<Segment, number>() : this.#find();
-    const beforeMs = this.#deps.clock.monotonic() - limits.lostPollMs;
-    const again: Segment[] = [];
-    for (const [segment, { atMs }] of this.#lacked) {
-      if (!found.delete(segment)) this.#lacked.delete(segment);
-      else if (atMs <= beforeMs) again.push(segment);
-    }
-    return { unasked: [...found.keys()], again };
+  /** Whether readers may skip the entries of a segment that the archive has lost. */
+  isFinal(segment: Segment): boolean {
+    return this.others?.exist() !== true || this.#ageMs(segment) < limits.lossFinalMs;
   }
 
-  /** Asks the archive what it has lost, because that must not wait for a reader. */
+  /** The segments for which the other replicas must be asked now, each with the entry to ask for. */
+  due(): [segment: Segment, index: number][] {
+    if (this.others === undefined) return [];
+    return [...this.#find()]
+      .filter(([segment]) => this.#ageMs(segment) >= limits.lostPollMs)
+      .map(([segment, index]) => [segment, this.#lacked.get(segment)?.index ?? index]);
+  }
+
+  /** Asks the archive what it has lost, because a copy must not wait for a reader. */
   async poll(source: ColdSource): Promise<void> {
     const { segments, clock } = this.#deps;
-    if (this.peers === undefined || clock.monotonic() < this.#nextPollAtMs || !segments.hasCold)
+    if (this.others === undefined || clock.monotonic() < this.#nextPollAtMs || !segments.hasCold)
       return;
     this.#nextPollAtMs = Infinity;
     let waitMs = limits.tieringRetryMs;
@@ -69,28 +77,27 @@ export class LostSegments {
     this.#deps.fetcher.forgetLost(firstIndex, end.index);
   }
 
-  /** Requests one entry, so that a segment is downloaded only if it may become whole. */
-  async isHeld(segment: Segment): Promise<boolean> {
-    const index = this.#lacked.get(segment)?.index ?? this.#find().get(segment);
-    return index !== undefined && (await this.#ask(segment, index, index)).length > 0;
+  /** Entries of a segment from another replica; empty if none has the first one. */
+  async ask(segment: Segment, index: number, toIndex: number): Promise<readonly Entry[]> {
+    const entries = (await this.others?.read(index, toIndex)) ?? [];
+    if (entries.length > 0) this.#lacked.delete(segment);
+    else this.#lacked.set(segment, { index, atMs: this.#deps.clock.monotonic() });
+    return entries;
   }
 
-  /** Returns at least the first of these entries of a segment, or throws. */
+  /** Like `ask`, but throws instead of returning nothing. */
   async copy(segment: Segment, fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const entries = await this.#ask(segment, fromIndex, toIndex);
+    const entries = await this.ask(segment, fromIndex, toIndex);
     if (entries.length > 0) return entries;
     const message = `the archive has lost entry ${fromIndex}, and no other server has it: put its pack back`;
     throw new ProglogError("DATA_LOSS", message);
   }
 
-  async #ask(segment: Segment, index: number, toIndex: number): Promise<readonly Entry[]> {
-    const entries = (await this.peers?.(index, toIndex)) ?? [];
-    if (entries.length === 0)
-      this.#lacked.set(segment, { index, atMs: this.#deps.clock.monotonic() });
-    return entries;
+  #ageMs(segment: Segment): number {
+    return this.#deps.clock.monotonic() - (this.#lacked.get(segment)?.atMs ?? -Infinity);
   }
 
-  /** Each segment with one of its lost entries. A failed read knows these best, so its ranges come last. */
+  /** Each segment with the last entry of a lost range, because replicas evict the earlier ones first. */
   #find(): Map<Segment, number> {
     const { segments, fetcher, log } = this.#deps;
     const withoutIndexes = segments.all
@@ -98,11 +105,12 @@ export class LostSegments {
       .map(({ firstIndex, end }) => ({ from: firstIndex, to: end.index }));
     const found = new Map<Segment, number>();
     for (const { from, to } of [...withoutIndexes, ...(this.#missing ?? []), ...fetcher.lost]) {
-      for (let next = Math.max(from, log.control.logStart.index); next < to;) {
-        const segment = segments.forIndex(next);
-        if (segment === undefined || segment === segments.active) break;
-        if (segment.isCold) found.set(segment, Math.max(from, segment.firstIndex));
+      for (let next = Math.max(from, segments.first.firstIndex); next < to;) {
+        const segment = segments.forIndex(next) as Segment;
+        if (segment === segments.active) break;
         next = segment.end.index;
+        if (segment.isCold && next > log.control.logStart.index)
+          found.set(segment, Math.min(to, next) - 1);
       }
     }
     return found;

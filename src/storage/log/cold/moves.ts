@@ -41,6 +41,15 @@ export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committe
   readonly withoutRemoved: (entry: Entry) => Entry;
 }
 
+export interface FetchBackOptions {
+  readonly source: ColdSource;
+  /** Returns entries that the archive has lost, or throws. */
+  readonly copy: EntrySource;
+  /** See `Fetcher.download`. */
+  readonly notesLoss: boolean;
+  readonly signal: AbortSignal;
+}
+
 /** Moves segments between the disk and the archive. After a crash at any point, a segment is whole or cold. */
 export class Moves {
   readonly #deps: MovesDeps;
@@ -105,15 +114,10 @@ export class Moves {
 
   /**
    * Writes the `.log` file of a cold segment again, without removed and erased records. Retention can have
-   * deleted the pack in which the first segment begins. A shorter segment then takes its place. `copy` returns
-   * entries that the archive has lost, or throws.
+   * deleted the pack in which the first segment begins. A shorter segment then takes its place.
    */
-  async fetchBack(
-    cold: Segment,
-    source: ColdSource,
-    copy: EntrySource,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async fetchBack(cold: Segment, how: FetchBackOptions): Promise<void> {
+    const { source, signal } = how;
     const { options, segments, log } = this.#deps;
     const { disk, directory } = options;
     const place = this.#placing(cold);
@@ -126,7 +130,7 @@ export class Moves {
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const file = await Replacement.open(disk, segment, "fetch");
     try {
-      await this.#download(segment, file, copy);
+      await this.#download(segment, file, how);
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await place(async () => {
@@ -146,7 +150,11 @@ export class Moves {
     }
   }
 
-  async #download({ start, end }: Segment, file: Replacement, copy: EntrySource): Promise<void> {
+  async #download(
+    { start, end }: Segment,
+    file: Replacement,
+    { copy, notesLoss }: FetchBackOptions,
+  ): Promise<void> {
     const { fetcher, committed, log, withoutRemoved } = this.#deps;
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
@@ -163,11 +171,11 @@ export class Moves {
     };
     while (next < end.index) {
       try {
-        await fetcher.download({ from: next, to: end.index, bytes: 0 }, "", write);
+        await fetcher.download({ from: next, to: end.index, bytes: 0 }, "", write, notesLoss);
         break;
       } catch (error) {
-        const lostEnd = hasCode(error, "DATA_LOSS") ? fetcher.lostEnd(next) : undefined;
-        if (lostEnd === undefined) throw error;
+        const lostEnd = hasCode(error, "DATA_LOSS") ? Number(error.details["to_index"]) + 1 : 0;
+        if (!(lostEnd > next)) throw error;
         const to = Math.min(lostEnd, end.index);
         while (next < to) await write(await copy(next, to - 1), 0);
       }

@@ -3,6 +3,7 @@ import { hash } from "node:crypto";
 import { test } from "node:test";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
+import { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { DIRECTORY, openOn, prepare } from "../../../../test/log/workload.ts";
 import { until } from "../../../../test/support/until.ts";
 import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, ProglogError, seededRandom, withFetches } from "#base";
@@ -221,33 +222,38 @@ test("a lost pack costs exactly its offsets, until it is back", async () => {
   assert.deepEqual(await contentOf(log), content);
 });
 
-/** Other replicas that have the entries of the archive up to `end`, and return one for each request. */
+/** Other replicas that have the entries of the archive from `first` on, and return one for each request. */
 function peersOf(log: Log, { entries }: MemoryArchive) {
-  const peers = { end: Infinity, isDown: false, asked: new Set<number>() };
-  log.tiering.copyLostFrom((index) => {
+  const peers = { first: 0, isDown: false, asked: new Set<number>() };
+  const read = (index: number) => {
     if (peers.isDown) return Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
     peers.asked.add(index);
-    return Promise.resolve(index < peers.end ? entries.slice(index - 1, index) : []);
-  });
+    return Promise.resolve(index >= peers.first ? entries.slice(index - 1, index) : []);
+  };
+  log.tiering.copyLostFrom({ exist: () => true, read });
   return peers;
 }
 
 test("a log copies what the archive has lost from other replicas, without a reader and across crashes", async () => {
-  const { disk, log, source, content } = await evicted(20);
+  const { disk, clock, log, source, content } = await evicted(20);
   Object.assign(source, { lost: { from: 1, to: 9 }, knowsLoss: true, coveredEnd: 0 });
   const peers = peersOf(log, source);
   for (const crashed of await crashesIn(disk, () => settle(log))) {
     await using again = await open(crashed, source);
     peersOf(again, source);
     await settle(again);
-    assert.equal(again.tiering.awaitsPeers, false);
+    assert.equal(again.tiering.awaitsOthers, false);
     assert.deepEqual(await contentOf(again), content);
   }
-  assert.deepEqual([...peers.asked], [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+  assert.deepEqual(peers.asked, new Set([1, 2, 3, 4, 5, 6, 7, 8, 9]));
   assert.ok(log.tiering.status.coldSegments > 0, "it has fetched segments that were not lost");
 
   // The leader has uploaded the entries again. The log must not copy them after each eviction.
   Object.assign(source, { lost: { from: 0, to: 0 }, knowsLoss: false, coveredEnd: Infinity });
+  await settle(log);
+  assert.equal(filesOf(disk, ".log").length, 3, "it does not keep a new copy");
+  source.missing = () => Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
+  clock.advance(limits.copyKeptMs);
   await settle(log);
   assert.equal(filesOf(disk, ".log").length, 2);
   assert.deepEqual(await contentOf(log), content);
@@ -255,27 +261,36 @@ test("a log copies what the archive has lost from other replicas, without a read
 
 test("a loss is final only when the other replicas have answered, and they are asked again later", async () => {
   const { log, clock, source, content } = await evicted();
-  const peers = Object.assign(peersOf(log, source), { isDown: true, end: 29 });
+  const peers = Object.assign(peersOf(log, source), { isDown: true, first: 29 });
   await settle(log);
-  assert.equal(log.tiering.awaitsPeers, false);
+  assert.equal(log.tiering.awaitsOthers, false);
   Object.assign(source, { lost: { from: 27, to: 30 }, coveredEnd: 0 });
-  await contentOf(log);
+  await assert.rejects(contentOf(log), { code: "UNAVAILABLE" });
   await assert.rejects(settle(log), { code: "UNAVAILABLE" });
-  assert.equal(log.tiering.awaitsPeers, true);
+  assert.equal(log.tiering.awaitsOthers, true);
 
   peers.isDown = false;
   clock.advance(limits.tieringRetryMs);
-  await until(() => !log.tiering.awaitsPeers);
-  assert.equal(log.tiering.status.lostSegments, 1);
+  await settle(log);
+  assert.ok((await contentOf(log)).flat().includes("lost"));
   peers.asked.clear();
   clock.advance(limits.lostPollMs);
   await settle(log);
-  assert.deepEqual([...peers.asked], [29], "it downloads a segment that cannot become whole");
+  assert.deepEqual([...peers.asked], [27], "it downloads a segment that cannot become whole");
 
-  peers.end = Infinity;
+  peers.first = 0;
   clock.advance(limits.lostPollMs);
-  await until(() => log.tiering.status.lostSegments === 0);
+  await settle(log);
   assert.deepEqual(await contentOf(log), content);
+});
+
+test("a copy from other replicas that fails does not make readers skip more records", async () => {
+  const { log, source } = await evicted();
+  Object.assign(source, { lost: { from: 27, to: 30 }, knowsLoss: true, coveredEnd: 0 });
+  peersOf(log, source).first = 29;
+  await settle(log);
+  const { failedFetches, lostSegments } = log.tiering.status;
+  assert.deepEqual([failedFetches, lostSegments], [1, 0]);
 });
 
 test("a copy from other replicas has no erased content, and leaves room for appends", async () => {
@@ -288,11 +303,11 @@ test("a copy from other replicas has no erased content, and leaves room for appe
   peersOf(log, source);
   disk.capacityBytes = 2 ** 30;
   disk.capacityBytes -= (await disk.free(DIRECTORY)) - log.space.reserveBytes - 30_000;
-  await assert.rejects(settle(log), { code: "RESOURCE_EXHAUSTED" });
-  assert.ok(log.tiering.awaitsPeers && !hasText(disk, "<busy 0>"));
+  await settle(log);
+  assert.ok(log.tiering.awaitsOthers && !hasText(disk, "<busy 0>"));
   disk.capacityBytes = 2 ** 30;
   clock.advance(limits.tieringRetryMs);
-  await until(() => !log.tiering.awaitsPeers);
+  await settle(log);
   assert.ok(hasText(disk, "<busy 0>") && !hasText(disk, "<busy 1>"));
 });
 
@@ -493,4 +508,30 @@ test("a new log starts without the state before a lost first pack, and fetches t
   await without.close();
   source.lost = { from: 0, to: 0 };
   assert.deepEqual(await contentOf(await open(disk, source)), content);
+});
+
+test("a transaction whose marker is in a lost pack counts as lost in the archive, which no repair ends", async () => {
+  const log = await open(await newDisk());
+  const rig = new TransactionRig(log);
+  rig.create("a");
+  rig.init("writer");
+  rig.produce("writer", "a/0", 1, 1);
+  await rig.commit();
+  const from = log.lastIndex + 1;
+  rig.end("writer", "commit");
+  await rig.commit();
+  const source = await MemoryArchive.of(log);
+  const stateAt = (index: number) => log.committedEntries.stateAt(index, noSideState);
+  const [side, next] = [await stateAt(from), await stateAt(log.lastIndex + 1)];
+  const lost = { start: cursorOfMarker(side), side, next, sizeBytes: 1 };
+  source.lost = { from, to: log.lastIndex };
+  const disk = await newDisk();
+  const joined = await open(disk);
+  await joined.resetCold([await source.pack(log, 1, from), lost], next);
+  await joined.close();
+  const records = recordsOf(await open(disk, source), "a");
+  await assert.rejects(
+    withFetches(() => records.readBatches(0, { maxBytes: 1, limitOffset: 1 })),
+    { message: /result is unknown/, details: { from_offset: "0", to_offset: "1", cold: "true" } },
+  );
 });

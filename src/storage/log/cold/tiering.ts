@@ -12,7 +12,7 @@ import { type EntrySource, lossesIn } from "../recovery/repair.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
-import { LostSegments } from "./lost-segments.ts";
+import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
 import { Moves, type MovesDeps } from "./moves.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
@@ -62,6 +62,8 @@ export class Tiering {
   #evictions = 0;
   #isInArchive: (erasure: KnownErasure) => boolean = () => true;
   #nextPollAtMs = -Infinity;
+  #nextCopyAtMs = -Infinity;
+  readonly #doubted = new Set<number>();
 
   constructor(deps: TieringDeps) {
     const { log, committed, options } = (this.#deps = deps);
@@ -76,10 +78,11 @@ export class Tiering {
     const fetchBack = (): Promise<unknown> =>
       this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
     const spansOf = readNewest.bind(undefined, options.disk);
-    const reads = new ColdReads({ ...deps, fetcher, spansOf, fetchBack, clock: options.clock });
+    const { clock } = options;
+    const lost = (this.#lost = new LostSegments({ ...deps, fetcher, clock }));
+    const reads = new ColdReads({ ...deps, fetcher, lost, spansOf, fetchBack, clock });
     this.reader = deps.reader.withCold(reads);
     this.finder = deps.finder.withCold(reads);
-    this.#lost = new LostSegments({ ...deps, fetcher, clock: options.clock });
     this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
   }
 
@@ -91,9 +94,9 @@ export class Tiering {
     if (localBytes > 0) this.#schedule("evict");
   }
 
-  /** Names the other replicas as the source of entries that the archive has lost. See `LostSegments.peers`. */
-  copyLostFrom(peers: EntrySource): void {
-    this.#lost.peers = peers;
+  /** Names the source of entries that the archive has lost. */
+  copyLostFrom(others: OtherReplicas): void {
+    this.#lost.others = others;
     // A new server is not ready until the archive has answered.
     void this.#pollLosses();
   }
@@ -102,9 +105,21 @@ export class Tiering {
     return this.#fetcher.source !== undefined;
   }
 
-  /** See `LostSegments.awaitsPeers`. */
-  get awaitsPeers(): boolean {
-    return this.#lost.awaitsPeers;
+  /** See `LostSegments.awaitsOthers`. */
+  get awaitsOthers(): boolean {
+    return this.#lost.awaitsOthers;
+  }
+
+  /** Notes that a replica has missed this entry in the archive, so that the archive's writer checks its pack. */
+  doubt(index: number): void {
+    if (this.#doubted.size < limits.doubtedEntriesMax) this.#doubted.add(index);
+  }
+
+  /** Returns these entries once. */
+  takeDoubted(): number[] {
+    const indexes = [...this.#doubted];
+    this.#doubted.clear();
+    return indexes;
   }
 
   get status(): TieringStatus {
@@ -229,21 +244,15 @@ export class Tiering {
   }
 
   async #fetchOne(source: ColdSource): Promise<boolean> {
-    const { segments, committed, log } = this.#deps;
+    const { segments, committed } = this.#deps;
     const isOff = this.#localBytes === 0;
-    const mayFetch = (each: Segment): boolean =>
-      each.end.index > log.control.logStart.index &&
-      // The fetched file can be larger, and recovery would then delete an empty active segment after it.
-      (each.end.index < segments.active.firstIndex || segments.active.sizeBytes > 0) &&
-      this.#mayMove(each);
-    const { unasked, again } = this.#lost.due();
-    const urgent = unasked.find(mayFetch);
-    if (urgent !== undefined) return this.#copyLost(urgent, source);
+    await this.#copyLost(source);
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
     );
     const wanted = segments.all.findLast(
-      (each) => each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && mayFetch(each),
+      (each) =>
+        each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && this.#mayFetch(each),
     );
     if (stale !== undefined && wanted?.needsFile !== true) {
       return this.#move(stale, async () => {
@@ -254,26 +263,41 @@ export class Tiering {
     if (wanted !== undefined) {
       return this.#move(wanted, async () => {
         await this.#checkRoomForAll(wanted);
-        await this.#fetchBack(wanted, source);
+        await this.#fetchBack(wanted, source, true);
       });
     }
-    const lost = again.find(mayFetch);
-    if (lost !== undefined) return this.#copyLost(lost, source);
     if (!this.#isListStale || (isOff && segments.hasCold)) return false;
     await this.#moves.saveList();
     if (isOff) await source.setOnlyCopy(false);
     return (this.#isListStale = false);
   }
 
-  #copyLost(segment: Segment, source: ColdSource): Promise<true> {
-    return this.#move(segment, async () => {
-      if (!(await unlessAborted(this.#lost.isHeld(segment), this.#stop.signal))) return;
-      await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
-      await this.#fetchBack(segment, source);
-    });
+  /** Fetches back the segments of which another replica has entries that the archive has lost. */
+  async #copyLost(source: ColdSource): Promise<void> {
+    const { clock } = this.#deps.options;
+    if (clock.monotonic() < this.#nextCopyAtMs) return;
+    try {
+      for (const [segment, index] of this.#lost.due()) {
+        if (!this.#mayMove(segment)) continue;
+        // One entry first, so that a segment is downloaded only if it may become whole.
+        const held = await unlessAborted(this.#lost.ask(segment, index, index), this.#stop.signal);
+        if (held.length === 0 || !segment.isCold || !this.#mayFetch(segment)) continue;
+        await this.#move(segment, async () => {
+          await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
+          await this.#fetchBack(segment, source, segment.needsFile);
+          // Until `head` lists the loss, nothing else keeps the segment from being evicted again.
+          const atMs = clock.monotonic() + limits.copyKeptMs;
+          this.#retries.set(segment, { atMs, atIndex: Infinity });
+        }).catch((error: unknown) => this.#report(error));
+        if (this.#localBytes === Infinity) return;
+      }
+    } catch (error) {
+      this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
+      throw error;
+    }
   }
 
-  async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
+  async #fetchBack(segment: Segment, source: ColdSource, notesLoss: boolean): Promise<void> {
     const { reclaim, options } = this.#deps;
     const { signal } = this.#stop;
     const copy: EntrySource = async (fromIndex, toIndex) => {
@@ -283,7 +307,7 @@ export class Tiering {
     };
     this.#isListStale = true;
     // Records may be erased during the download.
-    await this.#moves.fetchBack(segment, source, copy, signal).finally(() => {
+    await this.#moves.fetchBack(segment, { source, copy, notesLoss, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
@@ -329,6 +353,14 @@ export class Tiering {
 
   #isLost({ firstIndex, end }: Segment): boolean {
     return this.#fetcher.lostEnd(firstIndex, end.index) !== undefined;
+  }
+
+  #mayFetch(segment: Segment): boolean {
+    const { segments, log } = this.#deps;
+    const { end } = segment;
+    // The fetched file can be larger, and recovery would then delete an empty active segment after it.
+    const hasSequel = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
+    return end.index > log.control.logStart.index && hasSequel && this.#mayMove(segment);
   }
 
   #mayMove(segment: Segment): boolean {

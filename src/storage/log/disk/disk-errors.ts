@@ -99,7 +99,7 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
   return new ProglogError("DATA_LOSS", message, { details });
 }
 
-/** The same for cold records, which no repair of this disk brings back. */
+/** The same for cold records, which the other replicas lack too. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
     "were only in the archive, where their pack is missing or damaged: put it back if you have a copy";

@@ -72,6 +72,8 @@ export class TransactionFilter {
   /** The markers that were searched, by producer id. */
   readonly #markers = new Map<number, { offset: number; result: TransactionResult }>();
   #lastLostIndex = 0;
+  /** Whether a search for a marker has ended at entries that the archive has lost. */
+  #isLossCold = false;
 
   constructor(id: PartitionId, deps: FilterDeps) {
     this.#id = id;
@@ -91,7 +93,8 @@ export class TransactionFilter {
       if (hasTransactionRecords(batch)) {
         const isSure = index > this.#lastLostIndex && !isUntracked(batch, this.#deps.table);
         const result = isSure ? this.#resultByRanges(each) : await this.#resultByMarker(each);
-        if (result === undefined && batches.length === 0) throw unknownResult(each);
+        if (result === undefined && batches.length === 0)
+          throw unknownResult(each, this.#isLossCold);
         if (result === undefined) break;
         isAborted = result === "abort";
       }
@@ -161,8 +164,9 @@ export class TransactionFilter {
     const options = { maxBytes: limits.readChunkBytes, limitOffset };
     for (let offset = to; offset < limitOffset;) {
       const later = await this.#deps.read(offset, options).catch((error: unknown) => {
-        if (hasCode(error, "DATA_LOSS")) return [];
-        throw error;
+        if (!hasCode(error, "DATA_LOSS")) throw error;
+        this.#isLossCold = "cold" in error.details;
+        return [];
       });
       const marker = later.find(
         (each) => isMarkerBatch(each.batch) && batchProducerId(each.batch) === producerId,
@@ -178,8 +182,8 @@ export class TransactionFilter {
   }
 }
 
-function unknownResult({ from, to }: OffsetRange): ProglogError {
-  const what =
-    "belong to a transaction whose result is unknown, because entries are damaged on this server's disk";
-  return recordsLost(from, to, what);
+function unknownResult({ from, to }: OffsetRange, isCold: boolean): ProglogError {
+  const why = isCold ? "the archive has lost a pack" : "entries are damaged on this server's disk";
+  const what = `belong to a transaction whose result is unknown, because ${why}`;
+  return recordsLost(from, to, what, isCold ? { cold: "true" } : {});
 }

@@ -143,7 +143,7 @@ export class MemoryArchive implements ColdSource {
   readonly startAfter: ColdSource["startAfter"] = (index) =>
     Promise.resolve(this.first.firstIndex > index ? this.first : undefined);
 
-  readonly missing: ColdSource["missing"] = () =>
+  missing: ColdSource["missing"] = () =>
     Promise.resolve(this.knowsLoss ? [{ from: this.lost.from, to: this.lost.to + 1 }] : []);
 
   readonly pendingErasures: ColdSource["pendingErasures"] = () => Promise.resolve(() => false);

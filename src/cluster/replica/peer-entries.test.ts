@@ -1,0 +1,88 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ENTRY_TYPE, NO_MEMBERS, ProglogError } from "#base";
+import * as limits from "./limits.ts";
+import { PeerEntries, type PeerEntriesDeps } from "./peer-entries.ts";
+import { FakeClock } from "./testing/harness.ts";
+
+const ENTRY = {
+  index: 5,
+  term: 1,
+  type: ENTRY_TYPE.records,
+  baseOffset: 0,
+  appendedAt: 0,
+  recordCount: 1,
+  payload: new Uint8Array(),
+};
+type State = "cold" | "local" | "failing" | "down";
+
+/** The voters 1 to 3, of which 1 leads, and the learner 4 with this name, which asks for the entry. */
+function cluster(learnerName: string) {
+  const clock = new FakeClock();
+  const states: State[] = ["cold", "cold", "cold", "cold"];
+  const doubted: number[] = [];
+  const voters = ["a", "b", "c"].map((name, at) => ({ name, replicaId: at + 1 }));
+  const configuration = { ...NO_MEMBERS, voters, learners: [{ name: learnerName, replicaId: 4 }] };
+  const replicas: PeerEntries[] = states.map((_, at) => {
+    const tiering = {
+      awaitsOthers: true,
+      isCold: () => states[at] === "cold",
+      doubt: (index: number) => doubted.push(index),
+    };
+    const readEntries = () =>
+      states[at] === "failing"
+        ? Promise.reject(new ProglogError("UNAVAILABLE", "too many open files"))
+        : Promise.resolve([ENTRY]);
+    const send: PeerEntriesDeps["peers"]["send"] = (message) => {
+      if (states[message.to - 1] !== "down") replicas[message.to - 1]?.take(message);
+    };
+    return new PeerEntries({
+      log: { firstIndex: 1, tiering, readEntries },
+      name: "default",
+      replicaId: at + 1,
+      peers: { send },
+      clock,
+      consensus: { agreedIndex: 9, configuration, isLeader: at === 0 },
+      readBarrier: () => Promise.resolve(),
+    } as unknown as PeerEntriesDeps);
+  });
+  async function settled<T>(promise: Promise<T>): Promise<T> {
+    promise.catch(() => undefined);
+    await nextTurn();
+    clock.advance(limits.pingKeptMs);
+    return promise;
+  }
+  const ask = () => settled((replicas[3] as PeerEntries).fromAny(5, 6));
+  const ping = (to: number) => settled((replicas[0] as PeerEntries).ping(to));
+  return { clock, states, doubted, ask, ping };
+}
+
+test("only a voter's disk counts as a copy, and the leader hears of the loss", async () => {
+  const { states, doubted, ask } = cluster("d");
+  assert.deepEqual([await ask(), doubted], [[], [5]]);
+  states[2] = "local";
+  assert.deepEqual(await ask(), [ENTRY]);
+  states[2] = "failing";
+  await assert.rejects(ask(), { code: "UNAVAILABLE" });
+});
+
+test("a voter that restarts may have the entry, but one that stays down is given up", async () => {
+  const { clock, states, ask } = cluster("d");
+  states[2] = "down";
+  for (let i = 0; i < 2; i++) {
+    await assert.rejects(ask(), { code: "UNAVAILABLE" });
+    clock.advance(limits.silentVoterWaitMs / 2);
+  }
+  assert.deepEqual(await ask(), []);
+  // It can have been up since then.
+  clock.advance(limits.silentVoterWaitMs + 1);
+  await assert.rejects(ask(), { code: "UNAVAILABLE" });
+});
+
+test("a learner does not wait for the voter that it replaces, and answers no ping while it is incomplete", async () => {
+  const { states, ask, ping } = cluster("c");
+  states[2] = "down";
+  assert.deepEqual(await ask(), []);
+  assert.deepEqual([await ping(2), await ping(4)], [true, false]);
+});
