@@ -17,6 +17,7 @@ import { rebuildHead } from "../../src/storage/archive/index.ts";
 import { readHead } from "../../src/storage/archive/catalog/head.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
 import { ErasedSegments } from "../../src/storage/log/cleanup/erased-segments.ts";
+import { Moves } from "../../src/storage/log/cold/moves.ts";
 import { fetchesMax, subjectFetchesMax } from "../../src/storage/log/limits.ts";
 import { append, ArchivedServers, valuesOf } from "../support/archived-server.ts";
 import { BOOK_POLICY, credentials, writeServerFiles } from "../support/credentials.ts";
@@ -348,9 +349,31 @@ test("a read that finds a damaged pack makes the leader upload it again from a f
   const bytes = readFileSync(path);
   writeFileSync(path, bytes.with(bytes.indexOf("<5>"), 0));
 
+  // A large segment arrives only after the leader has found that it cannot repair the pack.
+  const fetchBack = Reflect.get(Moves.prototype, "fetchBack");
+  t.mock.method(
+    Moves.prototype,
+    "fetchBack",
+    async function (this: Moves, ...args: Parameters<typeof fetchBack>) {
+      await until(async () => (await readHead(servers.store))?.head.lostPacks.length === 1);
+      return fetchBack.apply(this, args);
+    },
+    { times: 1 },
+  );
   await assert.rejects(lostOn(first, "default"), { code: "UNAVAILABLE" });
   await until(() => packsWith(servers, "<5>").length > 0);
   assert.deepEqual(await lostOn(first, "default"), []);
+});
+
+test("a server that has not joined yet does not show its former self as a voter", async (t) => {
+  const { servers, restart } = await coldServer(t, () => Promise.resolve());
+  const first = await restart();
+  await first.close();
+  const settings = { ...SETTINGS, nodeName: "first", startJoinAddrs: [first.gossipAddress] };
+  const replaced = await servers.start("replaced", settings);
+  assert.ok(replaced.replica.tiering.coldBytes > 0);
+  await using operator = new ClusterClient(replaced.rpcAddress);
+  assert.deepEqual((await operator.ask("GetStatus", {})).members, []);
 });
 
 for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {

@@ -152,6 +152,7 @@ export class Replica implements AsyncDisposable {
     }));
     log.tiering.copyLostFrom({
       exist: () => !consensus.isAlone,
+      haveLeader: () => consensus.leader !== 0,
       read: (fromIndex, toIndex) => peerEntries.fromAny(fromIndex, toIndex),
     });
     this.members = new Members(consensus, ports.clock, peerEntries);

@@ -300,6 +300,11 @@ export class AgentControl implements ClusterControl {
     const { replica, clusterName, describe } = this.#deps;
     const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
     const { clusterId, id } = describe();
+    const members = membersOf(configuration);
+    // A new server has old members from the history. Its own name among them would look like a finished replacement.
+    const isNew =
+      !members.some(({ replicaId }) => replicaId === replica.replicaId) &&
+      (clusterId === "" || members.some(({ name }) => name === id));
     const tiering = tieringOf(replica);
     const archive = this.#deps.archiveStatus?.();
     return {
@@ -323,7 +328,7 @@ export class AgentControl implements ClusterControl {
         ...(tiering !== undefined && { tiering }),
       },
       ...(archive !== undefined && { archive }),
-      members: membersOf(configuration).map((member) => this.#memberOf(member)),
+      members: isNew ? [] : members.map((member) => this.#memberOf(member)),
     };
   }
 

@@ -93,6 +93,7 @@ export class Session {
   /** The tail has left the entries of this interval to a pack. */
   #isTailSkipped = false;
   #arePacksFailing = false;
+  #repairCount = 0;
 
   constructor(options: SessionOptions) {
     const { claimed, clock, retentionMs, limits, observer } = options;
@@ -377,6 +378,10 @@ export class Session {
       await markOnlyCopy(catalog);
       observer.log("info", "archive.tiering-begun");
     }
+    // The log may have copied the entries of a lost pack from another server.
+    const repairCount = this.#repairs().length;
+    if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
+    this.#repairCount = repairCount;
     const { head, packs } = catalog;
     const lostRows = (): Row[] =>
       this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));

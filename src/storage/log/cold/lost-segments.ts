@@ -10,6 +10,8 @@ import type { ColdSource, IndexRange } from "./source.ts";
 /** The other replicas of a log. */
 export interface OtherReplicas {
   readonly exist: () => boolean;
+  /** They are not asked without a leader. */
+  readonly haveLeader: () => boolean;
   /** Returns no entries if the first one is on none of their disks. Throws `UNAVAILABLE` if that is not known. */
   readonly read: EntrySource;
 }
@@ -50,7 +52,7 @@ export class LostSegments {
 
   /** The segments for which the other replicas must be asked now, each with the entry to ask for. */
   due(): [segment: Segment, index: number][] {
-    if (this.others === undefined) return [];
+    if (this.others?.haveLeader() !== true) return [];
     return [...this.#find()]
       .filter(([segment]) => this.#ageMs(segment) >= limits.lostPollMs)
       .map(([segment, index]) => [segment, this.#lacked.get(segment)?.index ?? index]);

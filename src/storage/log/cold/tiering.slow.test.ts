@@ -230,7 +230,7 @@ function peersOf(log: Log, { entries }: MemoryArchive) {
     peers.asked.add(index);
     return Promise.resolve(index >= peers.first ? entries.slice(index - 1, index) : []);
   };
-  log.tiering.copyLostFrom({ exist: () => true, read });
+  log.tiering.copyLostFrom({ exist: () => true, haveLeader: () => true, read });
   return peers;
 }
 
