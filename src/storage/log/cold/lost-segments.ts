@@ -1,8 +1,9 @@
 import { ProglogError } from "#base";
 import type { Clock, Entry } from "#base";
+import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
-import type { LogParts } from "../parts.ts";
 import type { EntrySource } from "../recovery/repair.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
 import type { ColdSource, IndexRange } from "./source.ts";
@@ -16,7 +17,9 @@ export interface OtherReplicas {
   readonly read: EntrySource;
 }
 
-interface LostSegmentsDeps extends Pick<LogParts, "log" | "segments"> {
+interface LostSegmentsDeps {
+  readonly log: { readonly control: { readonly logStart: LogStart } };
+  readonly segments: SegmentList;
   readonly fetcher: Fetcher;
   readonly clock: Clock;
 }
