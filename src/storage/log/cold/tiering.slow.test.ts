@@ -222,6 +222,15 @@ test("a lost pack costs exactly its offsets, until it is back", async () => {
   assert.deepEqual(await contentOf(log), content);
 });
 
+test("a lost pack raises no alert once retention has removed its records", async () => {
+  const { log, source } = await evicted();
+  source.lost = { from: 5, to: 9 };
+  await contentOf(log);
+  assert.equal(log.tiering.status.lostSegments, 1);
+  await removeBefore(log, source, 40);
+  assert.equal(log.tiering.status.lostSegments, 0);
+});
+
 /** Other replicas that have the entries of the archive from `first` on, and return one for each request. */
 function peersOf(log: Log, { entries }: MemoryArchive) {
   const peers = { first: 0, isDown: false, asked: new Set<number>() };

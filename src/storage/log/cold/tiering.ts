@@ -124,6 +124,7 @@ export class Tiering {
 
   get status(): TieringStatus {
     const sizes = { localBytes: 0, indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0 };
+    const startIndex = this.#deps.log.control.logStart.index;
     for (const segment of this.#deps.segments.all) {
       const { cold, sizeBytes } = segment;
       sizes.localBytes += cold?.keptBytes ?? sizeBytes;
@@ -131,7 +132,7 @@ export class Tiering {
       sizes.indexBytes += cold.indexBytes;
       sizes.coldBytes += sizeBytes;
       sizes.coldSegments += 1;
-      if (this.#isLost(segment)) sizes.lostSegments += 1;
+      if (segment.end.index > startIndex && this.#isLost(segment)) sizes.lostSegments += 1;
     }
     const limitBytes = this.#localBytes < Infinity ? this.#localBytes : 0;
     return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
