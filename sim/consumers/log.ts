@@ -1,6 +1,7 @@
 import {
   batchEndOffset,
   emptyBatch,
+  isEmptiedBatch,
   encodeBatch,
   ProglogError,
   stampBatch,
@@ -90,6 +91,12 @@ export class CommittedLog {
   #changed(): void {
     for (const listener of this.listeners) listener.changed();
   }
+}
+
+export function isErased(from: Partition, offset: number): boolean {
+  if (from.erased?.has(offset) === true) return true;
+  const batch = from.batches[batchAt(from, offset)];
+  return batch !== undefined && isEmptiedBatch(batch);
 }
 
 /** The index of the batch with an offset. */

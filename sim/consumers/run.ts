@@ -70,7 +70,9 @@ class ConsumerRun implements Crew {
     this.#turn = new Turn(options.isStrict ?? false);
     this.#partitions = stage.pick(1, 1, 3);
     this.#keys = stage.pick(2, 8, 60);
-    this.#state = new StateChecker(stage.laneLimits.groupLanesMax, (text) => report("W6", text));
+    this.#state = new StateChecker(stage.laneLimits.groupLanesMax, log, (text) =>
+      report("W6", text),
+    );
     log.create(TOPIC, this.#partitions);
     log.create(OUTPUTS, 2);
     // The model of the log cannot change settings.

@@ -1,7 +1,7 @@
-import { CONSUMERS_TOPIC, isEmptiedBatch, ProglogError } from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, ProglogError } from "../../src/base/index.ts";
 import type { Clock } from "../../src/base/index.ts";
 import type { ConsumersOptions } from "../../src/groups/consumers/driver/index.ts";
-import { batchAt, type Partition } from "./log.ts";
+import { batchAt, isErased, type Partition } from "./log.ts";
 import type { Stage } from "./stage.ts";
 
 type Reader = NonNullable<ReturnType<ConsumersOptions["topics"]["partition"]>>;
@@ -62,9 +62,7 @@ export class PartitionView implements Reader {
   }
 
   isErased(offset: number): boolean {
-    if (this.#committed.erased?.has(offset) === true) return true;
-    const batch = this.#committed.batches[batchAt(this.#committed, offset)];
-    return batch !== undefined && isEmptiedBatch(batch);
+    return isErased(this.#committed, offset);
   }
 
   onCommit(listener: () => void): () => void {
