@@ -67,6 +67,8 @@ export class Item {
   isDead = false;
   isRejected = false;
   isSkipped = false;
+  /** An operator may have ended its lease. */
+  mayLoseLease = false;
   /** A worker has ended a lease for it with another outcome than `done`. */
   isGivenBack = false;
   isOvertaken = false;
@@ -189,6 +191,13 @@ export class LeaseChecker {
   chosen(letter: Item): void {
     letter.isChosen = true;
     letter.follows ??= this.#lastOfLane.get(this.#queues.get(letter.id) ?? "");
+  }
+
+  /** A skip ends the lease of its lane. After a late result, that lease is still for the previous record. */
+  skipped(place: Place): void {
+    const item = this.at(place);
+    item.isSkipped = item.mayLoseLease = true;
+    if (item.previous !== undefined) item.previous.mayLoseLease = true;
   }
 
   /** The leader shows a long wait for this record. */
@@ -321,7 +330,7 @@ export class LeaseChecker {
 
   #hold(held: Held, untilMs: number, nowMs: number): void {
     const isValid = (each: Held): boolean =>
-      !each.isEnded && each.untilMs > nowMs && !each.items.some(({ isSkipped }) => isSkipped);
+      !each.isEnded && each.untilMs > nowMs && !each.items.some((item) => item.mayLoseLease);
     held.untilMs = untilMs;
     if (!isValid(held)) return;
     const { lane, name } = held.items[0] as Item;

@@ -335,7 +335,7 @@ class ConsumerRun implements Crew {
     const lane = described?.lanes[0];
     if (described === undefined || lane === undefined) return;
     const place = { ...lane, topic: lane.redriven ? described.deadTopic : TOPIC };
-    group.at(place).isSkipped = true;
+    group.skipped(place);
     table?.skip(key, place).catch(failure);
   }
 
