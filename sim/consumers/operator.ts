@@ -99,7 +99,9 @@ export class Operator {
     change: Partial<ConsumerChange>,
     onAnswer: () => void,
   ): Promise<void> {
-    await this.#table?.change({ ...this.#key, ...change }).then(() => {
+    const call = this.#table?.change({ ...this.#key, ...change });
+    if (call === undefined) return;
+    await this.#crew.servers.leader?.unlessCrashed(call).then(() => {
       this.#crew.stage.count(counted);
       onAnswer();
     }, failure);

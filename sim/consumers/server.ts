@@ -3,6 +3,7 @@ import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
   delayedTopicSettings,
+  Deferred,
   ProglogError,
   silentObserver,
   sourceIdOfDelayed,
@@ -142,6 +143,19 @@ export class Server {
     this.#abandon();
     this.router.close();
     this.consumers.close();
+  }
+
+  /** A call without a network. Like a connection, it ends when the process crashes. */
+  async unlessCrashed<T>(call: Promise<T>): Promise<T> {
+    const ended = new Deferred<never>();
+    const reset = (): void =>
+      ended.reject(new ProglogError("UNAVAILABLE", "the server has crashed"));
+    this.#resets.add(reset);
+    try {
+      return await Promise.race([call, ended.promise]);
+    } finally {
+      this.#resets.delete(reset);
+    }
   }
 
   /** A request over the network. `answer` is not called if a message is lost. */
