@@ -8,11 +8,11 @@ import type { ClusterLog, ReplicaTiming } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import { Archiving, storeOf } from "./archive/archiving.ts";
-import { prepareJoin } from "./archive/join.ts";
+import { checkNewCluster, prepareJoin } from "./archive/join.ts";
 import { backupsOf } from "./archive/pack-source.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
-import { checkColdArchive, checkNewCluster } from "./archive/tiering.ts";
+import { checkColdArchive } from "./archive/tiering.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
@@ -149,7 +149,7 @@ async function prepareDirectory(
   if (restores) await restoreForStart(config, { store, ...options });
   const tiers = mayFill && !restores && config.localBytes > 0;
   const joins = tiers && startsAs(config).waitsIfNew;
-  if (tiers && !joins && state === "none") await checkNewCluster(store, options.observer);
+  if (tiers && !joins && state === "none") await checkNewCluster({ store, ...options });
   const isPrepared =
     joins && (await prepareJoin(config, { store, ...options }, state === "incomplete"));
   if (restores || isPrepared || state === "unnamed") await nameRestored(config, options);

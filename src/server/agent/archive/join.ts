@@ -1,12 +1,11 @@
 /** A new server of a cluster with tiering takes the history from the archive, as cold segments. */
-import { fillForJoin, planJoin } from "#storage/archive";
-import { hasCode, keepAlive } from "#base";
+import { commandText, fillForJoin, peekHead, planJoin } from "#storage/archive";
+import { hasCode, keepAlive, misconfigured, ProglogError } from "#base";
 import { ProducerTable } from "#cluster/replica";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { DataLogSettings } from "../data-log.ts";
 import { accessTo, create } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
-import { headAtStart } from "./tiering.ts";
 
 /**
  * Fills a directory that is empty, or has an incomplete restore. It belongs to no cluster afterwards.
@@ -17,8 +16,8 @@ export async function prepareJoin(
   options: StartOptions,
   isIncomplete: boolean,
 ): Promise<boolean> {
-  const { store, observer, disk } = options;
-  if (!isIncomplete && (await headAtStart(store, observer))?.isOnlyCopy !== true) return false;
+  const { observer, disk } = options;
+  if (!isIncomplete && !(await isOnlyCopy(options))) return false;
   const access = accessTo(options);
   const opening = { observer, disk, waitsIfNew: true };
   // The waits between retries do not keep the process alive.
@@ -42,4 +41,27 @@ export async function prepareJoin(
     release();
   }
   return true;
+}
+
+/** Throws `CONFIGURATION` if a new cluster would start beside the only copy of another one's records. */
+export async function checkNewCluster(options: StartOptions): Promise<void> {
+  const { store } = options;
+  if (!(await isOnlyCopy(options))) return;
+  throw misconfigured(
+    `the data directory is empty, and ${store.location} has the only copy of a cluster's older records. ` +
+      "To continue the log of a single server, add --archive-restore. To join a running cluster, add --start-join-addrs. " +
+      `If a cluster has lost all its disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
+      "To begin a new log, use another --archive",
+  );
+}
+
+/** Waits for the store. Without its answer, a server would download the whole history, or begin a second log. */
+async function isOnlyCopy(options: StartOptions): Promise<boolean> {
+  try {
+    return (await peekHead(accessTo(options)).finally(keepAlive()))?.isOnlyCopy === true;
+  } catch (error) {
+    if (!hasCode(error, "UNAVAILABLE")) throw error;
+    const message = `an empty server with --local-bytes must read ${options.store.location} first: ${error.message}. Start it again when the store answers`;
+    throw new ProglogError("UNAVAILABLE", message, { cause: error });
+  }
 }

@@ -1,5 +1,5 @@
 /** Connects the cold segments of a log with its archive. */
-import { ColdPacks, commandText, peekHead, wrongArchive } from "#storage/archive";
+import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
 import type { CommandOptions, HeadSummary, ObjectStore, Reliance } from "#storage/archive";
 import { keepAlive, misconfigured, systemClock } from "#base";
 import type { Observer } from "#base";
@@ -63,19 +63,8 @@ export async function checkColdArchive(
   if (wrong !== undefined) throw wrong;
 }
 
-/** Throws `CONFIGURATION` if a new cluster would start beside the only copy of another one's records. */
-export async function checkNewCluster(store: ObjectStore, observer: Observer): Promise<void> {
-  if ((await headAtStart(store, observer))?.isOnlyCopy !== true) return;
-  throw misconfigured(
-    `the data directory is empty, and ${store.location} has the only copy of a cluster's older records. ` +
-      "To continue the log of a single server, add --archive-restore. To join a running cluster, add --start-join-addrs. " +
-      `If a cluster has lost all its disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
-      "To begin a new log, use another --archive",
-  );
-}
-
 /** Undefined if there is none, or if the store does not return it soon. */
-export async function headAtStart(
+async function headAtStart(
   store: ObjectStore,
   observer: Observer,
 ): Promise<HeadSummary | undefined> {
