@@ -63,8 +63,8 @@ export class Operator {
     const letters = [...checker.letters];
     for (const letter of letters) checker.chosen(letter);
     checker.openRedrives += 1;
-    void table
-      .redrive(this.#key)
+    void this.#crew.servers.leader
+      ?.unlessCrashed(table.redrive(this.#key))
       .then(() => {
         this.#crew.stage.count("redrives");
         makeDue(letters);
