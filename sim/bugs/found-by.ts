@@ -508,6 +508,8 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "evicts-for-foreign-head": { by: "sim", subject: "tiering", minutes: 0.03, seed: 7, replicas: 3 },
   "evicts-across-gap": { by: "sim", subject: "tiering", minutes: 0.03, seed: 12, replicas: 3 },
   "votes-before-copy": { by: "sim", subject: "tiering", minutes: 0.03, seed: 12, replicas: 3 },
+  "loss-without-asking": { by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
+  "silent-voter-lacks": { by: "sim", subject: "tiering", minutes: 0.03, seed: 3, replicas: 3 },
   "unlink-before-mark": { by: "sim", subject: "tiering", minutes: 0.03, seed: 3, replicas: 3 },
   "fetch-skips-erasure": { by: "sim", subject: "tiering", minutes: 0.03, seed: 2, replicas: 3 },
   "fetch-ignores-needs": { by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },

@@ -38,6 +38,20 @@ export const TIERING_BUGS: readonly Mistake[] = [
     why: "a new server replaces another one before it has the entries that the archive has lost",
   },
   {
+    name: "loss-without-asking",
+    file: "src/storage/log/cold/lost-segments.ts",
+    find: "this.others?.exist() !== true",
+    replace: "true",
+    why: "readers skip the records of a lost pack that another server has",
+  },
+  {
+    name: "silent-voter-lacks",
+    file: "src/cluster/replica/peer-entries.ts",
+    find: "hasAllAnswers && isEnough",
+    replace: "true",
+    why: "readers skip the records of a lost pack while the server with the last copy restarts",
+  },
+  {
     name: "unlink-before-mark",
     file: "src/storage/log/cold/moves.ts",
     find: "await this.#writeList([row]);",
@@ -70,7 +84,8 @@ export const TIERING_BUGS: readonly Mistake[] = [
     name: "outage-is-data-loss",
     file: "src/storage/archive/tiering/cold-packs.ts",
     find: 'new ProglogError("UNAVAILABLE", message, { cause })',
-    replace: 'new ProglogError("DATA_LOSS", message, { details: { to_index: "1000000" } })',
+    replace:
+      'new ProglogError("DATA_LOSS", message, { details: { from_index: "1", to_index: "1000000" } })',
     why: "readers skip cold records while the store is down",
   },
   {

@@ -44,6 +44,17 @@ export class Objects extends Map<string, Uint8Array> {
     return lost;
   }
 
+  /** Deletes a verified pack that has only entries from the log start on, and fits. `head` still lists it. */
+  lose(fits: (row: Row) => boolean): Row | undefined {
+    const { rows = [], verifiedEnd = 0 } = this.head ?? {};
+    const logStart = rows.at(-1)?.logStartAfter ?? 0;
+    const lost = rows.findLast(
+      (row) => row.before.index >= logStart && row.after.index <= verifiedEnd && fits(row),
+    );
+    if (lost !== undefined) this.delete(keyOf(lost));
+    return lost;
+  }
+
   /** Why a server of this cluster cannot rely on the archive for the entries `[from, end)`. */
   doubt(clusterId: string, from: number, end: number): string | undefined {
     const { head } = this;

@@ -4,7 +4,7 @@
  *
  * - E1: every live entry is on a server's disk, or in an intact, listed and verified pack of its own archive.
  *   A server with cold segments begins no new archive. A new server may lack what the archive lacked at its
- *   join, but only until it votes.
+ *   join, but only until it votes. A lost pack is uploaded again if one follower has its entries.
  * - E2: a read equals the ledger, or is `UNAVAILABLE`. L1 to L6 report that. No voter counts entries as
  *   lost. In the end, no object has erased content.
  * - E3: an eviction changes no offset, log start or state of a group, also if a crash interrupts it. I6, T3, T4 and
@@ -110,8 +110,9 @@ class TieringRun {
       ),
       () => {
         stopAudits();
-        return this.#withoutArchive();
+        return this.#loseEvictedPack();
       },
+      () => this.#withoutArchive(),
     ];
     for (const phase of phases) if (base.play.violations.length === 0) await phase();
   }
@@ -333,6 +334,37 @@ class TieringRun {
     await play.answer(read);
     cluster.isLost = undefined;
     await this.#untilFetched(tier);
+  }
+
+  /** Only one follower still has the entries of the pack. It may be down when the readers need them. */
+  async #loseEvictedPack(): Promise<void> {
+    const { stage, play, writers } = this.base;
+    const keeper = this.#members.find(({ localBytes }) => localBytes === 0) ?? this.#follower;
+    const others = this.#members.filter((tier) => tier !== keeper);
+    if (others.length < 2) return;
+    keeper.localBytes = Number.MAX_SAFE_INTEGER;
+    this.#restart(keeper);
+    for (let i = 0; i < 8; i++) {
+      await play.answer(writers.append(FORMER, [writers.value(0)]));
+      await play.answer(writers.addBallast());
+    }
+    await this.#evictAll();
+    const lost = this.#objects.lose(({ before, after }) => {
+      const lacksSome = ({ coldRanges }: Tier): boolean =>
+        coldRanges.some(([from, end]) => from < after.index && before.index < end);
+      return !lacksSome(keeper) && others.every(lacksSome);
+    });
+    if (lost === undefined) return;
+    stage.count("evictedPacksLost");
+    if (stage.chance(0.5)) {
+      stage.cluster.crash(keeper.machine, "kill");
+      stage.cluster.restartLater(keeper.machine, OUTAGE_MS_MAX);
+    }
+    for (const tier of others) await this.#readAt(tier, [FORMER]);
+    await this.#until("E1", () =>
+      this.#objects.doubt(CLUSTER_ID, lost.before.index, lost.after.index),
+    );
+    this.#audit();
   }
 
   get #follower(): Tier {

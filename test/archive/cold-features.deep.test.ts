@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { z } from "zod";
-import { Deferred, hasCode, ProglogError } from "../../src/base/index.ts";
+import { Deferred, hasCode, NOT_RETRYABLE, ProglogError } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import {
   LIST_OFFSETS,
@@ -305,14 +305,8 @@ test("a pack that only a follower still has survives the replacement of all serv
   await until(() => votersOf(second) === 3);
   assert.ok(second.replica.tiering.coldBytes > 0);
   assert.deepEqual(await lostOn(second, "default"), []);
-  // This server has evicted the entries. Its reads are UNAVAILABLE until it has copied them.
-  await until(async () => {
-    const lost = await lostOn(first, "default").catch((error: unknown) => {
-      if (!hasCode(error, "UNAVAILABLE")) throw error;
-    });
-    assert.deepEqual(lost ?? [], []);
-    return lost !== undefined;
-  });
+  // This server has evicted the entries, and reads them from the others.
+  assert.deepEqual(await lostOn(first, "default"), []);
 
   await using operator = new ClusterClient(second.rpcAddress);
   await operator.ask("TransferLeadership", { to: "second" });
@@ -360,9 +354,21 @@ test("a read that finds a damaged pack makes the leader upload it again from a f
     },
     { times: 1 },
   );
-  await assert.rejects(lostOn(first, "default"), { code: "UNAVAILABLE" });
+  assert.deepEqual(await lostOn(first, "default"), []);
   await until(() => packsWith(servers, "<5>").length > 0);
   assert.deepEqual(await lostOn(first, "default"), []);
+});
+
+test("an empty server neither joins nor begins a log without having read the archive", async (t) => {
+  const { servers, restart } = await coldServer(t, () => Promise.resolve());
+  const joins = { ...SETTINGS, startJoinAddrs: [(await restart()).gossipAddress] };
+  const down = t.mock.method(DirectoryStore.prototype, "get", () =>
+    Promise.reject(new ProglogError("UNAVAILABLE", "refused", { details: NOT_RETRYABLE })),
+  );
+  for (const settings of [SETTINGS, joins])
+    await assert.rejects(servers.start("empty", settings), /must read .* refused/);
+  down.mock.restore();
+  assert.ok((await servers.start("empty", joins)).replica.tiering.coldBytes > 0);
 });
 
 test("a server that has not joined yet does not show its former self as a voter", async (t) => {

@@ -24,7 +24,7 @@ export interface FetchEntries extends Addressed {
   readonly kind: "fetchEntries";
   /** Copied to the response. */
   readonly request: number;
-  /** 0 has a special meaning in these two; see `PeerEntries`. */
+  /** An empty range is a ping, or asks for entries that the archive has lost; see `PeerEntries`. */
   readonly fromIndex: number;
   readonly toIndex: number;
 }

@@ -80,6 +80,6 @@ export type ReplicaLog = Pick<
 > & {
   readonly tiering: Pick<
     Log["tiering"],
-    "status" | "localFrom" | "hasArchive" | "awaitsOthers" | "isCold" | "doubt" | "copyLostFrom"
+    "status" | "localFrom" | "hasArchive" | "awaitsOthers" | "doubt" | "copyLostFrom"
   >;
 };

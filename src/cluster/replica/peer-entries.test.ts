@@ -15,9 +15,10 @@ const ENTRY = {
   recordCount: 1,
   payload: new Uint8Array(),
 };
-type State = "cold" | "local" | "failing" | "down";
+type State = "cold" | "local" | "partial" | "failing" | "down";
+const FIRST_LOCAL = { cold: 7, partial: 6, local: 1, failing: 1, down: 1 };
 
-/** The voters 1 to 3, of which 1 leads, and the learner 4 with this name, which asks for the entry. */
+/** The voters 1 to 3, of which 1 leads, and the learner 4 with this name, which asks for the entries 5 and 6. */
 function cluster(learnerName: string) {
   const clock = new FakeClock();
   const states: State[] = ["cold", "cold", "cold", "cold"];
@@ -27,13 +28,13 @@ function cluster(learnerName: string) {
   const replicas: PeerEntries[] = states.map((_, at) => {
     const tiering = {
       awaitsOthers: true,
-      isCold: () => states[at] === "cold",
+      localFrom: () => ({ start: { index: FIRST_LOCAL[states[at] as State] } }),
       doubt: (index: number) => doubted.push(index),
     };
-    const readEntries = () =>
+    const readEntries = (index: number) =>
       states[at] === "failing"
         ? Promise.reject(new ProglogError("UNAVAILABLE", "too many open files"))
-        : Promise.resolve([ENTRY]);
+        : Promise.resolve([{ ...ENTRY, index }]);
     const send: PeerEntriesDeps["peers"]["send"] = (message) => {
       if (states[message.to - 1] !== "down") replicas[message.to - 1]?.take(message);
     };
@@ -53,16 +54,18 @@ function cluster(learnerName: string) {
     clock.advance(limits.pingKeptMs);
     return promise;
   }
-  const ask = () => settled((replicas[3] as PeerEntries).fromAny(5, 6));
+  const ask = () => settled((replicas[3] as PeerEntries).fromAny({ from: 5, to: 7 }));
   const ping = (to: number) => settled((replicas[0] as PeerEntries).ping(to));
   return { clock, states, doubted, ask, ping };
 }
 
 test("only a voter's disk counts as a copy, and the leader hears of the loss", async () => {
   const { states, doubted, ask } = cluster("d");
-  assert.deepEqual([await ask(), doubted], [[], [5]]);
+  assert.deepEqual([await ask(), doubted], [undefined, [5]]);
+  states[1] = "partial";
+  assert.deepEqual(await ask(), { server: "b", entries: [{ ...ENTRY, index: 6 }] });
   states[2] = "local";
-  assert.deepEqual(await ask(), [ENTRY]);
+  assert.deepEqual(await ask(), { server: "c", entries: [ENTRY] });
   states[2] = "failing";
   await assert.rejects(ask(), { code: "UNAVAILABLE" });
 });
@@ -74,7 +77,11 @@ test("a voter that restarts may have the entry, but one that stays down is given
     await assert.rejects(ask(), { code: "UNAVAILABLE" });
     clock.advance(limits.silentVoterWaitMs / 2);
   }
-  assert.deepEqual(await ask(), []);
+  assert.equal(await ask(), undefined);
+  states[1] = "down";
+  clock.advance(limits.pingKeptMs);
+  await assert.rejects(ask(), { code: "UNAVAILABLE" }, "a second voter gets no time of its own");
+  states[1] = "cold";
   // It can have been up since then.
   clock.advance(limits.silentVoterWaitMs + 1);
   await assert.rejects(ask(), { code: "UNAVAILABLE" });
@@ -83,6 +90,6 @@ test("a voter that restarts may have the entry, but one that stays down is given
 test("a learner does not wait for the voter that it replaces, and answers no ping while it is incomplete", async () => {
   const { states, ask, ping } = cluster("c");
   states[2] = "down";
-  assert.deepEqual(await ask(), []);
+  assert.equal(await ask(), undefined);
   assert.deepEqual([await ping(2), await ping(4)], [true, false]);
 });

@@ -1,6 +1,7 @@
 import { ProglogError } from "#base";
-import type { Clock, Entry } from "#base";
+import type { Clock, ConfigurationMember, Entry } from "#base";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "#cluster/raft";
+import type { IndexRange, ReplicaEntries } from "#storage/log";
 import type { Consensus } from "./consensus/consensus.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
@@ -21,10 +22,13 @@ type Answer = readonly Entry[] | undefined;
 
 /** No entry has this index, so replicas of all releases answer a request for it at once. */
 const PING_INDEX = 0;
-/** As `toIndex`, it requests one entry that the archive has lost. A replica for which it is cold answers at once. */
-const PROBE = 0;
 
-/** Requests committed entries from other replicas outside of Raft, and answers their requests. */
+/**
+ * Requests committed entries from other replicas outside of Raft, and answers their requests.
+ *
+ * A request for entries that the archive has lost has its range reversed: `toIndex` is the first entry, and `fromIndex`
+ * the one after the last. Releases without tiering answer it with no entries.
+ */
 export class PeerEntries {
   readonly #deps: PeerEntriesDeps;
   /** By the number of the request. Each caller waits for one request to a replica at a time. */
@@ -32,9 +36,9 @@ export class PeerEntries {
   #requests = 0;
   #isClosed = false;
   /** The voters that have answered a ping, and whether the others have been silent for long enough. */
-  #answering = { ids: [] as ReplicaId[], isEnough: false, atMs: -Infinity };
-  /** Since when some voter has answered no ping. */
-  #silentSinceMs = Infinity;
+  #answering = { voters: [] as ConfigurationMember[], isEnough: false, atMs: -Infinity };
+  /** Since when each of the other voters has answered no ping. */
+  #silentSinceMs = new Map<ReplicaId, number>();
   /** The size of lost entries is unknown, so this grows with each timeout. */
   #expectedBytes = 0;
 
@@ -90,24 +94,27 @@ export class PeerEntries {
   }
 
   /** See `OtherReplicas.read`. */
-  async fromAny(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
+  async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
     const { log, consensus, readBarrier } = this.#deps;
-    if (consensus.isLeader) log.tiering.doubt(fromIndex);
-    const { ids, isEnough } = await this.#findAnswering();
+    if (consensus.isLeader) log.tiering.doubt(from);
+    const { voters, isEnough } = await this.#findAnswering();
+    let found: ReplicaEntries | undefined;
+    let end = to;
     let hasAllAnswers = true;
-    for (const id of ids) {
-      let entries = await this.ask(id, fromIndex, PROBE, this.#expectedBytes);
-      if (entries?.length === 0) continue;
-      if (entries !== undefined && toIndex > fromIndex)
-        entries = await this.ask(id, fromIndex, toIndex, this.#expectedBytes);
-      if (entries?.[0]?.index === fromIndex) {
-        // The entries can lack records, whose removal this replica must know before it stores them.
-        await readBarrier();
-        return entries;
-      }
-      hasAllAnswers = false;
+    for (const { replicaId, name: server } of voters) {
+      const answer = await this.ask(replicaId, end, from, this.#expectedBytes);
+      hasAllAnswers &&= answer !== undefined;
+      const [first, ...rest] = answer ?? [];
+      if (first === undefined) continue;
+      found = { server, entries: [first, ...rest] };
+      end = first.index;
+      if (end === from) break;
     }
-    if (hasAllAnswers && isEnough) return [];
+    if (end === from || (hasAllAnswers && isEnough)) {
+      // The entries can lack records, whose removal this replica must know before it uses them.
+      if (found !== undefined) await readBarrier();
+      return found;
+    }
     if (!hasAllAnswers) {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
       this.#expectedBytes = Math.min(grownBytes, limits.largeEntryBytesMax);
@@ -118,26 +125,26 @@ export class PeerEntries {
   }
 
   /** The result is kept for a while, or a server that is down would cost a timeout for each request. */
-  async #findAnswering(): Promise<{ ids: readonly ReplicaId[]; isEnough: boolean }> {
+  async #findAnswering(): Promise<{ voters: readonly ConfigurationMember[]; isEnough: boolean }> {
     const { clock, consensus, replicaId, readBarrier } = this.#deps;
     const ageMs = clock.monotonic() - this.#answering.atMs;
     if (ageMs < limits.pingKeptMs) return this.#answering;
     // A replica that is behind does not know the present voters.
     await readBarrier();
     const { voters, votersOutgoing, learners } = consensus.configuration;
+    const all = new Map([...voters, ...votersOutgoing].map((voter) => [voter.replicaId, voter]));
     // A voter with the name of a learner has lost its disk.
-    const others = [...voters, ...votersOutgoing]
-      .filter((voter) => !learners.some(({ name }) => name === voter.name))
-      .map((voter) => voter.replicaId);
-    const all = [...new Set(others)].filter((id) => id !== replicaId);
-    const answers = await Promise.all(all.map((id) => this.ping(id)));
-    const ids = all.filter((_, at) => answers[at]);
+    const others = [...all.values()].filter(
+      (voter) => voter.replicaId !== replicaId && !learners.some(({ name }) => name === voter.name),
+    );
+    const answers = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
-    const hasAll = ids.length === all.length;
-    if (hasAll || ageMs > limits.silentVoterWaitMs) this.#silentSinceMs = Infinity;
-    if (!hasAll) this.#silentSinceMs = Math.min(this.#silentSinceMs, atMs);
-    const isEnough = hasAll || atMs - this.#silentSinceMs >= limits.silentVoterWaitMs;
-    this.#answering = { ids, isEnough, atMs };
+    // A voter can have been up while it was not asked.
+    if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
+    const silent = others.filter((_, at) => !answers[at]).map((voter) => voter.replicaId);
+    this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
+    const isEnough = atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
+    this.#answering = { voters: others.filter((_, at) => answers[at]), isEnough, atMs };
     return this.#answering;
   }
 
@@ -157,17 +164,19 @@ export class PeerEntries {
   async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
     const { log, name, peers, consensus } = this.#deps;
     if (fromIndex === PING_INDEX && this.isIncomplete) return;
-    const isProbe = toIndex === PROBE && fromIndex !== PING_INDEX;
-    if (isProbe && consensus.isLeader) log.tiering.doubt(fromIndex);
-    const last = Math.min(isProbe ? fromIndex : toIndex, consensus.agreedIndex);
-    const isRefused = isProbe && log.tiering.isCold(fromIndex, fromIndex);
+    const isForLost = toIndex < fromIndex;
+    if (isForLost && consensus.isLeader) log.tiering.doubt(toIndex);
+    const first = isForLost
+      ? Math.max(toIndex, log.tiering.localFrom(toIndex).start.index)
+      : fromIndex;
+    const last = Math.min(isForLost ? fromIndex - 1 : toIndex, consensus.agreedIndex);
     let entries: Answer = [];
-    if (fromIndex >= log.firstIndex && fromIndex <= last && !isRefused) {
+    if (first >= log.firstIndex && first <= last) {
       const options = { maxBytes: limits.raftMessageBytesMax, toIndex: last };
-      entries = await log.readEntries(fromIndex, options).catch((error: unknown) => {
+      entries = await log.readEntries(first, options).catch((error: unknown) => {
         if (!(error instanceof ProglogError)) throw error;
-        // After an empty answer to a probe, readers skip the entry.
-        return isProbe && error.code === "UNAVAILABLE" ? undefined : [];
+        // After an empty answer, readers skip lost entries.
+        return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
       });
     }
     if (this.#isClosed || entries === undefined) return;

@@ -153,7 +153,7 @@ export class Replica implements AsyncDisposable {
     log.tiering.copyLostFrom({
       exist: () => !consensus.isAlone,
       haveLeader: () => consensus.leader !== 0,
-      read: (fromIndex, toIndex) => peerEntries.fromAny(fromIndex, toIndex),
+      read: (range) => peerEntries.fromAny(range),
     });
     this.members = new Members(consensus, ports.clock, peerEntries);
     this.#repair = new Repair({

@@ -34,6 +34,7 @@ export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./clea
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
+export type { ReplicaEntries } from "./cold/lost-segments.ts";
 export type { ColdPack, ColdSource, IndexRange, LostPack, TieringStatus } from "./cold/source.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
 export { ReplayedState } from "./copy/replayed-state.ts";

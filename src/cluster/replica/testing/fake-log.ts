@@ -267,7 +267,6 @@ export class FakeLog implements ReplicaLog {
       localFrom: () => local,
       hasArchive: false,
       awaitsOthers: false,
-      isCold: () => false,
       doubt: () => undefined,
       copyLostFrom: () => undefined,
     };

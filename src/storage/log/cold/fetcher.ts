@@ -3,7 +3,7 @@ import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { ColdSource, IndexRange } from "./source.ts";
+import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
 
 /** About the memory of an entry besides its payload, and of a chunk besides its entries. */
 const ENTRY_MEMORY_BYTES = 200;
@@ -44,7 +44,7 @@ export interface Chunk extends Span, Demand {
 /** Downloads entries of cold segments, and keeps them in memory for a short time. Subjects take turns. */
 export class Fetcher {
   readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
-  source: ColdSource | undefined;
+  source: Pick<ColdSource, "read"> | undefined;
   /** See `TieringOptions.held`. */
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
@@ -53,7 +53,7 @@ export class Fetcher {
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
   #chunks: Chunk[] = [];
-  /** The entries that the archive has lost: the first index of each range, by its end. */
+  /** The entries that neither the archive nor a replica has: the first index of each range, by its end. */
   readonly #lost = new Map<number, number>();
   #lostAskedAtMs = 0;
   #isFailing = false;
@@ -157,14 +157,15 @@ export class Fetcher {
   }
 
   /**
-   * One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. With `notesLoss`,
-   * readers skip what it finds lost. In a damaged pack that is the rest of the span, which smaller requests may get.
+   * One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. Readers skip what
+   * it finds lost. In a damaged pack that is the rest of the span, which smaller requests may get, so a long span
+   * should count at most `lostEntriesMax` as lost.
    */
   async download(
     span: Span,
     subject: string,
     take: Parameters<ColdSource["read"]>[2],
-    notesLoss = true,
+    lostEntriesMax: number = Infinity,
   ): Promise<void> {
     const { clock } = this.#options;
     const stop = new AbortController();
@@ -213,7 +214,7 @@ export class Fetcher {
       const late = "the archive has not sent the records in time: try again";
       const error = stop.signal.aborted ? new ProglogError("UNAVAILABLE", late) : caught;
       if (error instanceof ProglogError && this.source !== undefined)
-        this.#noteFailure(error, next, notesLoss);
+        this.#noteFailure(error, next, lostEntriesMax);
       throw error;
     } finally {
       cancel();
@@ -221,16 +222,16 @@ export class Fetcher {
     }
   }
 
-  #noteFailure(error: ProglogError, fromIndex: number, notesLoss: boolean): void {
+  #noteFailure(error: ProglogError, fromIndex: number, lostEntriesMax: number): void {
     const { observer } = this.#options;
     const reason = errorText(error);
-    const toIndex = Number(error.details["to_index"]);
+    const lost = lostRangeOf(error);
     this.totals.failedFetches += 1;
-    if (error.code === "DATA_LOSS" && toIndex >= fromIndex) {
-      const known = this.#lost.get(toIndex + 1);
-      if (known === undefined)
-        observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex, reason });
-      if (notesLoss) this.#lost.set(toIndex + 1, Math.min(fromIndex, known ?? fromIndex));
+    if (lost !== undefined) {
+      const end = Math.min(lost.to, lost.from + lostEntriesMax);
+      if (this.lostEnd(fromIndex, end) === undefined)
+        observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex: lost.to - 1, reason });
+      this.#lost.set(end, Math.min(fromIndex, this.#lost.get(end) ?? fromIndex));
     } else if (!this.#isFailing) {
       this.#isFailing = true;
       observer.log("warn", "log.fetch-failed", { reason });

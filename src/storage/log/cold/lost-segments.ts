@@ -2,19 +2,24 @@ import { ProglogError } from "#base";
 import type { Clock, Entry } from "#base";
 import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
-import type { EntrySource } from "../recovery/repair.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
-import type { ColdSource, IndexRange } from "./source.ts";
+import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
+
+/** Consecutive entries from the disk of another replica, and the name of its server. */
+export interface ReplicaEntries {
+  readonly server: string;
+  readonly entries: readonly [Entry, ...Entry[]];
+}
 
 /** The other replicas of a log. */
 export interface OtherReplicas {
   readonly exist: () => boolean;
   /** They are not asked without a leader. */
   readonly haveLeader: () => boolean;
-  /** Returns no entries if the first one is on none of their disks. Throws `UNAVAILABLE` if that is not known. */
-  readonly read: EntrySource;
+  /** The first entries of a range that any of them has on its disk. Throws `UNAVAILABLE` if that is not known. */
+  readonly read: (range: IndexRange) => Promise<ReplicaEntries | undefined>;
 }
 
 interface LostSegmentsDeps {
@@ -25,40 +30,86 @@ interface LostSegmentsDeps {
 }
 
 /**
- * Finds the cold segments of which the archive lacks entries, and asks the other replicas for these. One that
- * has not evicted them has the last copy, which would be gone when its server is replaced.
+ * Reads entries that the archive has lost from the other replicas, and finds the cold segments with such entries.
+ * A replica that has not evicted them has the last copy, which would be gone when its server is replaced.
  */
 export class LostSegments {
   others: OtherReplicas | undefined;
   readonly #deps: LostSegmentsDeps;
-  /** The losses that the archive lists. Undefined until it has answered. */
-  #missing: readonly IndexRange[] | undefined;
+  /** The losses that the archive has listed, or a read has found since. Undefined until it has answered. */
+  #missing: IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
-  /** The entry that the other replicas lacked, and when they said so. */
-  readonly #lacked = new WeakMap<Segment, { index: number; atMs: number }>();
+  /** When the other replicas were last found to lack entries that a segment needs. */
+  readonly #lackedAtMs = new WeakMap<Segment, number>();
 
   constructor(deps: LostSegmentsDeps) {
     this.#deps = deps;
   }
 
-  /** Whether another replica may have entries that neither this disk nor the archive has. */
+  /** Whether the other replicas may be able to complete a segment of which the archive has lost entries. */
   get awaitsOthers(): boolean {
     if (this.others === undefined || !this.#deps.segments.hasCold) return false;
     if (this.#missing === undefined) return true;
-    return [...this.#find().keys()].some((segment) => !this.isFinal(segment));
+    return [...this.#find().keys()].some((segment) => !this.#lackedAtMs.has(segment));
   }
 
-  /** Whether readers may skip the entries of a segment that the archive has lost. */
-  isFinal(segment: Segment): boolean {
-    return this.others?.exist() !== true || this.#ageMs(segment) < limits.lossFinalMs;
+  /** Like `source.read`. Readers skip the entries of a `DATA_LOSS`, so it has only those that no replica has either. */
+  async read(
+    source: ColdSource,
+    ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
+  ): Promise<void> {
+    let lackedEnd = 0;
+    for (let next = fromIndex; next <= toIndex;) {
+      try {
+        return await source.read(next, toIndex, take, signal);
+      } catch (error) {
+        const lost = lostRangeOf(error);
+        if (lost === undefined || this.others?.exist() !== true) throw error;
+        if (lost.from < lackedEnd)
+          throw endingAt(error as ProglogError, Math.min(lost.to, lackedEnd));
+        if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to))
+          this.#missing?.push(lost);
+        for (next = lost.from; next < lost.to && next <= toIndex;) {
+          const found = await this.#ask({ from: next, to: lost.to });
+          lackedEnd = found?.entries[0].index ?? lost.to;
+          // The archive is then read once more: the last copy may have been uploaded and evicted meanwhile.
+          if (found === undefined || lackedEnd > next) break;
+          await take(found.entries.slice(0, toIndex + 1 - next), 0);
+          next += found.entries.length;
+        }
+      }
+    }
   }
 
-  /** The segments for which the other replicas must be asked now, each with the entry to ask for. */
-  due(): [segment: Segment, index: number][] {
+  /** The segments for which the other replicas must be asked now, each with its lost entries. */
+  due(): [Segment, IndexRange][] {
     if (this.others?.haveLeader() !== true) return [];
-    return [...this.#find()]
-      .filter(([segment]) => this.#ageMs(segment) >= limits.lostPollMs)
-      .map(([segment, index]) => [segment, this.#lacked.get(segment)?.index ?? index]);
+    const sinceMs = this.#deps.clock.monotonic() - limits.lostPollMs;
+    return [...this.#find()].filter(
+      ([segment]) => (this.#lackedAtMs.get(segment) ?? sinceMs) <= sinceMs,
+    );
+  }
+
+  /** Whether a download may make a segment whole. Throws `DATA_LOSS` if the other replicas have only a part. */
+  async mayComplete(segment: Segment, lost: IndexRange): Promise<boolean> {
+    const { fetcher, clock } = this.#deps;
+    const found = await this.#ask(lost);
+    const lostEnd = fetcher.lostEnd(segment.firstIndex, segment.end.index);
+    if (found !== undefined && lostEnd === undefined) {
+      this.#lackedAtMs.delete(segment);
+      return true;
+    }
+    this.#lackedAtMs.set(segment, clock.monotonic());
+    if (found === undefined) return false;
+    const message =
+      `the archive has lost entries from ${found.entries[0].index} on that the server ${found.server} still has. ` +
+      `They cannot be copied, because no server has the rest of their segment: keep the disk of ${found.server} until the pack is back`;
+    throw new ProglogError("DATA_LOSS", message);
+  }
+
+  /** Whether the archive is known to lack entries of a segment. */
+  isMissing({ firstIndex, end }: Segment): boolean {
+    return this.#missing?.some(({ from, to }) => firstIndex < to && from < end.index) === true;
   }
 
   /** Asks the archive what it has lost, because a copy must not wait for a reader. */
@@ -82,42 +133,42 @@ export class LostSegments {
     this.#deps.fetcher.forgetLost(firstIndex, end.index);
   }
 
-  /** Entries of a segment from another replica; empty if none has the first one. */
-  async ask(segment: Segment, index: number, toIndex: number): Promise<readonly Entry[]> {
-    const entries = (await this.others?.read(index, toIndex)) ?? [];
-    if (entries.length > 0) this.#lacked.delete(segment);
-    else this.#lacked.set(segment, { index, atMs: this.#deps.clock.monotonic() });
-    return entries;
+  async #ask(range: IndexRange): Promise<ReplicaEntries | undefined> {
+    if (this.others?.haveLeader() !== true) {
+      const message = `the archive has lost entry ${range.from}, and the other servers cannot be asked for it without a leader`;
+      throw new ProglogError("UNAVAILABLE", message);
+    }
+    const found = await this.others.read(range);
+    // A server with these entries may have come back.
+    const index = found?.entries[0].index;
+    if (index !== undefined) this.#deps.fetcher.forgetLost(index, index + 1);
+    return found;
   }
 
-  /** Like `ask`, but throws instead of returning nothing. */
-  async copy(segment: Segment, fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const entries = await this.ask(segment, fromIndex, toIndex);
-    if (entries.length > 0) return entries;
-    const message = `the archive has lost entry ${fromIndex}, and no other server has it: put its pack back`;
-    throw new ProglogError("DATA_LOSS", message);
-  }
-
-  #ageMs(segment: Segment): number {
-    return this.#deps.clock.monotonic() - (this.#lacked.get(segment)?.atMs ?? -Infinity);
-  }
-
-  /** Each segment with the last entry of a lost range, because replicas evict the earlier ones first. */
-  #find(): Map<Segment, number> {
+  /** Each cold segment with lost entries from the log start on, and the range that has all of them. */
+  #find(): Map<Segment, IndexRange> {
     const { segments, fetcher, log } = this.#deps;
     const withoutIndexes = segments.all
       .filter(({ cold }) => cold?.indexBytes === 0)
       .map(({ firstIndex, end }) => ({ from: firstIndex, to: end.index }));
-    const found = new Map<Segment, number>();
+    const startIndex = Math.max(segments.first.firstIndex, log.control.logStart.index);
+    const found = new Map<Segment, IndexRange>();
     for (const { from, to } of [...withoutIndexes, ...(this.#missing ?? []), ...fetcher.lost]) {
-      for (let next = Math.max(from, segments.first.firstIndex); next < to;) {
+      for (let next = Math.max(from, startIndex); next < to;) {
         const segment = segments.forIndex(next) as Segment;
         if (segment === segments.active) break;
-        next = segment.end.index;
-        if (segment.isCold && next > log.control.logStart.index)
-          found.set(segment, Math.min(to, next) - 1);
+        const end = Math.min(to, segment.end.index);
+        const known = found.get(segment) ?? { from: next, to: end };
+        if (segment.isCold)
+          found.set(segment, { from: Math.min(known.from, next), to: Math.max(known.to, end) });
+        next = end;
       }
     }
     return found;
   }
+}
+
+function endingAt(loss: ProglogError, endIndex: number): ProglogError {
+  const details = { ...loss.details, to_index: String(endIndex - 1) };
+  return new ProglogError("DATA_LOSS", loss.message, { cause: loss, details });
 }

@@ -15,12 +15,7 @@ import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
-import {
-  changedMeanwhile,
-  type EntrySource,
-  lossesIn,
-  type RepairLock,
-} from "../recovery/repair.ts";
+import { changedMeanwhile, lossesIn, type RepairLock } from "../recovery/repair.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { damagedFile, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
@@ -43,10 +38,8 @@ export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committe
 
 export interface FetchBackOptions {
   readonly source: ColdSource;
-  /** Returns entries that the archive has lost, or throws. */
-  readonly copy: EntrySource;
-  /** See `Fetcher.download`. */
-  readonly notesLoss: boolean;
+  /** Throws if the disk is nearly full. The size of a gap between packs is not known in advance. */
+  readonly checkRoom: () => Promise<unknown>;
   readonly signal: AbortSignal;
 }
 
@@ -116,8 +109,7 @@ export class Moves {
    * Writes the `.log` file of a cold segment again, without removed and erased records. Retention can have
    * deleted the pack in which the first segment begins. A shorter segment then takes its place.
    */
-  async fetchBack(cold: Segment, how: FetchBackOptions): Promise<void> {
-    const { source, signal } = how;
+  async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, log } = this.#deps;
     const { disk, directory } = options;
     const place = this.#placing(cold);
@@ -130,7 +122,7 @@ export class Moves {
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const file = await Replacement.open(disk, segment, "fetch");
     try {
-      await this.#download(segment, file, how);
+      await this.#download(segment, file, checkRoom);
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await place(async () => {
@@ -151,14 +143,13 @@ export class Moves {
   }
 
   async #download(
-    { start, end }: Segment,
+    { start, end, cold }: Segment,
     file: Replacement,
-    { copy, notesLoss }: FetchBackOptions,
+    checkRoom: FetchBackOptions["checkRoom"],
   ): Promise<void> {
     const { fetcher, committed, log, withoutRemoved } = this.#deps;
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
-    let next = start.index;
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
       if (needs > log.syncedIndex) throw behindArchive(needs);
       for (const entry of entries.map(withoutRemoved))
@@ -166,20 +157,10 @@ export class Moves {
           entry,
           entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
         );
-      next = (entries.at(-1)?.index ?? next - 1) + 1;
+      if (cold?.indexBytes === 0) await checkRoom();
       await writer.flush();
     };
-    while (next < end.index) {
-      try {
-        await fetcher.download({ from: next, to: end.index, bytes: 0 }, "", write, notesLoss);
-        break;
-      } catch (error) {
-        const lostEnd = hasCode(error, "DATA_LOSS") ? Number(error.details["to_index"]) + 1 : 0;
-        if (!(lostEnd > next)) throw error;
-        const to = Math.min(lostEnd, end.index);
-        while (next < to) await write(await copy(next, to - 1), 0);
-      }
-    }
+    await fetcher.download({ from: start.index, to: end.index, bytes: 0 }, "", write, 1);
     await writer.end();
   }
 

@@ -10,7 +10,6 @@ import { type Block, blocksOf } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { isInternal, type KeptFile } from "./kept-file.ts";
-import type { LostSegments } from "./lost-segments.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
 const AHEAD_FACTOR = 4;
@@ -39,7 +38,7 @@ interface ColdReadsDeps {
   readonly segments: SegmentList;
   readonly committed: CommittedTopics;
   readonly fetcher: Fetcher;
-  readonly lost: Pick<LostSegments, "isFinal">;
+  readonly logStartIndex: () => number;
   readonly clock: Clock;
   readonly spansOf: (segment: Segment, id?: PartitionId) => Promise<ColdSpan[]>;
   /** Fetches back a segment that needs its file. */
@@ -93,7 +92,6 @@ export class ColdReads {
           result.isPaused = walk.hasSome();
           if (result.isPaused) break reading;
           if (lostEnd === undefined) throw this.#miss(segment, walk, block, index);
-          this.#checkFinal(segment);
           result.hasLost = true;
           index = lostEnd;
         }
@@ -115,16 +113,15 @@ export class ColdReads {
     });
   }
 
-  /** A segment whose packs were lost at the join stays lost until the archive has all its entries again, and is then fetched back. */
+  /** A segment whose packs were lost at the join stays lost until all its entries can be fetched back. */
   #withoutIndexes(segment: Segment, walk: ColdWalk): WalkResult {
-    const { fetcher, fetchBack } = this.#deps;
-    const { firstIndex: from, end } = segment;
+    const { fetcher, fetchBack, logStartIndex } = this.#deps;
+    const { firstIndex, end } = segment;
+    // The other replicas may have deleted the entries before the log start, and still have all records.
+    const from = Math.max(firstIndex, Math.min(logStartIndex(), end.index - 1));
     const isLost = (): boolean => fetcher.lostEnd(from, end.index) !== undefined;
     if (walk.hasSome()) return { isPaused: true, hasLost: false };
-    if (isLost()) {
-      this.#checkFinal(segment);
-      return { isPaused: false, hasLost: true };
-    }
+    if (isLost()) return { isPaused: false, hasLost: true };
     if (fetcher.source === undefined) throw notLocal(segment);
     const fetch = async (subject: string): Promise<void> => {
       await fetcher.fetch({ from, to: from + 1, bytes: 0 }, newDemand(subject));
@@ -132,14 +129,6 @@ export class ColdReads {
       if (!isLost() && segment.isCold) throw notLocal(segment);
     };
     throw new ColdRead((subject, signal) => unlessAborted(fetch(subject), signal));
-  }
-
-  /** Readers skip lost records, so a loss is temporary while another replica may have them. */
-  #checkFinal(segment: Segment): void {
-    if (this.#deps.lost.isFinal(segment)) return;
-    const message =
-      "the archive has lost these records, and this server is asking the others for them: try again";
-    throw new ProglogError("UNAVAILABLE", message);
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {

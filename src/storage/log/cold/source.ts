@@ -1,5 +1,5 @@
 /** What a log needs of the archive that has the entries of its cold segments. */
-import type { Entry } from "#base";
+import { type Entry, hasCode } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
@@ -11,8 +11,8 @@ export interface ColdSource {
   setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
   /**
    * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
-   * records that entries up to `needs` have removed. Throws `UNAVAILABLE`, or `DATA_LOSS` with the last lost
-   * entry in the detail `to_index`.
+   * records that entries up to `needs` have removed. Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
+   * the last lost entry in the details `from_index` and `to_index`.
    */
   read(
     fromIndex: number,
@@ -32,6 +32,13 @@ export interface ColdSource {
 export interface IndexRange {
   readonly from: number;
   readonly to: number;
+}
+
+/** The entries that an error of `ColdSource.read` names as lost. */
+export function lostRangeOf(error: unknown): IndexRange | undefined {
+  if (!hasCode(error, "DATA_LOSS")) return undefined;
+  const [from, to] = [Number(error.details["from_index"]), Number(error.details["to_index"]) + 1];
+  return from < to ? { from, to } : undefined;
 }
 
 /** A pack without its entries, from which a new log makes a cold segment. */

@@ -6,7 +6,16 @@ import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { DIRECTORY, openOn, prepare } from "../../../../test/log/workload.ts";
 import { until } from "../../../../test/support/until.ts";
-import { ColdRead, ENTRY_TYPE, GROUPS_TOPIC, ProglogError, seededRandom, withFetches } from "#base";
+import {
+  ColdRead,
+  ENTRY_TYPE,
+  GROUPS_TOPIC,
+  ProglogError,
+  seededRandom,
+  silentObserver,
+  withFetches,
+} from "#base";
+import type { Entry, Observer } from "#base";
 import { noSideState } from "../format/control-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
 import { cursorOfMarker } from "../format/side-file.ts";
@@ -27,6 +36,7 @@ import {
   TOPICS,
   valuesOf,
 } from "../testing/tiered-log.ts";
+import type { OtherReplicas } from "./lost-segments.ts";
 
 async function newDisk(): Promise<FaultDisk> {
   const disk = new FaultDisk({ random: seededRandom(1) });
@@ -49,11 +59,16 @@ async function open(
 
 async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = 12_000) {
   const [disk, clock] = [await newDisk(), new ManualClock()];
-  const log = await open(disk, undefined, 0, { clock, segmentBytesMax });
+  const reasons: unknown[] = [];
+  const observer: Observer = {
+    ...silentObserver,
+    log: (_, __, fields) => void reasons.push(fields?.["reason"]),
+  };
+  const log = await open(disk, undefined, 0, { clock, segmentBytesMax, observer });
   await fill(log, rounds, busyBytes);
   const [source, content] = [await MemoryArchive.of(log), await contentOf(log)];
   log.tiering.start({ source, localBytes: 1 });
-  return { disk, clock, log, source, content };
+  return { disk, clock, log, source, content, reasons };
 }
 
 async function evicted(...sizes: Parameters<typeof archived>) {
@@ -206,14 +221,18 @@ test("a replica that is behind the archive answers UNAVAILABLE", async () => {
   }
 });
 
+/** What readers get without these entries. The internal topic stays on the disk. */
+function withLost(content: string[][], { entries }: MemoryArchive, from: number, to: number) {
+  const lost = Buffer.concat(entries.slice(from - 1, to).map(({ payload }) => payload));
+  return content.map((values, at) =>
+    values.map((value) => (at < 3 && lost.includes(value) ? "lost" : value)),
+  );
+}
+
 test("a lost pack costs exactly its offsets, until it is back", async () => {
   const { log, clock, source, content } = await evicted();
   source.lost = { from: 27, to: 55 };
-  const lost = Buffer.concat(source.entries.slice(26, 55).map(({ payload }) => payload));
-  const expected = content.map((values, at) =>
-    values.map((value) => (at < 3 && lost.includes(value) ? "lost" : value)),
-  );
-  assert.deepEqual(await contentOf(log), expected);
+  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 55));
   assert.ok(log.tiering.status.lostSegments >= 2);
   assert.deepEqual(log.damage, []);
   source.lost = { from: 0, to: 0 };
@@ -231,13 +250,21 @@ test("a lost pack raises no alert once retention has removed its records", async
   assert.equal(log.tiering.status.lostSegments, 0);
 });
 
-/** Other replicas that have the entries of the archive from `first` on, and return one for each request. */
+/**
+ * Other replicas, of which `b` has the entries of the archive from `first` on, and returns one for each request.
+ * With `isOneDown`, it is unknown whether another one has earlier entries.
+ */
 function peersOf(log: Log, { entries }: MemoryArchive) {
-  const peers = { first: 0, isDown: false, asked: new Set<number>() };
-  const read = (index: number) => {
-    if (peers.isDown) return Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
-    peers.asked.add(index);
-    return Promise.resolve(index >= peers.first ? entries.slice(index - 1, index) : []);
+  const peers = { first: 0, isOneDown: false, asked: new Set<number>(), onAsked: (): unknown => 0 };
+  const read: OtherReplicas["read"] = ({ from, to }) => {
+    const index = Math.max(from, peers.first);
+    if (peers.isOneDown && index > from)
+      return Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
+    peers.asked.add(from);
+    peers.onAsked();
+    return Promise.resolve(
+      index < to ? { server: "b", entries: [entries[index - 1] as Entry] } : undefined,
+    );
   };
   log.tiering.copyLostFrom({ exist: () => true, haveLeader: () => true, read });
   return peers;
@@ -270,36 +297,81 @@ test("a log copies what the archive has lost from other replicas, without a read
 
 test("a loss is final only when the other replicas have answered, and they are asked again later", async () => {
   const { log, clock, source, content } = await evicted();
-  const peers = Object.assign(peersOf(log, source), { isDown: true, first: 29 });
+  const peers = Object.assign(peersOf(log, source), { isOneDown: true, first: Infinity });
   await settle(log);
   assert.equal(log.tiering.awaitsOthers, false);
   Object.assign(source, { lost: { from: 27, to: 30 }, coveredEnd: 0 });
   await assert.rejects(contentOf(log), { code: "UNAVAILABLE" });
-  await assert.rejects(settle(log), { code: "UNAVAILABLE" });
+  await settle(log);
   assert.equal(log.tiering.awaitsOthers, true);
 
-  peers.isDown = false;
-  clock.advance(limits.tieringRetryMs);
-  await settle(log);
-  assert.ok((await contentOf(log)).flat().includes("lost"));
-  peers.asked.clear();
+  peers.isOneDown = false;
+  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 30));
+  peers.first = 29;
   clock.advance(limits.lostPollMs);
   await settle(log);
-  assert.deepEqual([...peers.asked], [27], "it downloads a segment that cannot become whole");
+  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 28));
+});
 
-  peers.first = 0;
-  clock.advance(limits.lostPollMs);
+test("a replica with a part of the lost entries serves them and is named, until the rest is back", async () => {
+  const { log, clock, source, content, reasons } = await evicted();
+  Object.assign(source, { lost: { from: 27, to: 30 }, knowsLoss: true, coveredEnd: 0 });
+  peersOf(log, source).first = 29;
+  await settle(log);
+  const { fetchedBytes } = log.tiering.status;
+  clock.advance(limits.tieringReportMs);
+  await settle(log);
+  assert.equal(log.tiering.status.fetchedBytes, fetchedBytes, "it repeats a copy that must fail");
+  assert.match(String(reasons.at(-1)), /from 29 on .* keep the disk of b/);
+  assert.equal(log.tiering.awaitsOthers, false);
+  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 28));
+
+  source.lost = { from: 29, to: 30 };
+  for (let round = 0; round < 2; round++) {
+    clock.advance(limits.lostPollMs);
+    await settle(log);
+  }
+  assert.equal(log.tiering.isCold(27, 30), false);
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("entries that are uploaded and evicted while the other replicas are asked do not count as lost", async () => {
+  const { log, source, content } = await evicted();
+  source.lost = { from: 27, to: 30 };
+  const onAsked = () => (source.lost = { from: 0, to: 0 });
+  Object.assign(peersOf(log, source), { first: Infinity, onAsked });
+  assert.deepEqual(await contentOf(log), content);
+});
+
+test("no record counts as lost if the other replicas lack only what retention has removed", async () => {
+  const { log, clock, source } = await evicted();
+  const { first } = source;
+  await removeBefore(log, source, 10);
+  await log.startAt(log.control.logStart);
+  const content = await contentOf(log);
+  clock.advance(limits.fetchedIdleMs);
+  Object.assign(source, { first, lost: { from: 1, to: 16 }, knowsLoss: true, coveredEnd: 0 });
+  peersOf(log, source).first = 10;
   await settle(log);
   assert.deepEqual(await contentOf(log), content);
 });
 
-test("a copy from other replicas that fails does not make readers skip more records", async () => {
+test("a segment that waits for a silent replica does not delay the copy of another one", async () => {
   const { log, source } = await evicted();
-  Object.assign(source, { lost: { from: 27, to: 30 }, knowsLoss: true, coveredEnd: 0 });
-  peersOf(log, source).first = 29;
+  Object.assign(source, { lost: { from: 1, to: 55 }, knowsLoss: true, coveredEnd: 0 });
+  Object.assign(peersOf(log, source), { isOneDown: true, first: 10 });
   await settle(log);
-  const { failedFetches, lostSegments } = log.tiering.status;
-  assert.deepEqual([failedFetches, lostSegments], [1, 0]);
+  assert.deepEqual([log.tiering.isCold(1, 1), log.tiering.isCold(30, 55)], [true, false]);
+});
+
+test("a copy that fails in a damaged pack does not make readers skip the rest of it", async () => {
+  const { log, source, content } = await evicted();
+  source.lost = { from: 27, to: 55 };
+  log.tiering.start({ source, localBytes: 0 });
+  await assert.rejects(settle(log), { code: "DATA_LOSS" });
+  source.lost = { from: 0, to: 0 };
+  const changed = (await contentOf(log)).flat().filter((value) => !content.flat().includes(value));
+  assert.deepEqual(changed, ["lost"]);
 });
 
 test("a copy from other replicas has no erased content, and leaves room for appends", async () => {

@@ -8,7 +8,7 @@ import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { type EntrySource, lossesIn } from "../recovery/repair.ts";
+import { lossesIn } from "../recovery/repair.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
@@ -56,6 +56,7 @@ export class Tiering {
   readonly #moving = new Set<Segment>();
   /** A segment that could not be moved is tried again at this monotonic time, or once this entry is committed. */
   readonly #retries = new WeakMap<Segment, { atMs: number; atIndex: number }>();
+  #source: ColdSource | undefined;
   #reportedAtMs = -Infinity;
   #localBytes = Infinity;
   #isListStale = true;
@@ -79,8 +80,9 @@ export class Tiering {
       this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
     const spansOf = readNewest.bind(undefined, options.disk);
     const { clock } = options;
-    const lost = (this.#lost = new LostSegments({ ...deps, fetcher, clock }));
-    const reads = new ColdReads({ ...deps, fetcher, lost, spansOf, fetchBack, clock });
+    this.#lost = new LostSegments({ ...deps, fetcher, clock });
+    const logStartIndex = (): number => log.control.logStart.index;
+    const reads = new ColdReads({ ...deps, fetcher, logStartIndex, spansOf, fetchBack, clock });
     this.reader = deps.reader.withCold(reads);
     this.finder = deps.finder.withCold(reads);
     this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
@@ -88,7 +90,8 @@ export class Tiering {
 
   start({ source, localBytes, held }: TieringOptions): void {
     if (held !== undefined) this.#fetcher.held = held;
-    this.#fetcher.source = source;
+    this.#source = source;
+    this.#fetcher.source = { read: (...request) => this.#lost.read(source, ...request) };
     this.#localBytes = localBytes;
     this.#schedule("fetch");
     if (localBytes > 0) this.#schedule("evict");
@@ -97,12 +100,13 @@ export class Tiering {
   /** Names the source of entries that the archive has lost. */
   copyLostFrom(others: OtherReplicas): void {
     this.#lost.others = others;
+    this.#fetcher.forgetLost(0, Infinity);
     // A new server is not ready until the archive has answered.
     void this.#pollLosses();
   }
 
   get hasArchive(): boolean {
-    return this.#fetcher.source !== undefined;
+    return this.#source !== undefined;
   }
 
   /** See `LostSegments.awaitsOthers`. */
@@ -168,7 +172,7 @@ export class Tiering {
   /** Call this when all segments were replaced. */
   reset(): void {
     this.#moves.findListed();
-    if (this.#fetcher.source !== undefined) this.#schedule("fetch");
+    if (this.#source !== undefined) this.#schedule("fetch");
   }
 
   /** Moves one segment now. Returns false if there is nothing to do. */
@@ -180,6 +184,7 @@ export class Tiering {
 
   async close(): Promise<void> {
     this.#stop.abort();
+    this.#source = undefined;
     this.#fetcher.close();
     for (const cancel of this.#cancelTimers.values()) cancel();
     for (const step of this.#steps.values()) await step;
@@ -187,7 +192,7 @@ export class Tiering {
 
   #inTurn(lane: Lane): Promise<boolean> {
     const done = Promise.resolve(this.#steps.get(lane)).then(() => {
-      const { source } = this.#fetcher;
+      const source = this.#source;
       // Until `reclaim` has started, uncommitted removals count as committed.
       if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
         return false;
@@ -202,7 +207,7 @@ export class Tiering {
 
   async #pollErasures(): Promise<void> {
     const { segments, committed, options } = this.#deps;
-    const { source } = this.#fetcher;
+    const source = this.#source;
     if (source === undefined || options.clock.monotonic() < this.#nextPollAtMs) return;
     if (!segments.hasCold || !committed.table.erasures.all.some(this.#isInArchive)) return;
     this.#nextPollAtMs = Infinity;
@@ -212,7 +217,7 @@ export class Tiering {
   }
 
   async #pollLosses(): Promise<void> {
-    const { source } = this.#fetcher;
+    const source = this.#source;
     if (source !== undefined)
       await this.#lost.poll(source).catch((error: unknown) => this.#report(error));
   }
@@ -264,7 +269,7 @@ export class Tiering {
     if (wanted !== undefined) {
       return this.#move(wanted, async () => {
         await this.#checkRoomForAll(wanted);
-        await this.#fetchBack(wanted, source, true);
+        await this.#fetchBack(wanted, source);
       });
     }
     if (!this.#isListStale || (isOff && segments.hasCold)) return false;
@@ -277,40 +282,36 @@ export class Tiering {
   async #copyLost(source: ColdSource): Promise<void> {
     const { clock } = this.#deps.options;
     if (clock.monotonic() < this.#nextCopyAtMs) return;
-    try {
-      for (const [segment, index] of this.#lost.due()) {
-        if (!this.#mayMove(segment)) continue;
-        // One entry first, so that a segment is downloaded only if it may become whole.
-        const held = await unlessAborted(this.#lost.ask(segment, index, index), this.#stop.signal);
-        if (held.length === 0 || !segment.isCold || !this.#mayFetch(segment)) continue;
+    for (const [segment, lost] of this.#lost.due()) {
+      if (this.#localBytes === Infinity || this.#stop.signal.aborted) return;
+      if (!this.#mayMove(segment)) continue;
+      try {
+        if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal)))
+          continue;
+        if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move(segment, async () => {
           await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
-          await this.#fetchBack(segment, source, segment.needsFile);
-          // Until `head` lists the loss, nothing else keeps the segment from being evicted again.
-          const atMs = clock.monotonic() + limits.copyKeptMs;
-          this.#retries.set(segment, { atMs, atIndex: Infinity });
-        }).catch((error: unknown) => this.#report(error));
-        if (this.#localBytes === Infinity) return;
+          await this.#fetchBack(segment, source);
+        });
+      } catch (error) {
+        this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
+        this.#report(error);
       }
-    } catch (error) {
-      this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
-      throw error;
     }
   }
 
-  async #fetchBack(segment: Segment, source: ColdSource, notesLoss: boolean): Promise<void> {
+  async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
     const { reclaim, options } = this.#deps;
     const { signal } = this.#stop;
-    const copy: EntrySource = async (fromIndex, toIndex) => {
-      // The size of a gap between packs is unknown.
-      await this.#checkRoom(segment, this.#spareBytes);
-      return unlessAborted(this.#lost.copy(segment, fromIndex, toIndex), signal);
-    };
+    const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
     this.#isListStale = true;
     // Records may be erased during the download.
-    await this.#moves.fetchBack(segment, { source, copy, notesLoss, signal }).finally(() => {
+    await this.#moves.fetchBack(segment, { source, checkRoom, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
+    // Until `head` lists the loss, nothing else keeps the segment from being evicted again.
+    const atMs = options.clock.monotonic() + limits.copyKeptMs;
+    if (this.#lost.isMissing(segment)) this.#retries.set(segment, { atMs, atIndex: Infinity });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
   }
 

@@ -161,7 +161,7 @@ export class MemoryArchive implements ColdSource {
     )) {
       if (entry.index >= this.lost.from && entry.index <= this.lost.to)
         throw new ProglogError("DATA_LOSS", "missing", {
-          details: { to_index: String(this.lost.to) },
+          details: { from_index: String(entry.index), to_index: String(this.lost.to) },
         });
       await take([entry], this.needs);
     }
