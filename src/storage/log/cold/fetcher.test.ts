@@ -76,3 +76,12 @@ test("a reader keeps its room for read-ahead while it reads, and loses it soon a
   assert.equal(await readAhead(200, newDemand("b")), 19);
   fetcher.close();
 });
+
+test("the memory of a displaced chunk is freed at once, and that of the source is left alone", async () => {
+  const { fetcher, fetch } = newFetcher();
+  await fetch(1);
+  const held = fetcher.chunkWith(1)?.entries?.[0]?.payload;
+  assert.equal(held?.length, 2 ** 20);
+  for (let index = 2; index <= limits.fetchedBytesMax / payload.length; index++) await fetch(index);
+  assert.deepEqual([held.length, payload.length], [0, 2 ** 20]);
+});

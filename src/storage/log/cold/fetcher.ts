@@ -3,6 +3,7 @@ import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { EntryMemory } from "./entry-memory.ts";
 import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
 
 /** About the memory of an entry besides its payload, and of a chunk besides its entries. */
@@ -34,6 +35,8 @@ export function newDemand(subject: string): Demand {
 export interface Chunk extends Span, Demand {
   /** Undefined during the download. They end at `to`, and begin after `from` only if the archive does. */
   entries: readonly Entry[] | undefined;
+  /** Has their payloads, until the chunk is dropped. */
+  readonly memory: EntryMemory;
   loaded: Promise<void>;
   /** See `ColdSource.read`. */
   needs: number;
@@ -131,9 +134,10 @@ export class Fetcher {
   /** Frees idle chunks, and asks for lost entries again, because an operator can put a pack back. */
   tidy(firstIndex: number): void {
     const nowMs = this.#options.clock.monotonic();
-    this.#chunks = this.#chunks.filter(
-      ({ entries, usedAtMs }) => entries === undefined || nowMs - usedAtMs < limits.fetchedIdleMs,
-    );
+    const isIdle = ({ entries, usedAtMs }: Chunk): boolean =>
+      entries !== undefined && nowMs - usedAtMs >= limits.fetchedIdleMs;
+    for (const { memory } of this.#chunks.filter(isIdle)) memory.free();
+    this.#chunks = this.#chunks.filter((chunk) => !isIdle(chunk));
     this.#count();
     if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
     this.#lostAskedAtMs = nowMs;
@@ -253,6 +257,7 @@ export class Fetcher {
       limit,
       active,
       entries: undefined,
+      memory: new EntryMemory(),
       loaded: Promise.resolve(),
       needs: 0,
       isRead: false,
@@ -271,9 +276,9 @@ export class Fetcher {
     try {
       await this.download(chunk, chunk.subject, (some, needs) => {
         chunk.needs = Math.max(chunk.needs, needs);
-        for (const each of some) {
-          // A pack can still have records that had left the segment before its eviction.
-          const entry = bytes > 2 * chunk.bytes ? this.#withoutRemoved(each) : each;
+        // A pack can still have records that had left the segment before its eviction.
+        const needed = bytes > 2 * chunk.bytes ? some.map(this.#withoutRemoved) : some;
+        for (const entry of chunk.memory.copy(needed)) {
           entries.push(entry);
           bytes += entry.payload.length + ENTRY_MEMORY_BYTES;
         }
@@ -315,6 +320,7 @@ export class Fetcher {
     for (const chunk of loaded) {
       if (excessBytes <= 0) return;
       excessBytes -= chunk.bytes;
+      chunk.memory.free();
       this.#chunks.splice(this.#placeOf(chunk.from), 1);
     }
   }

@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { ColdRead, ProglogError, unlessAborted } from "#base";
 import type { Clock, ColdSpan, Entry } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
@@ -22,7 +23,10 @@ export interface ColdWalk {
   readonly next: () => number;
   /** Nothing is fetched ahead from this place on. */
   readonly limit: number;
-  /** Gets entries in order, also those of other partitions. Returns true to end the read. */
+  /**
+   * Gets entries in order, also those of other partitions. Returns true to end the read.
+   * It must copy the bytes that it keeps, because a payload is valid only during the call.
+   */
   readonly take: (entry: Entry) => boolean;
   readonly hasSome: () => boolean;
 }
@@ -98,6 +102,8 @@ export class ColdReads {
       }
     }
     if (fresh !== undefined) await this.#readAhead(segment, walk, fresh);
+    // Nothing here waits for a disk, so a stream would send all fetched entries while appends wait.
+    await nextTurn();
     return result;
   }
 

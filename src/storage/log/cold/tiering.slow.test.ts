@@ -167,6 +167,26 @@ test("cold segments give the same records, entries, terms and offsets by time", 
   assert.deepEqual(await entriesOf(again), source.entries);
 });
 
+test("what a reader has got stays intact when the fetched entries are freed", async () => {
+  const { log, clock, source } = await evicted();
+  const read = (topic: string) =>
+    withFetches(() => recordsOf(log, topic).readBatches(0, { maxBytes: 1, limitOffset: 1 }));
+  const [entries, batches] = [await entriesOf(log), await Promise.all(TOPICS.map(read))];
+  clock.advance(limits.fetchedIdleMs);
+  assert.deepEqual(entries, source.entries);
+  for (const [at, topic] of TOPICS.entries())
+    assert.ok(Buffer.concat(batches[at] ?? []).includes(`<${topic} 0>`), topic);
+});
+
+test("other work runs between reads of fetched entries", async () => {
+  const { log } = await evicted();
+  await contentOf(log);
+  let turns = 0;
+  setImmediate(() => (turns += 1));
+  await log.readBatches(0, { maxBytes: 1, limitOffset: 1 });
+  assert.equal(turns, 1);
+});
+
 test("a log evicts only what the archive covers, and only above its limit", async () => {
   const { log, source } = await archived();
   source.coveredEnd = 0;

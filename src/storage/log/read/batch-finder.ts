@@ -193,7 +193,7 @@ export class BatchFinder {
       id,
       next: () => found.next,
       limit: found.aheadLimit,
-      take: (entry) => !batchesIn(entry, id).every((batch) => found.take(batch)),
+      take: (entry) => !batchesIn(entry, id).every((batch) => found.take(batch, "copy")),
       hasSome: () => found.batches.length > 0,
     });
     found.hasLost ||= hasLost;
@@ -340,7 +340,7 @@ class Found {
   }
 
   /** Returns false if no batch after this one is wanted. */
-  take(batch: FoundBatch): boolean {
+  take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
     if (this.#isFull || this.gapEnd !== undefined) return false;
     if (batch.to <= this.next) return true;
     // A follower can get it before the entry that removes its records.
@@ -360,7 +360,7 @@ class Found {
       this.#isFull = true;
       return false;
     }
-    this.batches.push(batch);
+    this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
     this.#bytes += length;
     this.next = batch.to;
     this.#isFull = this.next >= this.#limitOffset || this.#bytes >= this.#maxBytes;

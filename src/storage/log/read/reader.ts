@@ -238,7 +238,7 @@ export class Reader {
     let gapEnd = forEntries ? end.index : end.offset;
     const take = (entry: Entry): boolean => {
       const from = forEntries ? entry.index : entry.baseOffset;
-      const isDone = from > next || search.take(entry);
+      const isDone = from > next || search.take({ ...entry, payload: Buffer.from(entry.payload) });
       if (isDone) gapEnd = from;
       else next = Math.max(next, from + (forEntries ? 1 : entry.recordCount));
       return isDone;

@@ -1,0 +1,32 @@
+import type { Entry } from "#base";
+
+/**
+ * Holds the payloads of fetched entries in buffers that can be freed at once.
+ *
+ * They live long enough to reach V8's old generation, where each 64 MB of dead buffers cause a full garbage
+ * collection. During a replay, those would delay appends several times a second.
+ */
+export class EntryMemory {
+  readonly #buffers: ArrayBuffer[] = [];
+
+  /** Copies whose payloads are valid until `free`. */
+  copy(entries: readonly Entry[]): Entry[] {
+    const { buffer } = Buffer.allocUnsafeSlow(
+      entries.reduce((sum, { payload }) => sum + payload.length, 0),
+    );
+    // Empty buffers can be shared.
+    if (buffer.byteLength > 0) this.#buffers.push(buffer);
+    let position = 0;
+    return entries.map((entry) => {
+      const payload = new Uint8Array(buffer, position, entry.payload.length);
+      payload.set(entry.payload);
+      position += payload.length;
+      return { ...entry, payload };
+    });
+  }
+
+  /** A transfer detaches the buffers, and gives their memory to young objects, which are cheap to collect. */
+  free(): void {
+    structuredClone(undefined, { transfer: this.#buffers.splice(0) });
+  }
+}
