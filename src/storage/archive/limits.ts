@@ -63,7 +63,9 @@ export const repairRetriesMsMax = 5_000;
 // Tiering
 
 /** The offset indexes of packs in memory. Each has less than 1 % of the size of its pack. */
-export const packIndexesMax = 16;
+export const packIndexesMax = 32;
+/** A request of this size is part of a replay, which will soon need the index of the next pack. */
+export const replayRequestBytesMin: number = MiB;
 /** The time for which a fetch repeats a failed request. */
 export const coldRetriesMsMax = 2_000;
 /** The time for which a server uses a `head` for evictions. */

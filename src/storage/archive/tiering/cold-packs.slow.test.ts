@@ -172,6 +172,23 @@ describe("an archive that is the only copy", () => {
     assert.ok(to - from < 32 * 1024, `${to - from} bytes`);
   });
 
+  test("has the index of the next pack ready after a large read, and not after a small one", async (t) => {
+    const { store, program, settle, read, head, coldOf } = await tiered(t, {}, 2_000_000);
+    for (let i = 0; i < 45; i++) program.append(ORDERS, 4_000);
+    await settle();
+    const { before, after } = head().rows[1] as Row;
+    const get = t.mock.method(store, "get");
+    const requests: number[] = [];
+    for (const to of [before.index, after.index - 1]) {
+      const cold = coldOf();
+      await read(before.index, to, cold);
+      get.mock.resetCalls();
+      await read(after.index, after.index, cold);
+      requests.push(get.mock.callCount());
+    }
+    assert.deepEqual(requests, [2, 1]);
+  });
+
   test("reports a lost pack for its entries only, until it is back", async (t) => {
     const { store, writer, packs, read, covers, settle, evictAll } = await tiered(t);
     const { before, after } = packs[1];

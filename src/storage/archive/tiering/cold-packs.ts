@@ -135,6 +135,8 @@ export class ColdPacks implements ColdSource {
         if (row === undefined)
           throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
         const place = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
+        if (place.to - place.from >= limits.replayRequestBytesMin)
+          this.#indexes.fetchAhead(listed.from(row.after.index));
         const range = { fromIndex: next, toIndex };
         for await (const entries of entriesAt({ store, signal }, row, place, range)) {
           next += entries.length;

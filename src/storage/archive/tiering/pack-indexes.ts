@@ -37,6 +37,11 @@ export class PackIndexes {
     };
   }
 
+  /** Begins the download of an index. A read that needs it later reports a failure. */
+  fetchAhead(row: Row | undefined): void {
+    if (row !== undefined) void this.#indexOf(row);
+  }
+
   #indexOf(row: Row): Promise<OffsetIndex> {
     const key = keyOf(row);
     const index = this.#kept.get(key) ?? readOffsetIndex(this.#access, row);
