@@ -55,7 +55,9 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
     const isRisky = reading.view.damage !== undefined;
     const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
     const command = commandText("restore", reading.store, flags);
-    const advice = isRisky ? `${RISK}. To accept that, run ${command}` : `Run ${command}`;
+    const advice = isRisky
+      ? `${RISK}. To accept that, run ${command}`
+      : `To restore that state, run ${command}`;
     const spared = isEndSpared(reading, details["key"])
       ? " A restore of the end does not need this object."
       : "";

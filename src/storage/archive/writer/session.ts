@@ -522,12 +522,13 @@ function damageOf(
     return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();
   const [failing, otherwise] = head.isOnlyCopy
-    ? ["reads and restores", "make a server that still has the entries the leader"]
+    ? ["reads and restores", "wait for the repair if another server has the entries"]
     : ["restores", "use another location"];
   return new ProglogError(
     "DATA_LOSS",
     `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
-      `New records are still archived. Put the object back from a copy, or ${otherwise}`,
+      `New records are still archived. Put the object back from a copy, or ${otherwise}. ` +
+      "The leader notices a restored object within ten minutes",
     { details: { key } },
   );
 }
