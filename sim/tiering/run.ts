@@ -202,7 +202,9 @@ class TieringRun {
         stage.report("E2", `${name} counts entries as lost`);
       for (const [from, end] of tier.coldRanges) {
         if (!votes && end <= tier.joinedEnd) continue;
-        const doubt = this.#objects.doubt(tier.clusterId, from, end);
+        // The archive learns of a new log start only with its next pack.
+        const liveFrom = Math.max(from, end <= tier.joinedEnd ? log.control.logStart.index : 0);
+        const doubt = this.#objects.doubt(tier.clusterId, liveFrom, end);
         if (doubt === undefined) continue;
         stage.report("E1", `${name} has evicted the entries ${from} to ${end - 1}, but ${doubt}`);
         return;

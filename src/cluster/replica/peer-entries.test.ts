@@ -15,11 +15,11 @@ const ENTRY = {
   recordCount: 1,
   payload: new Uint8Array(),
 };
-type State = "cold" | "local" | "partial" | "failing" | "down";
-const FIRST_LOCAL = { cold: 7, partial: 6, local: 1, failing: 1, down: 1 };
+type State = "cold" | "local" | "partial" | "damaged" | "failing" | "down";
+const FIRST_LOCAL = { cold: 7, partial: 6, damaged: 1, local: 1, failing: 1, down: 1 };
 
-/** The voters 1 to 3, of which 1 leads, and the learner 4 with this name, which asks for the entries 5 and 6. */
-function cluster(learnerName: string) {
+/** The voters 1 to 3, of which one leads, and the learner 4 with this name, which asks for the entries 5 and 6. */
+function cluster(learnerName: string, leader = 1, agreedIndex = 9) {
   const clock = new FakeClock();
   const states: State[] = ["cold", "cold", "cold", "cold"];
   const doubted: number[] = [];
@@ -34,17 +34,28 @@ function cluster(learnerName: string) {
     const readEntries = (index: number) =>
       states[at] === "failing"
         ? Promise.reject(new ProglogError("UNAVAILABLE", "too many open files"))
-        : Promise.resolve([{ ...ENTRY, index }]);
+        : states[at] === "damaged" && index === 5
+          ? Promise.reject(new ProglogError("DATA_LOSS", "wrong checksum"))
+          : Promise.resolve([{ ...ENTRY, index }]);
     const send: PeerEntriesDeps["peers"]["send"] = (message) => {
       if (states[message.to - 1] !== "down") replicas[message.to - 1]?.take(message);
     };
     return new PeerEntries({
-      log: { firstIndex: 1, tiering, readEntries },
+      log: {
+        firstIndex: 1,
+        lastIndex: 9,
+        tiering,
+        readEntries,
+        hiddenDamage: [],
+        get damage() {
+          return states[at] === "damaged" ? [{ fromIndex: 4, toIndex: 5 }] : [];
+        },
+      },
       name: "default",
       replicaId: at + 1,
       peers: { send },
       clock,
-      consensus: { agreedIndex: 9, configuration, isLeader: at === 0 },
+      consensus: { agreedIndex, configuration, leader, isLeader: at + 1 === leader },
       readBarrier: () => Promise.resolve(),
     } as unknown as PeerEntriesDeps);
   });
@@ -62,11 +73,25 @@ function cluster(learnerName: string) {
 test("only a voter's disk counts as a copy, and the leader hears of the loss", async () => {
   const { states, doubted, ask } = cluster("d");
   assert.deepEqual([await ask(), doubted], [undefined, [5]]);
-  states[1] = "partial";
-  assert.deepEqual(await ask(), { server: "b", entries: [{ ...ENTRY, index: 6 }] });
+  for (const state of ["partial", "damaged"] as const) {
+    states[1] = state;
+    assert.deepEqual(await ask(), { server: "b", entries: [{ ...ENTRY, index: 6 }] });
+  }
   states[2] = "local";
   assert.deepEqual(await ask(), { server: "c", entries: [ENTRY] });
   states[2] = "failing";
+  await assert.rejects(ask(), { code: "UNAVAILABLE" });
+});
+
+test("the leader also hears of a loss if an earlier voter has the entries", async () => {
+  const { states, doubted, ask } = cluster("d", 3);
+  states[0] = "local";
+  assert.deepEqual([(await ask())?.server, doubted], ["a", [5]]);
+});
+
+test("a voter that has the entries, but not their commit, does not count as lacking them", async () => {
+  const { states, ask } = cluster("d", 1, 4);
+  states[2] = "local";
   await assert.rejects(ask(), { code: "UNAVAILABLE" });
 });
 

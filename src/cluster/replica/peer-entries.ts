@@ -13,7 +13,7 @@ export interface PeerEntriesDeps {
   readonly replicaId: ReplicaId;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly consensus: Pick<Consensus, "agreedIndex" | "configuration" | "isLeader">;
+  readonly consensus: Pick<Consensus, "agreedIndex" | "configuration" | "isLeader" | "leader">;
   readonly readBarrier: () => Promise<void>;
 }
 
@@ -101,7 +101,10 @@ export class PeerEntries {
     let found: ReplicaEntries | undefined;
     let end = to;
     let hasAllAnswers = true;
-    for (const { replicaId, name: server } of voters) {
+    // The question also tells the leader of the loss, so it is asked first.
+    const rankOf = ({ replicaId }: ConfigurationMember): number =>
+      Number(replicaId !== consensus.leader);
+    for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
       const answer = await this.ask(replicaId, end, from, this.#expectedBytes);
       hasAllAnswers &&= answer !== undefined;
       const [first, ...rest] = answer ?? [];
@@ -162,24 +165,46 @@ export class PeerEntries {
 
   /** Returns only committed entries, read from disk with verified checksums. */
   async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
-    const { log, name, peers, consensus } = this.#deps;
+    const { name, peers } = this.#deps;
     if (fromIndex === PING_INDEX && this.isIncomplete) return;
     const isForLost = toIndex < fromIndex;
-    if (isForLost && consensus.isLeader) log.tiering.doubt(toIndex);
-    const first = isForLost
-      ? Math.max(toIndex, log.tiering.localFrom(toIndex).start.index)
-      : fromIndex;
-    const last = Math.min(isForLost ? fromIndex - 1 : toIndex, consensus.agreedIndex);
-    let entries: Answer = [];
-    if (first >= log.firstIndex && first <= last) {
-      const options = { maxBytes: limits.raftMessageBytesMax, toIndex: last };
-      entries = await log.readEntries(first, options).catch((error: unknown) => {
-        if (!(error instanceof ProglogError)) throw error;
-        // After an empty answer, readers skip lost entries.
-        return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
-      });
-    }
+    const reading = isForLost
+      ? this.#readLost(toIndex, fromIndex - 1)
+      : this.#read(fromIndex, toIndex);
+    const entries = await reading.catch((error: unknown) => {
+      if (!(error instanceof ProglogError)) throw error;
+      // After an empty answer, readers skip lost entries.
+      return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
+    });
     if (this.#isClosed || entries === undefined) return;
     peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries });
+  }
+
+  async #read(fromIndex: number, lastIndex: number): Promise<readonly Entry[]> {
+    const { log, consensus } = this.#deps;
+    const toIndex = Math.min(lastIndex, consensus.agreedIndex);
+    if (fromIndex < log.firstIndex || fromIndex > toIndex) return [];
+    return log.readEntries(fromIndex, { maxBytes: limits.raftMessageBytesMax, toIndex });
+  }
+
+  /** The first of these entries that are intact on this disk. */
+  async #readLost(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
+    const { log, consensus } = this.#deps;
+    if (consensus.isLeader) log.tiering.doubt(fromIndex);
+    for (let next = fromIndex; ;) {
+      const first = Math.max(next, log.tiering.localFrom(next).start.index);
+      // After a restart, a replica can have entries without knowing that they are committed.
+      if (consensus.agreedIndex < first && first <= Math.min(toIndex, log.lastIndex))
+        throw new ProglogError("UNAVAILABLE", `entry ${first} is not known to be committed`);
+      try {
+        return await this.#read(first, toIndex);
+      } catch (error) {
+        const damaged = [...log.hiddenDamage, ...log.damage].find(
+          (range) => range.fromIndex <= first && first <= range.toIndex,
+        );
+        if (damaged === undefined) throw error;
+        next = damaged.toIndex + 1;
+      }
+    }
   }
 }

@@ -56,8 +56,8 @@ export class Fetcher {
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
   #chunks: Chunk[] = [];
-  /** The entries that neither the archive nor a replica has: the first index of each range, by its end. */
-  readonly #lost = new Map<number, number>();
+  /** The entries that neither the archive nor a replica has: by the end of each range, and when that was last found. */
+  readonly #lost = new Map<number, { from: number; atMs: number }>();
   #lostAskedAtMs = 0;
   #isFailing = false;
   #countedBytes = 0;
@@ -86,17 +86,18 @@ export class Fetcher {
 
   /** The entries that a download has found missing. */
   get lost(): IndexRange[] {
-    return [...this.#lost].map(([to, from]) => ({ from, to }));
+    return [...this.#lost].map(([to, { from }]) => ({ from, to }));
   }
 
   /** Forgets the lost ranges that overlap these entries. */
   forgetLost(from: number, to: number): void {
-    for (const [end, first] of this.#lost) if (first < to && from < end) this.#lost.delete(end);
+    for (const [end, { from: first }] of this.#lost)
+      if (first < to && from < end) this.#lost.delete(end);
   }
 
   /** The end of a lost range that overlaps these entries. */
   lostEnd(from: number, to: number = from + 1): number | undefined {
-    for (const [end, first] of this.#lost) if (first < to && from < end) return end;
+    for (const [end, { from: first }] of this.#lost) if (first < to && from < end) return end;
     return undefined;
   }
 
@@ -141,8 +142,8 @@ export class Fetcher {
     this.#count();
     if (nowMs - this.#lostAskedAtMs < limits.lostRetryMs) return;
     this.#lostAskedAtMs = nowMs;
-    for (const [end, from] of this.#lost) {
-      if (end <= firstIndex) this.#lost.delete(end);
+    for (const [end, { from, atMs }] of this.#lost) {
+      if (end <= firstIndex || nowMs - atMs >= limits.lossFinalMs) this.#lost.delete(end);
       else if (this.chunkWith(from) === undefined)
         this.#begin({ from, to: from + 1, bytes: 0 }, newDemand(""));
     }
@@ -212,7 +213,7 @@ export class Fetcher {
         stop.signal,
       );
       this.#isFailing = false;
-      for (const [end, from] of this.#lost)
+      for (const [end, { from }] of this.#lost)
         if (span.from <= from && from < span.to) this.#lost.delete(end);
     } catch (caught) {
       const late = "the archive has not sent the records in time: try again";
@@ -227,7 +228,7 @@ export class Fetcher {
   }
 
   #noteFailure(error: ProglogError, fromIndex: number, lostEntriesMax: number): void {
-    const { observer } = this.#options;
+    const { observer, clock } = this.#options;
     const reason = errorText(error);
     const lost = lostRangeOf(error);
     this.totals.failedFetches += 1;
@@ -235,7 +236,8 @@ export class Fetcher {
       const end = Math.min(lost.to, lost.from + lostEntriesMax);
       if (this.lostEnd(fromIndex, end) === undefined)
         observer.log("error", "log.cold-entries-lost", { fromIndex, toIndex: lost.to - 1, reason });
-      this.#lost.set(end, Math.min(fromIndex, this.#lost.get(end) ?? fromIndex));
+      const from = Math.min(fromIndex, this.#lost.get(end)?.from ?? fromIndex);
+      this.#lost.set(end, { from, atMs: clock.monotonic() });
     } else if (!this.#isFailing) {
       this.#isFailing = true;
       observer.log("warn", "log.fetch-failed", { reason });

@@ -1,5 +1,5 @@
 import { ProglogError } from "#base";
-import type { Clock, Entry } from "#base";
+import type { Clock, Entry, Observer } from "#base";
 import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -27,6 +27,7 @@ interface LostSegmentsDeps {
   readonly segments: SegmentList;
   readonly fetcher: Fetcher;
   readonly clock: Clock;
+  readonly observer: Observer;
 }
 
 /**
@@ -39,8 +40,8 @@ export class LostSegments {
   /** The losses that the archive has listed, or a read has found since. Undefined until it has answered. */
   #missing: IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
-  /** When the other replicas were last found to lack entries that a segment needs. */
-  readonly #lackedAtMs = new WeakMap<Segment, number>();
+  /** When the other replicas were last found to lack entries that a segment needs, and the server that has a part. */
+  readonly #lacked = new WeakMap<Segment, { atMs: number; server: string | undefined }>();
 
   constructor(deps: LostSegmentsDeps) {
     this.#deps = deps;
@@ -50,7 +51,7 @@ export class LostSegments {
   get awaitsOthers(): boolean {
     if (this.others === undefined || !this.#deps.segments.hasCold) return false;
     if (this.#missing === undefined) return true;
-    return [...this.#find().keys()].some((segment) => !this.#lackedAtMs.has(segment));
+    return [...this.#find().keys()].some((segment) => !this.#lacked.has(segment));
   }
 
   /** Like `source.read`. Readers skip the entries of a `DATA_LOSS`, so it has only those that no replica has either. */
@@ -61,7 +62,8 @@ export class LostSegments {
     let lackedEnd = 0;
     for (let next = fromIndex; next <= toIndex;) {
       try {
-        return await source.read(next, toIndex, take, signal);
+        await source.read(next, toIndex, take, signal);
+        return;
       } catch (error) {
         const lost = lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
@@ -69,12 +71,15 @@ export class LostSegments {
           throw endingAt(error as ProglogError, Math.min(lost.to, lackedEnd));
         if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to))
           this.#missing?.push(lost);
-        for (next = lost.from; next < lost.to && next <= toIndex;) {
-          const found = await this.#ask({ from: next, to: lost.to });
+        const to = Math.min(lost.to, toIndex + 1);
+        for (next = lost.from; next < to;) {
+          let found = await this.#ask({ from: next, to });
+          // A reader gets one error for the whole loss, also beyond this request.
+          if (to < lost.to) found ??= await this.#ask({ from: to, to: lost.to });
           lackedEnd = found?.entries[0].index ?? lost.to;
           // The archive is then read once more: the last copy may have been uploaded and evicted meanwhile.
           if (found === undefined || lackedEnd > next) break;
-          await take(found.entries.slice(0, toIndex + 1 - next), 0);
+          await take(found.entries, 0);
           next += found.entries.length;
         }
       }
@@ -86,30 +91,28 @@ export class LostSegments {
     if (this.others?.haveLeader() !== true) return [];
     const sinceMs = this.#deps.clock.monotonic() - limits.lostPollMs;
     return [...this.#find()].filter(
-      ([segment]) => (this.#lackedAtMs.get(segment) ?? sinceMs) <= sinceMs,
+      ([segment]) => (this.#lacked.get(segment)?.atMs ?? sinceMs) <= sinceMs,
     );
   }
 
-  /** Whether a download may make a segment whole. Throws `DATA_LOSS` if the other replicas have only a part. */
+  /** Whether a download may make a segment whole. Warns if the other replicas have only a part. */
   async mayComplete(segment: Segment, lost: IndexRange): Promise<boolean> {
-    const { fetcher, clock } = this.#deps;
+    const { fetcher, clock, observer } = this.#deps;
     const found = await this.#ask(lost);
     const lostEnd = fetcher.lostEnd(segment.firstIndex, segment.end.index);
     if (found !== undefined && lostEnd === undefined) {
-      this.#lackedAtMs.delete(segment);
+      this.#lacked.delete(segment);
       return true;
     }
-    this.#lackedAtMs.set(segment, clock.monotonic());
-    if (found === undefined) return false;
-    const message =
-      `the archive has lost entries from ${found.entries[0].index} on that the server ${found.server} still has. ` +
-      `They cannot be copied, because no server has the rest of their segment: keep the disk of ${found.server} until the pack is back`;
-    throw new ProglogError("DATA_LOSS", message);
-  }
-
-  /** Whether the archive is known to lack entries of a segment. */
-  isMissing({ firstIndex, end }: Segment): boolean {
-    return this.#missing?.some(({ from, to }) => firstIndex < to && from < end.index) === true;
+    const server = found?.server;
+    if (found !== undefined && server !== this.#lacked.get(segment)?.server) {
+      const reason =
+        `the archive has lost entries that the server ${server} still has. They cannot be copied, ` +
+        `because no server has the rest of their segment: keep the disk of ${server} until the pack is back`;
+      observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
+    }
+    this.#lacked.set(segment, { atMs: clock.monotonic(), server });
+    return false;
   }
 
   /** Asks the archive what it has lost, because a copy must not wait for a reader. */

@@ -339,10 +339,10 @@ test("a replica with a part of the lost entries serves them and is named, until 
   peersOf(log, source).first = 29;
   await settle(log);
   const { fetchedBytes } = log.tiering.status;
-  clock.advance(limits.tieringReportMs);
+  clock.advance(limits.tieringRetryMs);
   await settle(log);
   assert.equal(log.tiering.status.fetchedBytes, fetchedBytes, "it repeats a copy that must fail");
-  assert.match(String(reasons.at(-1)), /from 29 on .* keep the disk of b/);
+  assert.match(String(reasons.at(-1)), /keep the disk of b/);
   assert.equal(log.tiering.awaitsOthers, false);
   assert.deepEqual(await contentOf(log), withLost(content, source, 27, 28));
 
@@ -353,6 +353,18 @@ test("a replica with a part of the lost entries serves them and is named, until 
   }
   assert.equal(log.tiering.isCold(27, 30), false);
   assert.deepEqual(await contentOf(log), content);
+});
+
+test("a loss that cannot be confirmed any more becomes UNAVAILABLE", async () => {
+  const { log, clock, source, content } = await evicted();
+  source.lost = { from: 27, to: 30 };
+  const peers = Object.assign(peersOf(log, source), { first: Infinity });
+  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 30));
+  peers.isOneDown = true;
+  clock.advance(limits.lossFinalMs);
+  await settle(log);
+  clock.advance(limits.lostRetryMs);
+  await assert.rejects(contentOf(log), { code: "UNAVAILABLE" });
 });
 
 test("entries that are uploaded and evicted while the other replicas are asked do not count as lost", async () => {

@@ -79,8 +79,8 @@ export class Tiering {
     const fetchBack = (): Promise<unknown> =>
       this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
     const spansOf = readNewest.bind(undefined, options.disk);
-    const { clock } = options;
-    this.#lost = new LostSegments({ ...deps, fetcher, clock });
+    const { clock, observer } = options;
+    this.#lost = new LostSegments({ ...deps, fetcher, clock, observer });
     const logStartIndex = (): number => log.control.logStart.index;
     const reads = new ColdReads({ ...deps, fetcher, logStartIndex, spansOf, fetchBack, clock });
     this.reader = deps.reader.withCold(reads);
@@ -269,7 +269,7 @@ export class Tiering {
     if (wanted !== undefined) {
       return this.#move(wanted, async () => {
         await this.#checkRoomForAll(wanted);
-        await this.#fetchBack(wanted, source);
+        await this.#fetchBack(wanted, source, wanted.cold?.indexBytes === 0);
       });
     }
     if (!this.#isListStale || (isOff && segments.hasCold)) return false;
@@ -291,7 +291,7 @@ export class Tiering {
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move(segment, async () => {
           await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
-          await this.#fetchBack(segment, source);
+          await this.#fetchBack(segment, source, true);
         });
       } catch (error) {
         this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
@@ -300,7 +300,7 @@ export class Tiering {
     }
   }
 
-  async #fetchBack(segment: Segment, source: ColdSource): Promise<void> {
+  async #fetchBack(segment: Segment, source: ColdSource, wasLost: boolean): Promise<void> {
     const { reclaim, options } = this.#deps;
     const { signal } = this.#stop;
     const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
@@ -311,7 +311,7 @@ export class Tiering {
     });
     // Until `head` lists the loss, nothing else keeps the segment from being evicted again.
     const atMs = options.clock.monotonic() + limits.copyKeptMs;
-    if (this.#lost.isMissing(segment)) this.#retries.set(segment, { atMs, atIndex: Infinity });
+    if (wasLost) this.#retries.set(segment, { atMs, atIndex: Infinity });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
   }
 
