@@ -152,12 +152,12 @@ export class Moves {
     await file.writeFences(start);
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
       if (needs > log.syncedIndex) throw behindArchive(needs);
+      if (cold?.indexBytes === 0) await checkRoom();
       for (const entry of entries.map(withoutRemoved))
         writer.take(
           entry,
           entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
         );
-      if (cold?.indexBytes === 0) await checkRoom();
       await writer.flush();
     };
     await fetcher.download({ from: start.index, to: end.index, bytes: 0 }, "", write, 1);

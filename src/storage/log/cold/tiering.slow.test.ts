@@ -406,6 +406,22 @@ test("a copy that fails in a damaged pack does not make readers skip the rest of
   assert.deepEqual(changed, ["lost"]);
 });
 
+test("a read from another replica returns no content that this log has erased", async () => {
+  const { log, source } = await evicted();
+  const erasures = TOPICS.map((topic) => recordsOf(log, topic)).map(
+    ({ topicId, highWatermark }) => ({ topicId, partition: 0, from: 1, to: highWatermark }),
+  );
+  put(log, ENTRY_TYPE.removal, encodeRemovals([], erasures));
+  await commit(log);
+  source.lost = { from: 1, to: 55 };
+  const peers = peersOf(log, source);
+  assert.deepEqual(
+    (await contentOf(log)).flat().filter(Boolean),
+    TOPICS.map((topic) => `<${topic} 0>`),
+  );
+  assert.ok(peers.asked.has(20));
+});
+
 test("a copy from other replicas has no erased content, and leaves room for appends", async () => {
   const { disk, clock, log, source } = await evicted();
   const { topicId, highWatermark: to } = recordsOf(log, "busy");
