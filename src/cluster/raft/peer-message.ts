@@ -24,7 +24,7 @@ export interface FetchEntries extends Addressed {
   readonly kind: "fetchEntries";
   /** Copied to the response. */
   readonly request: number;
-  /** An empty range is a ping, or asks for entries that the archive has lost; see `PeerEntries`. */
+  /** Index 0 is a ping, and a reversed range asks for entries that the archive has lost; see `PeerEntries`. */
   readonly fromIndex: number;
   readonly toIndex: number;
 }

@@ -124,7 +124,10 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("tiering_limit_bytes", "The setting local-bytes; 0: the whole log stays on the disk."),
   gauge("tiering_local_bytes", "Bytes of the log that are on the disk."),
   gauge("tiering_cold_bytes", "Bytes of the log that are only in the archive."),
-  gauge("tiering_lost_segments", "Cold segments of which the archive has lost records."),
+  gauge(
+    "tiering_lost_segments",
+    "Cold segments with records that neither the archive nor a voter has.",
+  ),
   counter("tiering_evictions_total", "Segments whose records have left the disk."),
   counter("tiering_fetches_total", "Downloads of cold records."),
   counter("tiering_failed_fetches_total", "Downloads of cold records that have failed."),

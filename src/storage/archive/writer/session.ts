@@ -528,7 +528,7 @@ function damageOf(
     "DATA_LOSS",
     `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
       `New records are still archived. Put the object back from a copy, or ${otherwise}. ` +
-      "The leader notices a restored object within ten minutes",
+      "The leader notices a restored object at its next check, which can take ten minutes or more",
     { details: { key } },
   );
 }

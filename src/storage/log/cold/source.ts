@@ -72,7 +72,7 @@ export interface TieringStatus {
   readonly indexBytes: number;
   readonly coldBytes: number;
   readonly coldSegments: number;
-  /** Cold segments of which a read has found entries missing in the archive. */
+  /** Cold segments with entries that a download has found neither in the archive nor on another replica. */
   readonly lostSegments: number;
   readonly fetches: number;
   readonly failedFetches: number;

@@ -100,6 +100,7 @@ export class Tiering {
   /** Names the source of entries that the archive has lost. */
   copyLostFrom(others: OtherReplicas): void {
     this.#lost.others = others;
+    // Reads during the start could not ask them.
     this.#fetcher.forgetLost(0, Infinity);
     // A new server is not ready until the archive has answered.
     void this.#pollLosses();
