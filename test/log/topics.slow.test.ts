@@ -131,6 +131,44 @@ test("damage behind the commit index of a start leaves the committed topics comp
   assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
 });
 
+test("the committed topics are exact after a repair, wherever the damage lay at the start", async () => {
+  const disk = await filled();
+  const source = await openOn(disk.clone());
+  const paths = filesOf(disk, ".log").slice(1, 3);
+  const damaged = disk.clone();
+  for (const path of paths) {
+    const { length } = disk.medium.bytes(path);
+    for (const share of [0.4, 0.5, 0.6])
+      damaged.medium.flipBit(path, Math.floor(share * length) * 8);
+  }
+  for (let commitIndex = 1; commitIndex < source.lastIndex; commitIndex++) {
+    const logs = [await openOn(damaged.clone()), await openOn(disk.clone())] as const;
+    const [log, intact] = logs;
+    for (const each of logs) {
+      // The last fence has a higher one.
+      Object.defineProperty(each, "commitIndex", { value: commitIndex });
+      await each.startAsOf(commitIndex);
+      create(each, "later");
+    }
+    await log.verify();
+    for (const path of paths) {
+      const isRepaired = await log.repair(
+        (from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }),
+        commitIndex,
+      );
+      assert.ok(isRepaired, path);
+    }
+    for (let index = commitIndex; index <= log.lastIndex; index++) {
+      for (const each of logs) each.setCommitIndex(index);
+      assert.deepEqual(
+        log.committedTopics.table.encode(),
+        intact.committedTopics.table.encode(),
+        `at ${index}, after a start at ${commitIndex}`,
+      );
+    }
+  }
+});
+
 for (const extension of [".side", ".parts", ".index"]) {
   test(`a damaged ${extension} of any segment costs no record of a topic`, async () => {
     const disk = await filled();

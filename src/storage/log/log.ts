@@ -344,13 +344,14 @@ export class Log implements AsyncDisposable {
 
   /**
    * Sets the log start to that of the committed entries. Opening the log has also applied
-   * uncommitted ones, which may be truncated.
+   * uncommitted ones, which may be truncated. Returns the first damage that the committed topics lack.
    */
-  async startAsOf(commitIndex: number): Promise<void> {
+  async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     this.#start = await this.#logStartAsOf(commitIndex);
     // All topics count as committed until now.
-    if (commitIndex < this.lastIndex) await this.#topicsAsOf(commitIndex);
+    const lacked = commitIndex < this.lastIndex ? await this.#topicsAsOf(commitIndex) : undefined;
     this.startReclaiming();
+    return lacked;
   }
 
   /** Call this when the committed topics are known. */
@@ -381,19 +382,20 @@ export class Log implements AsyncDisposable {
    * Separates the committed topics from the entries that may still be truncated. Nothing may be
    * appended meanwhile.
    */
-  async #topicsAsOf(commitIndex: number): Promise<void> {
+  async #topicsAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     const { lastIndex } = this;
     if (commitIndex >= lastIndex || this.control.featureLevel < TOPICS_LEVEL) {
       this.#committed.restore(this.topics.encode(), Math.min(commitIndex, lastIndex));
-      return;
+      return undefined;
     }
     const past = await topicsBefore(this.#segments, commitIndex);
-    if (past === undefined) return;
+    if (past === undefined) return undefined;
     this.#committed.restore(past.topics, commitIndex);
     for (const entry of past.later) this.#committed.appended(entry);
     this.#committed.completeFrom(this.topics, lastIndex);
     // More may have been committed meanwhile.
     this.#committed.commit(this.commitIndex);
+    return past.lacked;
   }
 
   async #logStartAsOf(commitIndex: number): Promise<LogStart> {
@@ -458,23 +460,38 @@ export class Log implements AsyncDisposable {
   async #repair(segment: Segment, options: RebuildOptions, inTurn: InTurn): Promise<void> {
     const { cuts } = this.#repairLock;
     const { life } = segment;
-    const rebuild = await Rebuild.prepare(this.#options.disk, segment, options);
+    const repaired: Entry[] = [];
+    const source: EntrySource = async (fromIndex, toIndex) => {
+      const entries = await options.source(fromIndex, toIndex);
+      if (this.#committed.awaitsEntries) for (const entry of entries) repaired.push(entry);
+      return entries;
+    };
+    const rebuild = await Rebuild.prepare(this.#options.disk, segment, { ...options, source });
     try {
       if (options.sealed) {
         await this.#repairLock.place(cuts, async () => {
           if (segment.life !== life) throw changedMeanwhile();
+          // This comes first, because the entries are committed as soon as they can be read.
+          await this.#repairTopics(repaired);
           await rebuild.place();
         });
         this.#reclaim.lookAgain();
       } else {
         const isLast = (): boolean => segment === this.#segments.active;
         await inTurn(() => this.#repairLock.place(isLast() && cuts, () => this.#putLast(rebuild)));
-        await this.#startAfterRepair();
       }
+      await this.#startAfterRepair();
     } catch (error) {
       await rebuild.drop();
       throw error;
     }
+  }
+
+  /** A start reads the committed topics from the segments, and skips their damaged entries. */
+  async #repairTopics(repaired: readonly Entry[]): Promise<void> {
+    if (!this.#committed.awaitsEntries) return;
+    const past = await topicsBefore(this.#segments, this.#committed.index, repaired);
+    if (past !== undefined) this.#committed.repaired(past);
   }
 
   async #putLast(rebuild: Rebuild): Promise<void> {

@@ -1,5 +1,5 @@
-import { isSoleVoter, ProglogError, withFields } from "#base";
-import type { Configuration } from "#base";
+import { hasCode, isSoleVoter, withFields } from "#base";
+import type { Configuration, Entry } from "#base";
 import type { DamagedRange } from "#storage/log";
 import type { InitialState, ReplicaId } from "#cluster/raft";
 import type { ReplicaLog } from "../dependencies.ts";
@@ -38,13 +38,16 @@ export async function openStorage(
   const isAlone = isSoleVoter(hard.wanted.configuration, replicaId);
   const known = isAlone ? log.lastIndex : Math.min(log.commitIndex, log.lastIndex);
   const commitIndex = Math.max(known, log.firstIndex - 1);
-  await log.startAsOf(commitIndex);
+  const lacked = await log.startAsOf(commitIndex);
   const later = await log.lastConfiguration(hard.wanted.configurationIndex, commitIndex);
   if (later !== undefined) await hard.saveConfiguration(later.index, later.configuration);
   const damaged = await noteDamage(log, hard, replicaId);
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
+  // Damage that a read finds is repaired, and does not cost the replica its vote.
+  if (lacked !== undefined && lacked.fromIndex <= commitIndex)
+    await intactEntry(log, lacked.fromIndex);
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
 }
 
@@ -103,13 +106,18 @@ async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
   // A start must not need the archive. No segment after the commit index is cold.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
-  try {
-    const [entry] = await log.readEntries(index, { maxBytes: 1, toIndex: index });
-    if (entry?.index === index) return entry.baseOffset + entry.recordCount;
-  } catch (error) {
-    if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") throw error;
-  }
+  const entry = await intactEntry(log, index);
+  if (entry?.index === index) return entry.baseOffset + entry.recordCount;
   return offsetInDamage(log.damage, index) ?? log.lowestOffset;
+}
+
+async function intactEntry(log: ReplicaLog, index: number): Promise<Entry | undefined> {
+  try {
+    return (await log.readEntries(index, { maxBytes: 1, toIndex: index }))[0];
+  } catch (error) {
+    if (!hasCode(error, "DATA_LOSS")) throw error;
+    return undefined;
+  }
 }
 
 function offsetInDamage(damage: readonly DamagedRange[], index: number): number | undefined {

@@ -308,8 +308,8 @@ export class FakeLog implements ReplicaLog {
     return { ...this.#logStart, offset };
   }
 
-  startAsOf(): Promise<void> {
-    return Promise.resolve();
+  startAsOf(): Promise<undefined> {
+    return Promise.resolve(undefined);
   }
 
   async startAt(start: LogStart): Promise<number> {

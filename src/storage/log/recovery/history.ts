@@ -6,9 +6,10 @@ import { withPayload } from "../format/entry.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { TermRun } from "../segment/indexes.ts";
+import type { DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import { changesTopicTable } from "../topics/committed-topics.ts";
+import { changesTopicTable, type PastTopics } from "../topics/committed-topics.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
@@ -112,14 +113,15 @@ export async function termRunsOf(segments: SegmentList): Promise<TermRun[]> {
 }
 
 /**
- * The encoded topics after the entry `upToIndex`, and the entries about topics behind it. Reads from
- * the segment with that entry to the end, or from an earlier one if the state before it is damaged.
- * Undefined if there is no state to start from.
+ * The topics after the entry `upToIndex`, and the first damage that they lack. Reads from the
+ * segment with that entry to the end, or from an earlier one if the state before it is damaged.
+ * `repaired` has entries that are still damaged on the disk. Undefined if there is no state to start from.
  */
 export async function topicsBefore(
   segments: SegmentList,
   upToIndex: number,
-): Promise<{ readonly topics: Uint8Array; readonly later: readonly Entry[] } | undefined> {
+  repaired: readonly Entry[] = [],
+): Promise<(PastTopics & { readonly lacked: DamagedRange | undefined }) | undefined> {
   const all = [...segments.all];
   let first = Math.max(
     0,
@@ -132,17 +134,23 @@ export async function topicsBefore(
   const table = new TopicTable();
   table.restore(topicsIn(side.state));
   const later: Entry[] = [];
-  for (const segment of all.slice(first)) {
-    const { damage } = await segment.scan({
-      onEntry: (entry) => {
-        if (entry.index <= upToIndex) table.apply(entry);
-        // Copied, because the payload is a view of a larger buffer.
-        else if (changesTopicTable(entry))
-          later.push(withPayload(entry, new Uint8Array(entry.payload)));
-      },
-    });
+  let lacked: DamagedRange | undefined;
+  const onEntry = (entry: Entry): void => {
+    if (entry.index <= upToIndex) table.apply(entry);
+    // Copied, because the payload is a view of a larger buffer.
+    else if (changesTopicTable(entry))
+      later.push(withPayload(entry, new Uint8Array(entry.payload)));
+  };
+  const onDamage = (range: DamagedRange): void => {
+    const { fence, fromIndex, toIndex } = range;
+    if (fence !== undefined) return;
+    const found = repaired.filter(({ index }) => fromIndex <= index && index <= toIndex);
+    found.forEach(onEntry);
+    if (found.length > toIndex - fromIndex) return;
+    lacked ??= range;
     // The lost entries may have created topics.
-    if (damage.some(({ fence }) => fence === undefined)) table.lost([]);
-  }
-  return { topics: table.encode(), later };
+    table.lost([]);
+  };
+  for (const segment of all.slice(first)) await segment.scan({ onEntry, onDamage });
+  return { index: upToIndex, topics: table.encode(), later, lacked };
 }

@@ -46,6 +46,13 @@ export interface BatchCache {
   abort(range: AbortedRange): void;
 }
 
+/** The encoded topics after the entry `index`, and the entries about topics that follow it. */
+export interface PastTopics {
+  readonly index: number;
+  readonly topics: Uint8Array;
+  readonly later: readonly Entry[];
+}
+
 /**
  * The topics as readers see them: after the last committed entry. Later entries wait here until they
  * are committed or truncated.
@@ -108,6 +115,26 @@ export class CommittedTopics {
   completeFrom(appended: TopicTable, index: number): void {
     const isBetter = this.table.isIncomplete && !appended.isIncomplete;
     this.#replacement = isBetter ? { index, topics: appended.encode() } : undefined;
+  }
+
+  /** Whether the table lacks damaged entries, and the copy of `completeFrom` has not replaced it yet. */
+  get awaitsEntries(): boolean {
+    return this.#replacement !== undefined;
+  }
+
+  /** Takes the topics that were read again with repaired entries, while more was appended and committed. */
+  repaired({ index, topics, later }: PastTopics): void {
+    const replacement = this.#replacement;
+    if (replacement === undefined) return;
+    const commitIndex = this.#index;
+    const entries = [
+      ...later.filter((entry) => entry.index <= replacement.index),
+      ...[...this.#pending].filter((entry) => entry.index > replacement.index),
+    ];
+    this.restore(topics, index);
+    for (const entry of entries) this.#pending.push(entry);
+    if (this.table.isIncomplete) this.#replacement = replacement;
+    this.commit(commitIndex);
   }
 
   commit(index: number): void {
