@@ -3,7 +3,7 @@ import { ProglogError, reading, unknownOptions, withFields } from "#base";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
 import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
-import { Connection } from "./connection/connection.ts";
+import { Connection, wasRefused } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
@@ -15,8 +15,8 @@ const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>
 };
 
 /**
- * The operator's calls to a cluster, named as in `cluster/v1/cluster.proto`. They are never
- * retried.
+ * The operator's calls to a cluster, named as in `cluster/v1/cluster.proto`. A call is
+ * repeated only if it has not begun: calls go to all servers in turn, also to one that was just removed.
  */
 export class ClusterClient implements AsyncDisposable {
   readonly #connection: Connection;
@@ -60,9 +60,16 @@ export class ClusterClient implements AsyncDisposable {
     if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
     const bytes = encodeRequest(withFields(request, { log: request.log ?? this.#log }));
     const timeoutMs = fields === undefined ? this.#timeoutMs : this.#erasureTimeoutMs;
-    return reading(() =>
-      this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs }),
-    );
+    return reading(async () => {
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
+        } catch (error) {
+          if (attempt === limits.refusedAttemptsMax || !wasRefused(ProglogError.from(error)))
+            throw error;
+        }
+      }
+    });
   }
 
   /** The source of `proglog backup`. It needs the permission `backup`, and ends with this client. */

@@ -51,6 +51,8 @@ export const serversRetryMsMin = 100;
 export const serversRetryMsMax = 2_000;
 /** How long a client avoids a server that has refused a call, or whose stream was silent. */
 export const leavingPassedOverMs = 2_000;
+/** The attempts of an operator's call that servers refuse before it begins. */
+export const refusedAttemptsMax = 5;
 /** The timeout of a server list request. */
 export const serversTimeoutMs = 2_000;
 /** The interval of health checks of the servers that reads use, and the time limit of one. */

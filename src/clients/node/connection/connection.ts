@@ -293,6 +293,12 @@ function isBrokenOff(error: ProglogError): boolean {
   return status === GRPC_STATUS.INTERNAL && error.message.includes("RST_STREAM");
 }
 
+/** Whether a call did not begin because its server is stopping, so that another server can take it at once. */
+export function wasRefused({ code, message, notAppended }: ProglogError): boolean {
+  const isStopping = NEVER_BEGAN.test(message) || message === "the server is shutting down";
+  return code === "UNAVAILABLE" && notAppended && isStopping;
+}
+
 function closedError(cause?: unknown): ProglogError {
   return new ProglogError("CLOSED", "the client is closed", { cause });
 }
