@@ -6,6 +6,7 @@ import { test, type TestContext } from "node:test";
 import { z } from "zod";
 import { Deferred, hasCode, NOT_RETRYABLE, ProglogError } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import { Consensus } from "../../src/cluster/replica/consensus/consensus.ts";
 import {
   LIST_OFFSETS,
   OFFSET_COMMIT,
@@ -317,6 +318,41 @@ test("a pack that only a follower still has survives the replacement of all serv
   store.refusesPacks = false;
   const last = await servers.start("second", { ...SETTINGS, nodeName: "second" });
   assert.deepEqual(await valuesOf(last), values);
+  await until(() => packsWith(servers, "<5>").length > 0);
+});
+
+test("a new leader commits with a follower that needs a lost pack from another follower", async (t) => {
+  const servers = new ArchivedServers(t);
+  let first = await servers.start("first", { ...SETTINGS, nodeName: "first" });
+  const joining = (nodeName: string, { gossipAddress }: Agent, more = {}) =>
+    servers.start(nodeName, { ...SETTINGS, nodeName, startJoinAddrs: [gossipAddress], ...more });
+  const keeper = await joining("keeper", first, { localBytes: 2 ** 30 });
+  let late = await joining("late", first);
+  const down = [await joining("d", first), await joining("e", first)];
+  await until(() => late.replica.status.configuration.voters.length === 5);
+  await late.close();
+  const values = Array.from({ length: 40 }, (_, n) => `<${n}>${LARGE}`);
+  await append(first, ...values);
+  await until(() => first.replica.tiering.coldBytes > 100_000);
+
+  // As leader, the keeper would send the entries from its own disk.
+  const receive = Reflect.get(Consensus.prototype, "receive");
+  t.mock.method(
+    Consensus.prototype,
+    "receive",
+    function (this: Consensus, ...[sent]: Parameters<typeof receive>) {
+      const isCampaign = sent.kind === "raft" && /^request(Pre)?Vote$/.test(sent.message.kind);
+      if (!isCampaign || sent.message.from !== keeper.replica.replicaId) receive.call(this, sent);
+    },
+  );
+  for (const agent of [...down, first]) await agent.close();
+  for (const path of packsWith(servers, "<5>")) rmSync(path);
+  first = await joining("first", keeper);
+  late = await joining("late", keeper, { localBytes: 2 ** 30 });
+  await until(() => first.replica.isLeading);
+  await append(first, "after");
+  await late.replica.readBarrier();
+  assert.deepEqual(await valuesOf(late), [...values, "after"]);
   await until(() => packsWith(servers, "<5>").length > 0);
 });
 

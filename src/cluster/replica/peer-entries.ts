@@ -41,6 +41,8 @@ export class PeerEntries {
   #silentSinceMs = new Map<ReplicaId, number>();
   /** The size of lost entries is unknown, so this grows with each timeout. */
   #expectedBytes = 0;
+  /** The commit index at which a read barrier has last failed. */
+  #stalledIndex: number | undefined;
 
   constructor(deps: PeerEntriesDeps) {
     this.#deps = deps;
@@ -95,8 +97,12 @@ export class PeerEntries {
 
   /** See `OtherReplicas.read`. */
   async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
-    const { log, consensus, readBarrier } = this.#deps;
-    if (consensus.isLeader) log.tiering.doubt(from);
+    const { log, consensus } = this.#deps;
+    if (consensus.isLeader) {
+      log.tiering.doubt(from);
+      if (consensus.agreedIndex === this.#stalledIndex && consensus.agreedIndex < log.lastIndex)
+        return this.#withoutBarrier({ from, to });
+    }
     const { voters, isEnough } = await this.#findAnswering();
     let found: ReplicaEntries | undefined;
     let end = to;
@@ -115,31 +121,62 @@ export class PeerEntries {
     }
     if (end === from || (hasAllAnswers && isEnough)) {
       // The entries can lack records, whose removal this replica must know before it uses them.
-      if (found !== undefined) await readBarrier();
+      if (found !== undefined) await this.#readBarrier();
       return found;
     }
-    if (!hasAllAnswers) {
+    throw this.#unanswered(!hasAllAnswers);
+  }
+
+  /**
+   * A new leader passes no read barrier before it commits, and its majority may need a follower that lacks these
+   * entries. It may also be deposed, so it decides no loss, and cannot know which removals the entries need.
+   */
+  async #withoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
+    const answers = this.#otherVoters().map(async ({ replicaId, name: server }) => {
+      const [first, ...rest] = (await this.ask(replicaId, to, from, this.#expectedBytes)) ?? [];
+      if (first?.index !== from) throw this.#unanswered(false);
+      return { server, entries: [first, ...rest] as const, needs: Infinity };
+    });
+    return Promise.any(answers).catch(() => Promise.reject(this.#unanswered(true)));
+  }
+
+  async #readBarrier(): Promise<void> {
+    try {
+      await this.#deps.readBarrier();
+    } catch (error) {
+      this.#stalledIndex = this.#deps.consensus.agreedIndex;
+      throw error;
+    }
+  }
+
+  #unanswered(needsMoreTime: boolean): ProglogError {
+    if (needsMoreTime) {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
       this.#expectedBytes = Math.min(grownBytes, limits.largeEntryBytesMax);
     }
     const message =
       "another server has not answered a request for entries that the archive has lost";
-    throw new ProglogError("UNAVAILABLE", message);
+    return new ProglogError("UNAVAILABLE", message);
+  }
+
+  #otherVoters(): ConfigurationMember[] {
+    const { consensus, replicaId } = this.#deps;
+    const { voters, votersOutgoing, learners } = consensus.configuration;
+    const all = new Map([...voters, ...votersOutgoing].map((voter) => [voter.replicaId, voter]));
+    // A voter with the name of a learner has lost its disk.
+    return [...all.values()].filter(
+      (voter) => voter.replicaId !== replicaId && !learners.some(({ name }) => name === voter.name),
+    );
   }
 
   /** The result is kept for a while, or a server that is down would cost a timeout for each request. */
   async #findAnswering(): Promise<{ voters: readonly ConfigurationMember[]; isEnough: boolean }> {
-    const { clock, consensus, replicaId, readBarrier } = this.#deps;
+    const { clock } = this.#deps;
     const ageMs = clock.monotonic() - this.#answering.atMs;
     if (ageMs < limits.pingKeptMs) return this.#answering;
     // A replica that is behind does not know the present voters.
-    await readBarrier();
-    const { voters, votersOutgoing, learners } = consensus.configuration;
-    const all = new Map([...voters, ...votersOutgoing].map((voter) => [voter.replicaId, voter]));
-    // A voter with the name of a learner has lost its disk.
-    const others = [...all.values()].filter(
-      (voter) => voter.replicaId !== replicaId && !learners.some(({ name }) => name === voter.name),
-    );
+    await this.#readBarrier();
+    const others = this.#otherVoters();
     const answers = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
     // A voter can have been up while it was not asked.

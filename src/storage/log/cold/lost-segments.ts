@@ -11,6 +11,8 @@ import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
 export interface ReplicaEntries {
   readonly server: string;
   readonly entries: readonly [Entry, ...Entry[]];
+  /** See `ColdSource.read`. Default: 0. With `Infinity`, followers get the entries, but readers do not. */
+  readonly needs?: number;
 }
 
 /** The other replicas of a log. */
@@ -79,7 +81,7 @@ export class LostSegments {
           lackedEnd = found?.entries[0].index ?? lost.to;
           // The archive is then read once more: the last copy may have been uploaded and evicted meanwhile.
           if (found === undefined || lackedEnd > next) break;
-          await take(found.entries, 0);
+          await take(found.entries, found.needs ?? 0);
           next += found.entries.length;
         }
       }
