@@ -66,9 +66,9 @@ export class Item {
   hasOutput = false;
   isDead = false;
   isRejected = false;
-  isSkipped = false;
-  /** An operator may have ended its lease. */
-  mayLoseLease = false;
+  /** The skips that were not rejected: of this record, and of the next one in its lane. */
+  skips = 0;
+  nextSkips = 0;
   /** A worker has ended a lease for it with another outcome than `done`. */
   isGivenBack = false;
   isOvertaken = false;
@@ -177,7 +177,7 @@ export class LeaseChecker {
     if (item.hasOutput) this.#report("W3", `${item.name} has an output and a dead letter`);
     const mayExpire = item.crashes > 0 || !this.#promises.hasOnlyPoison;
     const hasCause =
-      item.isSkipped ||
+      item.skips > 0 ||
       item.isRejected ||
       item.failures >= this.plan.attempts ||
       (error.startsWith("the lease expired") && mayExpire && this.plan.attempts < Infinity);
@@ -194,10 +194,15 @@ export class LeaseChecker {
   }
 
   /** A skip ends the lease of its lane. After a late result, that lease is still for the previous record. */
-  skipped(place: Place): void {
+  skipped(place: Place): { readonly rejected: () => void } {
     const item = this.at(place);
-    item.isSkipped = item.mayLoseLease = true;
-    if (item.previous !== undefined) item.previous.mayLoseLease = true;
+    const { previous } = item;
+    const count = (change: number): void => {
+      item.skips += change;
+      if (previous !== undefined) previous.nextSkips += change;
+    };
+    count(1);
+    return { rejected: () => count(-1) };
   }
 
   /** The leader shows a long wait for this record. */
@@ -229,7 +234,7 @@ export class LeaseChecker {
     if (item.follows?.isFinished === false)
       this.#report("W8", `${item.name} started before ${item.follows.name} was finished`);
     // A skip takes the lease from a worker that does not know it.
-    if (item.isOvertaken && !this.#hasRuns && !item.isSkipped) {
+    if (item.isOvertaken && !this.#hasRuns && item.skips === 0) {
       this.#report("W1", `${item.name} started after a later record of its key`);
     }
     for (let each = item.previous; each?.isOvertaken === false; each = each.previous) {
@@ -277,7 +282,7 @@ export class LeaseChecker {
       if (refused.has(lease)) {
         held.isEnded = true;
         const isAlone = request.results.filter((each) => each.lease === lease).length === 1;
-        const mustCount = !this.#hasRuns && !item.isGivenBack && !item.isSkipped;
+        const mustCount = !this.#hasRuns && !item.isGivenBack && item.skips === 0;
         if (outcome === "done" && isAlone && mustCount) {
           this.#report("W5", `the done of ${item.name} was refused`);
         }
@@ -330,7 +335,9 @@ export class LeaseChecker {
 
   #hold(held: Held, untilMs: number, nowMs: number): void {
     const isValid = (each: Held): boolean =>
-      !each.isEnded && each.untilMs > nowMs && !each.items.some((item) => item.mayLoseLease);
+      !each.isEnded &&
+      each.untilMs > nowMs &&
+      !each.items.some((item) => item.skips + item.nextSkips > 0);
     held.untilMs = untilMs;
     if (!isValid(held)) return;
     const { lane, name } = held.items[0] as Item;

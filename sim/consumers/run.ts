@@ -335,8 +335,11 @@ class ConsumerRun implements Crew {
     const lane = described?.lanes[0];
     if (described === undefined || lane === undefined) return;
     const place = { ...lane, topic: lane.redriven ? described.deadTopic : TOPIC };
-    group.skipped(place);
-    table?.skip(key, place).catch(failure);
+    const skip = group.skipped(place);
+    table?.skip(key, place).catch((error: unknown) => {
+      // After other errors, the outcome is unknown.
+      if (failure(error).code === "INVALID_ARGUMENT") skip.rejected();
+    });
   }
 
   #remove(): void {
