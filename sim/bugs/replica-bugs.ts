@@ -177,8 +177,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "start-of-what-may-be-cut",
     file: "src/cluster/replica/consensus/open-storage.ts",
-    find: "  await log.startAsOf(commitIndex);\n",
-    replace: "",
+    find: "await log.startAsOf(commitIndex);",
+    replace: "undefined;",
     why: "after a restart, an uncommitted deletion takes effect",
   },
   {

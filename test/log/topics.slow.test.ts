@@ -169,6 +169,22 @@ test("the committed topics are exact after a repair, wherever the damage lay at 
   }
 });
 
+test("an earlier loss does not keep the committed topics from being completed", async () => {
+  const disk = await filled();
+  const former = await openOn(disk);
+  former.topics.lost([]);
+  await fill(former, [create(former, "c")], ROUNDS);
+  await former.close();
+  const path = filesOf(disk, ".log")[1] as string;
+  const { length } = disk.medium.bytes(path);
+  for (const share of [0.4, 0.5, 0.6]) disk.medium.flipBit(path, Math.floor(share * length) * 8);
+  const log = await openOn(disk);
+  await log.startAsOf(1);
+  log.setCommitIndex(log.lastIndex);
+  assert.ok(log.topics.isIncomplete);
+  assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
+});
+
 for (const extension of [".side", ".parts", ".index"]) {
   test(`a damaged ${extension} of any segment costs no record of a topic`, async () => {
     const disk = await filled();

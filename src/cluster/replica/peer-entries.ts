@@ -129,15 +129,20 @@ export class PeerEntries {
 
   /**
    * A new leader passes no read barrier before it commits, and its majority may need a follower that lacks these
-   * entries. It may also be deposed, so it decides no loss, and cannot know which removals the entries need.
+   * entries. It may also be deposed, so it reports no loss, and cannot know which removals the entries need.
    */
   async #withoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
+    let hasAllAnswers = true;
     const answers = this.#otherVoters().map(async ({ replicaId, name: server }) => {
-      const [first, ...rest] = (await this.ask(replicaId, to, from, this.#expectedBytes)) ?? [];
+      const answer = await this.ask(replicaId, to, from, this.#expectedBytes);
+      hasAllAnswers &&= answer !== undefined;
+      const [first, ...rest] = answer ?? [];
       if (first?.index !== from) throw this.#unanswered(false);
       return { server, entries: [first, ...rest] as const, needs: Infinity };
     });
-    return Promise.any(answers).catch(() => Promise.reject(this.#unanswered(true)));
+    const found = await Promise.any(answers).catch(() => undefined);
+    if (found === undefined) throw this.#unanswered(!hasAllAnswers);
+    return found;
   }
 
   async #readBarrier(): Promise<void> {
@@ -154,8 +159,7 @@ export class PeerEntries {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
       this.#expectedBytes = Math.min(grownBytes, limits.largeEntryBytesMax);
     }
-    const message =
-      "another server has not answered a request for entries that the archive has lost";
+    const message = "the other servers have not yet sent entries that the archive has lost";
     return new ProglogError("UNAVAILABLE", message);
   }
 

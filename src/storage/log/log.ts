@@ -344,7 +344,7 @@ export class Log implements AsyncDisposable {
 
   /**
    * Sets the log start to that of the committed entries. Opening the log has also applied
-   * uncommitted ones, which may be truncated. Returns the first damage that the committed topics lack.
+   * uncommitted ones, which may be truncated. Returns the first damaged range that was skipped.
    */
   async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     this.#start = await this.#logStartAsOf(commitIndex);
@@ -392,7 +392,7 @@ export class Log implements AsyncDisposable {
     if (past === undefined) return undefined;
     this.#committed.restore(past.topics, commitIndex);
     for (const entry of past.later) this.#committed.appended(entry);
-    this.#committed.completeFrom(this.topics, lastIndex);
+    if (past.lacked !== undefined) this.#committed.completeFrom(this.#wholeTopics, lastIndex);
     // More may have been committed meanwhile.
     this.#committed.commit(this.commitIndex);
     return past.lacked;
@@ -425,8 +425,12 @@ export class Log implements AsyncDisposable {
    * repair computes it again only from the `.side` file of the active segment.
    */
   get #awaitsRepair(): boolean {
-    const lacksEntries = this.topics.isIncomplete && this.tailDamage.length > 0;
-    return lacksEntries && isShared(this.hardState.configuration, this.#options);
+    return this.#wholeTopics === undefined && isShared(this.hardState.configuration, this.#options);
+  }
+
+  /** The appended topics, unless they lack entries of the active segment. */
+  get #wholeTopics(): TopicTable | undefined {
+    return this.topics.isIncomplete && this.tailDamage.length > 0 ? undefined : this.topics;
   }
 
   /**
@@ -788,7 +792,7 @@ export class Log implements AsyncDisposable {
       this.#committed.restore(this.topics.encode(), last);
     } else {
       this.#committed.cut(last + 1);
-      this.#committed.completeFrom(this.topics, last);
+      if (this.#committed.awaitsEntries) this.#committed.completeFrom(this.#wholeTopics, last);
     }
     return control;
   }

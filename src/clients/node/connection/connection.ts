@@ -293,10 +293,10 @@ function isBrokenOff(error: ProglogError): boolean {
   return status === GRPC_STATUS.INTERNAL && error.message.includes("RST_STREAM");
 }
 
-/** Whether a call did not begin because its server is stopping, so that another server can take it at once. */
+/** Whether a call did not begin because its server is stopping or not connected. Another one may take it. */
 export function wasRefused({ code, message, notAppended }: ProglogError): boolean {
-  const isStopping = NEVER_BEGAN.test(message) || message === "the server is shutting down";
-  return code === "UNAVAILABLE" && notAppended && isStopping;
+  const isRefusal = NEVER_BEGAN.test(message) || message === "the server is shutting down";
+  return code === "UNAVAILABLE" && notAppended && isRefusal;
 }
 
 function closedError(cause?: unknown): ProglogError {

@@ -45,7 +45,7 @@ export async function openStorage(
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
-  // Damage that a read finds is repaired, and does not cost the replica its vote.
+  // This read registers the damage for repair. Before `noteDamage`, it would cost the replica its vote.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex)
     await intactEntry(log, lacked.fromIndex);
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };

@@ -11,7 +11,7 @@ import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
 export interface ReplicaEntries {
   readonly server: string;
   readonly entries: readonly [Entry, ...Entry[]];
-  /** See `ColdSource.read`. Default: 0. With `Infinity`, followers get the entries, but readers do not. */
+  /** See `ColdSource.read`. Default: 0. With `Infinity`, the entries can be read by index, but not as records. */
   readonly needs?: number;
 }
 

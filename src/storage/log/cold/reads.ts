@@ -143,6 +143,8 @@ export class ColdReads {
     if (id !== undefined && chunk.needs > this.#deps.committed.index)
       throw behindArchive(chunk.needs);
     chunk.isRead = true;
+    // Such a chunk must expire, so that readers of records can fetch its entries again.
+    if (chunk.needs === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
 
@@ -254,6 +256,10 @@ export class ColdReads {
 
 /** The error for records that have left the archive, before this replica has the entry that removes them. */
 export function behindArchive(removalIndex?: number): ProglogError {
+  if (removalIndex === Infinity) {
+    const text = "the archive has lost records here, and another server's copy cannot be used yet";
+    return new ProglogError("UNAVAILABLE", `${text}: try again`);
+  }
   const message =
     "the archive has removed some of these records. If this server is catching up, try again. " +
     "If another cluster has taken the archive over, it has deleted them: use that cluster";

@@ -113,7 +113,7 @@ export async function termRunsOf(segments: SegmentList): Promise<TermRun[]> {
 }
 
 /**
- * The topics after the entry `upToIndex`, and the first damage that they lack. Reads from the
+ * The topics after the entry `upToIndex`, and the first damaged range that was skipped. Reads from the
  * segment with that entry to the end, or from an earlier one if the state before it is damaged.
  * `repaired` has entries that are still damaged on the disk. Undefined if there is no state to start from.
  */

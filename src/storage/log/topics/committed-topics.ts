@@ -71,7 +71,7 @@ export class CommittedTopics {
   /** The last index that the table includes. */
   #index = 0;
   /** The state that replaces the table when the entry `index` is committed. */
-  #replacement: { readonly index: number; readonly topics: Uint8Array } | undefined;
+  #replacement: { readonly index: number; readonly topics: Uint8Array | undefined } | undefined;
   #removals = 0;
 
   constructor(cache?: BatchCache) {
@@ -109,15 +109,14 @@ export class CommittedTopics {
   }
 
   /**
-   * Takes the appended table after the entry `index`. If only this one lacks damaged entries, a copy
-   * replaces it when that entry is committed.
+   * Call this if damaged entries up to `index` were skipped. When that entry is committed, a copy of the appended
+   * table replaces this one. Pass none if it lacks damaged entries too.
    */
-  completeFrom(appended: TopicTable, index: number): void {
-    const isBetter = this.table.isIncomplete && !appended.isIncomplete;
-    this.#replacement = isBetter ? { index, topics: appended.encode() } : undefined;
+  completeFrom(appended: TopicTable | undefined, index: number): void {
+    this.#replacement = { index, topics: appended?.encode() };
   }
 
-  /** Whether the table lacks damaged entries, and the copy of `completeFrom` has not replaced it yet. */
+  /** Whether the table lacks damaged entries, and the index of `completeFrom` is not committed yet. */
   get awaitsEntries(): boolean {
     return this.#replacement !== undefined;
   }
@@ -139,7 +138,9 @@ export class CommittedTopics {
 
   commit(index: number): void {
     const replacement = this.#replacement;
-    if (replacement !== undefined && replacement.index <= index) {
+    const isDue = replacement !== undefined && replacement.index <= index;
+    if (isDue) this.#replacement = undefined;
+    if (isDue && replacement.topics !== undefined) {
       const later = [...this.#pending].filter((entry) => entry.index > replacement.index);
       this.restore(replacement.topics, replacement.index);
       for (const entry of later) this.#pending.push(entry);
