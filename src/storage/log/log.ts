@@ -465,12 +465,8 @@ export class Log implements AsyncDisposable {
     const { cuts } = this.#repairLock;
     const { life } = segment;
     const repaired: Entry[] = [];
-    const source: EntrySource = async (fromIndex, toIndex) => {
-      const entries = await options.source(fromIndex, toIndex);
-      if (this.#committed.awaitsEntries) for (const entry of entries) repaired.push(entry);
-      return entries;
-    };
-    const rebuild = await Rebuild.prepare(this.#options.disk, segment, { ...options, source });
+    const kept = this.#committed.awaitsEntries ? repaired : undefined;
+    const rebuild = await Rebuild.prepare(this.#options.disk, segment, { ...options, kept });
     try {
       if (options.sealed) {
         await this.#repairLock.place(cuts, async () => {

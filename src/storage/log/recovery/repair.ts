@@ -87,6 +87,8 @@ export interface RebuildOptions {
   readonly sealed: boolean;
   readonly source: EntrySource;
   readonly keepIndex: number;
+  /** The received entries are added to this list. */
+  readonly kept?: Entry[] | undefined;
 }
 
 interface Gap {
@@ -131,7 +133,7 @@ export class Rebuild {
       for (const gap of gaps) {
         if (rebuild.#cut !== undefined) break;
         await rebuild.#copyTo(gap.range.position);
-        await rebuild.#fill(gap, options.source, options.keepIndex);
+        await rebuild.#fill(gap, options);
       }
       if (options.sealed) rebuild.#checked = await rebuild.#complete();
       // Entries written meanwhile are copied in `place`, when nothing is appended.
@@ -182,7 +184,7 @@ export class Rebuild {
     });
   }
 
-  async #fill({ range, before }: Gap, source: EntrySource, keepIndex: number): Promise<void> {
+  async #fill({ range, before }: Gap, { source, keepIndex, kept }: RebuildOptions): Promise<void> {
     const start = this.#file.writtenBytes;
     const last = Math.min(range.toIndex, keepIndex);
     let cursor: Cursor = before;
@@ -194,6 +196,7 @@ export class Rebuild {
         if (!continues(entry, cursor))
           throw lost(this.#segment, "the received entries do not continue the log");
         await this.#file.write(frameOf(entry));
+        kept?.push(entry);
         cursor = cursorAfter(entry);
       }
     }
