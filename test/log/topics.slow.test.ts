@@ -119,11 +119,14 @@ test("a damaged entry costs a topic only its own records, and is noted for repai
   }
 });
 
-test("damage behind the commit index of a start leaves the committed topics complete", async () => {
-  const disk = await filled();
-  const path = filesOf(disk, ".log")[1] as string;
+function damageMiddle(disk: FaultDisk, path: string): void {
   const { length } = disk.medium.bytes(path);
   for (const share of [0.4, 0.5, 0.6]) disk.medium.flipBit(path, Math.floor(share * length) * 8);
+}
+
+test("damage behind the commit index of a start leaves the committed topics complete", async () => {
+  const disk = await filled();
+  damageMiddle(disk, filesOf(disk, ".log")[1] as string);
   const log = await openOn(disk);
   await log.startAsOf(1);
   log.setCommitIndex(log.lastIndex);
@@ -136,11 +139,7 @@ test("the committed topics are exact after a repair, wherever the damage lay at 
   const source = await openOn(disk.clone());
   const paths = filesOf(disk, ".log").slice(1, 3);
   const damaged = disk.clone();
-  for (const path of paths) {
-    const { length } = disk.medium.bytes(path);
-    for (const share of [0.4, 0.5, 0.6])
-      damaged.medium.flipBit(path, Math.floor(share * length) * 8);
-  }
+  for (const path of paths) damageMiddle(damaged, path);
   for (let commitIndex = 1; commitIndex < source.lastIndex; commitIndex++) {
     const logs = [await openOn(damaged.clone()), await openOn(disk.clone())] as const;
     const [log, intact] = logs;
@@ -175,9 +174,7 @@ test("an earlier loss does not keep the committed topics from being completed", 
   former.topics.lost([]);
   await fill(former, [create(former, "c")], ROUNDS);
   await former.close();
-  const path = filesOf(disk, ".log")[1] as string;
-  const { length } = disk.medium.bytes(path);
-  for (const share of [0.4, 0.5, 0.6]) disk.medium.flipBit(path, Math.floor(share * length) * 8);
+  damageMiddle(disk, filesOf(disk, ".log")[1] as string);
   const log = await openOn(disk);
   await log.startAsOf(1);
   log.setCommitIndex(log.lastIndex);
