@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -24,8 +24,8 @@ kind: ConfigMap
 metadata:
   name: proglog-dashboard
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -39,8 +39,8 @@ kind: NetworkPolicy
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -159,8 +159,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -179,8 +179,8 @@ kind: PodMonitor
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -205,8 +205,8 @@ kind: PrometheusRule
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -218,8 +218,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -249,8 +249,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -272,8 +272,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -295,8 +295,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -318,8 +318,8 @@ kind: Service
 metadata:
   name: proglog-3-external
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -341,8 +341,8 @@ kind: Service
 metadata:
   name: proglog-4-external
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -364,8 +364,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -399,8 +399,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -414,8 +414,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -679,8 +679,8 @@ kind: TLSRoute
 metadata:
   name: proglog-0
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -702,8 +702,8 @@ kind: TLSRoute
 metadata:
   name: proglog-1
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -725,8 +725,8 @@ kind: TLSRoute
 metadata:
   name: proglog-2
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -748,8 +748,8 @@ kind: TLSRoute
 metadata:
   name: proglog-3
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -771,8 +771,8 @@ kind: TLSRoute
 metadata:
   name: proglog-4
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog

@@ -3,8 +3,8 @@ kind: Certificate
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -38,8 +38,8 @@ kind: Certificate
 metadata:
   name: proglog-client
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -69,8 +69,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -107,7 +107,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: registry.invalid/proglog:0.4.0-dev
+      image: registry.invalid/proglog:0.5.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -149,8 +149,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -169,8 +169,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -192,8 +192,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -223,8 +223,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -236,8 +236,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.4.0-dev
-    app.kubernetes.io/version: 0.4.0-dev
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -303,7 +303,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: registry.invalid/proglog:0.4.0-dev
+          image: registry.invalid/proglog:0.5.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent
