@@ -741,14 +741,15 @@ export class Log implements AsyncDisposable {
     for (const later of gone) await this.#removeSegment(later);
     const file =
       gone.length === 0 ? this.#appender.file : await disk.open(segment.path("log"), "write");
+    await segment.loadIndexes(this.control.featureLevel);
+    // Before the file shrinks: a scan that expected the former length would report damage.
+    segment.shrink(position, before);
     await file.truncate(position);
     await durably(file.sync());
-    await segment.loadIndexes(this.control.featureLevel);
     await segment.removeIndexes();
     await durably(disk.syncDirectory(directory));
     // Before the next append: at a start, everything after an unfinished truncation is deleted.
     await this.#lowerMark(segment, before, position);
-    segment.shrink(position, before);
     this.#tail.cut(fromIndex);
     await this.#appender.restart(file);
     const { logStart } = this.control;
