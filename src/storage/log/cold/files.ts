@@ -1,7 +1,13 @@
 /** The files that stand for cold segments: their list, and their indexes. */
 import { join } from "node:path";
-import { assert, concatBytes, TOPICS_LEVEL } from "#base";
-import { durably, isIoError } from "../disk/disk-errors.ts";
+import { assert, concatBytes, ProglogError, TOPICS_LEVEL } from "#base";
+import {
+  directoryError,
+  durably,
+  isDiskError,
+  isDiskFull,
+  isIoError,
+} from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
 import type { ColdList, ColdRow } from "../format/cold-list.ts";
@@ -138,14 +144,29 @@ export function linkTo(row?: ColdRow): { previousFirstIndex: number; previousByt
   return { previousFirstIndex: row?.head.firstIndex ?? 0, previousBytes: row?.sizeBytes ?? 0 };
 }
 
-/**
- * Writes a cold segment for each pack. They count only once the marker `installIndex` is installed. `salt` is
- * that of the empty log, because the first pack can replace its `.side` file.
- */
-export async function stageCold(
+interface Stage {
+  /** The first index after the marker. */
+  readonly installIndex: number;
+  /** That of the empty log, because the first pack can replace its `.side` file. */
+  readonly salt: Uint8Array;
+}
+
+/** Writes a cold segment for each pack. They count only once the marker `installIndex` is installed. */
+export async function stageCold(place: Place, packs: ColdPacks, stage: Stage): Promise<ColdRow[]> {
+  try {
+    return await writeCold(place, packs, stage);
+  } catch (cause) {
+    if (!isDiskFull(cause))
+      throw isDiskError(cause) ? directoryError(place.directory, cause) : cause;
+    const message = `the disk of ${place.directory} has no room for the indexes of the archive's packs: use a larger disk`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
+  }
+}
+
+async function writeCold(
   place: Place,
   packs: ColdPacks,
-  { installIndex, salt }: { readonly installIndex: number; readonly salt: Uint8Array },
+  { installIndex, salt }: Stage,
 ): Promise<ColdRow[]> {
   const rows: ColdRow[] = [];
   for await (const pack of packs) {

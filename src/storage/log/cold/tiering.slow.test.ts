@@ -588,6 +588,26 @@ test("a new log takes packs as cold segments, all or none, and then keeps its in
   assert.deepEqual(await valuesOf(await open(disk), GROUPS_TOPIC), content[3]);
 });
 
+for (const [error, code] of [
+  ["ENOSPC", "RESOURCE_EXHAUSTED"],
+  ["EIO", "STORAGE_FAILED"],
+] as const) {
+  test(`${error} in any write of a new log's cold segments is ${code}`, async () => {
+    const { log, source } = await archived(8);
+    const end = log.lastIndex + 1;
+    const packs = [await source.pack(log, 1, 10), await source.pack(log, 10, end)];
+    const marker = await log.committedEntries.stateAt(end, noSideState);
+    // Four files for each pack, and the list.
+    for (let nth = 1; nth <= 9; nth++) {
+      const disk = await newDisk();
+      const joined = await open(disk);
+      disk.inject({ kind: "write", nth }, { error });
+      await assert.rejects(joined.resetCold(packs, marker), { name: "ProglogError", code });
+      assert.equal((await open(disk.kill())).lastIndex, 0);
+    }
+  });
+}
+
 test("a new log that is behind the archive keeps its internal topics as soon as it has caught up", async () => {
   const { log, source, content } = await archived(22);
   const end = (source.needs = log.lastIndex + 1);
