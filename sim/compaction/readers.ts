@@ -36,8 +36,11 @@ interface TableReader {
   readonly target: TopicPartition;
   readonly format: typeof RECORDS | typeof BATCHES;
   readonly table: Map<string, string>;
-  /** Undefined until a server has answered. */
-  begun: { readonly of: Partition; readonly index: number; position: number } | undefined;
+  /**
+   * Undefined until a server has answered. `index` is the lowest commit index of the servers that it has read:
+   * a reader that continues at a server which is behind is as far behind as that server.
+   */
+  begun: { readonly of: Partition; index: number; position: number } | undefined;
 }
 
 export class Readers {
@@ -115,6 +118,7 @@ export class Readers {
         stage.report("L1", `${who} ${what} of ${nameOf(begun.of)}`);
       }
       this.#compare({ who, of: begun.of, fromIndex, toIndex }, begun.position, span);
+      begun.index = Math.min(begun.index, fromIndex);
       advance(reader, span);
     };
     // Each chunk of batches reaches the end of the copy or of the log.
@@ -243,7 +247,7 @@ export class Readers {
     const committed = of.records.slice(0, position).filter(({ state }) => state === "committed");
     for (const [key, last] of new Map(committed.map((record) => [record.key, record]))) {
       if (key === null || last.erasedIndex < Infinity || last.offset < of.lowestOffset) continue;
-      // The tombstone has expired since the reader began.
+      // The tombstone has expired since the oldest state that the reader has seen.
       if (last.droppedIndex > index && last.droppedIndex < Infinity) continue;
       if ((table.get(key) ?? null) === last.value) continue;
       const what = `the table of ${nameOf(of)} at ${position} has ${table.get(key)} for ${key}`;

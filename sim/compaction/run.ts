@@ -110,9 +110,13 @@ export class CompactionRun {
     const { stage, play } = this;
     await play.until("all members agree", () => stage.cluster.hasConverged(), SETTLE_MS);
     let problem = this.#unsettled();
+    // The backlog of the rounds grows with the storm, so the time counts from their last progress.
+    // That is bounded, because nothing is appended to these partitions any more.
     for (let ms = 0; problem !== undefined && ms < SETTLE_MS; ms += LOOK_MS) {
+      const compacted = this.#compactedOffsets;
       await play.run(LOOK_MS);
       if (play.violations.length > 0) return;
+      if (this.#compactedOffsets > compacted) ms = 0;
       problem = this.#unsettled();
     }
     if (problem !== undefined) stage.report(problem[0], `without writes and faults, ${problem[1]}`);
@@ -146,6 +150,10 @@ export class CompactionRun {
       await play.run(LOOK_MS);
     }
     return undefined;
+  }
+
+  get #compactedOffsets(): number {
+    return this.stage.ledger.partitions.reduce((sum, { compactedTo }) => sum + compactedTo, 0);
   }
 
   #unsettled(): readonly [rule: string, what: string] | undefined {

@@ -21,6 +21,7 @@ export class Writers {
   acknowledged = 0;
   readonly #stage: Stage;
   #values = 0;
+  #keyless = 0;
 
   constructor(stage: Stage) {
     this.#stage = stage;
@@ -100,13 +101,23 @@ export class Writers {
     }
   }
 
+  /**
+   * Every round keeps all records without a key. If these filled its limit of records, it would stop for
+   * good, as documented. That limit is 2 ** 28 in a server, and as low as 64 here.
+   */
+  #drawsKeyless(): boolean {
+    const stage = this.#stage;
+    const keylessMax = (stage.mixture.limits.recordsMax ?? Infinity) / 4;
+    return stage.chance(0.02) && this.#keyless++ < keylessMax;
+  }
+
   /** Low keys are frequent, so that high ones pass through several copies. */
   #draw(): RecordInput[] {
     const stage = this.#stage;
     return Array.from({ length: 1 + stage.below(BATCH_RECORDS_MAX) }, () => {
       const key = stage.below(stage.chance(0.5) ? KEYS : KEYS / 5);
       if (stage.chance(stage.mixture.tombstoneShare)) return this.tombstone(key);
-      const record = this.value(stage.chance(0.02) ? null : key, stage.below(PADDING_BYTES_MAX));
+      const record = this.value(this.#drawsKeyless() ? null : key, stage.below(PADDING_BYTES_MAX));
       if (stage.chance(0.8)) return record;
       // The times of producers need not rise, and say nothing about the age of a record.
       const timestampMs = stage.world.clock().now() - stage.below(100_000);

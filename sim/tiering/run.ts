@@ -36,6 +36,8 @@ import { CLUSTER_ID, Tier } from "./tier.ts";
 const LOOK_MS = 200;
 /** It allows for the longest backoff of the archive's writer. */
 const SETTLE_MS = 60_000;
+/** A server must fetch this number of segments back in that time. */
+const FETCHES_PER_LIMIT = 100;
 const OUTAGE_MS_MAX = 3_000;
 /** Such a record is most of its pack, which is then worth a rewrite. */
 const LARGE_BYTES = 1_800;
@@ -380,10 +382,22 @@ class TieringRun {
     await this.#evictAll();
   }
 
-  #untilFetched(tier: Tier): Promise<void> {
+  /**
+   * The number of segments grows with the storm, and crashes go on between their downloads. So the time limit
+   * applies to each group of segments, and not to all of them.
+   */
+  async #untilFetched(tier: Tier): Promise<void> {
     const { machine } = tier;
-    const isDone = (): boolean => machine.replica !== undefined && tier.coldRanges.length === 0;
-    return this.#until("E5", () => (isDone() ? undefined : `${machine.name} keeps cold segments`));
+    const left = (): number => (machine.replica === undefined ? Infinity : tier.coldRanges.length);
+    await this.#until("E5", () =>
+      left() < Infinity ? undefined : `${machine.name} does not start`,
+    );
+    for (let goal = left(); goal > 0 && this.base.play.violations.length === 0;) {
+      goal = Math.max(0, goal - FETCHES_PER_LIMIT);
+      await this.#until("E5", () =>
+        left() <= goal ? undefined : `${machine.name} keeps cold segments`,
+      );
+    }
   }
 
   async #readAt({ machine }: Tier, targets: readonly TopicPartition[]): Promise<void> {
