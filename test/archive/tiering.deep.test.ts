@@ -48,6 +48,13 @@ test("cold records", async (t) => {
   };
   const http = (path: string, init?: RequestInit): Promise<Response> =>
     fetch(`http://${agent.rpcAddress}${path}`, init);
+  const readsOverHttp = (): Promise<Response>[] => [
+    ...["", "&follow=true", "&partition=all", "&partition=all&follow=true"].flatMap((query) => [
+      http(`/v1/records?topic=old${query}`),
+      http(`/v1/records?topic=old${query}`, { headers: { accept: "text/event-stream" } }),
+    ]),
+    http("/v1/search?topic=old", { method: "POST", body: "{}" }),
+  ];
   const append = async (topic: string, count: number): Promise<void> => {
     await using client = connect(agent.rpcAddress);
     await client.createTopic(topic);
@@ -152,10 +159,11 @@ test("cold records", async (t) => {
           async () =>
             (await fetchOnce(kafka, { old: 0 }, 500))[0]?.errorCode === KAFKA_ERROR.storageError,
         ),
-        ...[
-          http("/v1/records?topic=old"),
-          http("/v1/search?topic=old", { method: "POST", body: "{}" }),
-        ].map(async (answer) => assert.match(await (await answer).text(), /UNAVAILABLE/)),
+        ...readsOverHttp().map(async (asked) => {
+          const answer = await asked;
+          assert.equal(answer.status, 503, answer.url);
+          assert.match(await answer.text(), /UNAVAILABLE/);
+        }),
       ]).finally(() => (beforeDownload = undefined));
       await consumed;
       assert.deepEqual(attempts, Array<number>(RECORDS).fill(1));

@@ -135,7 +135,8 @@ export class Endpoint {
     signal: AbortSignal | undefined,
     onId?: (id: string) => boolean,
   ): AsyncGenerator<unknown, void, undefined> {
-    const headers = { accept: "text/event-stream" };
+    // With JSON, the server can tell this client from an `EventSource`, which cannot read an error status.
+    const headers = { accept: "text/event-stream, application/json" };
     const { body } = await this.request(path, { headers }, signal);
     if (body === null) return;
     for await (const { event, data } of readEvents(body, onId)) {

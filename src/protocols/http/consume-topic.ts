@@ -103,7 +103,7 @@ export async function consumeTopic(
   });
 }
 
-/** `begin` can refuse the read, so the headers follow it. The gateway ends the listed streams when it closes. */
+/** `begin` can refuse the read by throwing. The gateway ends the listed streams when it closes. */
 export function sendStream(
   context: GatewayContext,
   exchange: Exchange,
@@ -116,7 +116,16 @@ export function sendStream(
   begin(stream);
   context.streams.add(stream);
   exchange.follows(stream);
-  exchange.startStream(STREAM_TYPES[kind]);
+  if (isEventSource(exchange)) stream.sendHeaders();
+}
+
+/**
+ * After an error status, an `EventSource` never connects again, and its page cannot read the error. So it gets status 200
+ * at once, and failures in the stream. By the HTML standard, it accepts nothing but events and bypasses caches.
+ */
+function isEventSource({ request: { headers } }: Exchange): boolean {
+  if (headers.accept !== STREAM_TYPES.sse) return false;
+  return headers["cache-control"] === "no-cache" || "last-event-id" in headers;
 }
 
 function isOffsets(start: Start | undefined): start is readonly number[] {

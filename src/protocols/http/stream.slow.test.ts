@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { HttpServer, readAll, readUntil } from "../../../test/support/http-call.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import { ProglogError } from "#base";
+import { ColdRead, Deferred, ProglogError } from "#base";
 
 const SSE = { accept: "text/event-stream" };
 const text = (value: string): { value: Buffer } => ({ value: Buffer.from(value) });
@@ -25,6 +25,80 @@ function eventsOf(stream: string): { id: string; data: unknown }[] {
     });
 }
 
+/** A server with three records, whose reads from `offset` on fail. */
+async function failingFrom(offset: number, error: ProglogError): Promise<HttpServer> {
+  const log = new MemoryCommitLog({ cached: false });
+  for (const value of ["a", "b", "c"]) await log.append(text(value));
+  const read = log.read.bind(log);
+  log.read = async (from, ...rest) => {
+    if (from >= offset) throw error;
+    return (await read(from, ...rest)).slice(0, 1);
+  };
+  return HttpServer.start({}, log);
+}
+
+describe("a read that fails", () => {
+  const DOWN = new ProglogError("UNAVAILABLE", "the store is down");
+  const LOST = new ProglogError("DATA_LOSS", "lost", { details: { to_offset: "2" } });
+  const EVENT_SOURCE = { ...SSE, "cache-control": "no-cache" };
+  const QUERIES = ["follow=false", "follow=true"].flatMap((one) => [one, `${one}&partition=all`]);
+
+  test("has an error status before its first record, in every format", async () => {
+    const failures = [
+      [DOWN, DOWN, 503],
+      [LOST, LOST, 500],
+      [new ColdRead(() => Promise.reject(DOWN)), DOWN, 503],
+    ] as const;
+    const ofPage = { ...EVENT_SOURCE, accept: "text/event-stream, application/json" };
+    for (const [thrown, { code, details }, status] of failures) {
+      await using server = await failingFrom(0, thrown);
+      for (const query of QUERIES) {
+        for (const headers of [{}, SSE, ofPage]) {
+          const answer = await server.get(`/v1/records?${query}`, headers);
+          assert.equal(answer.status, status, `${code} ${query}`);
+          const { error } = answer.json as { error: ProglogError };
+          assert.deepEqual([error.code, error.details["to_offset"]], [code, details["to_offset"]]);
+        }
+      }
+      await untilUnfollowed(server);
+    }
+  });
+
+  test("has status 200 for an EventSource, which would not connect again otherwise", async () => {
+    for (const headers of [EVENT_SOURCE, { ...SSE, "last-event-id": "-1" }]) {
+      await using down = await failingFrom(0, DOWN);
+      const ended = await down.get("/v1/records", headers);
+      assert.deepEqual([ended.status, ended.text], [200, ""]);
+      await using lost = await failingFrom(0, LOST);
+      assert.match((await lost.get("/v1/records", headers)).text, /^event: failure\n.*to_offset/);
+    }
+  });
+
+  test("names a temporary error at the end of an answer that has begun", async () => {
+    await using server = await failingFrom(1, DOWN);
+    for (const query of ["follow=false", "follow=false&partition=all"]) {
+      const lines = await server.get(`/v1/records?${query}`);
+      assert.match(lines.text, /"value":"a"}\n{"error":{"code":"UNAVAILABLE".*\n$/);
+      const events = await server.get(`/v1/records?${query}`, SSE);
+      assert.match(events.text, /"value":"a"}\n\n: {"error":{"code":"UNAVAILABLE".*\n\n$/);
+    }
+  });
+
+  test("ends its fetch if the client leaves before the headers", async () => {
+    const asked = new Deferred<AbortSignal>();
+    const hangs = new ColdRead((_subject, signal) => {
+      asked.resolve(signal as AbortSignal);
+      return new Promise(() => undefined);
+    });
+    await using server = await failingFrom(0, hangs);
+    const call = server.request("GET", "/v1/records").on("error", () => undefined);
+    call.end();
+    const aborted = once(await asked.promise, "abort");
+    call.destroy();
+    await aborted;
+  });
+});
+
 describe("streams over HTTP", () => {
   test("NDJSON follows the log", async () => {
     await using server = await HttpServer.start();
@@ -40,9 +114,11 @@ describe("streams over HTTP", () => {
   test("the headers are sent before there is a record", async () => {
     await using server = await HttpServer.start();
     for (const headers of [{}, SSE]) {
-      const response = await server.open("/v1/records?follow=1&from=end", headers);
-      assert.equal(response.statusCode, 200);
-      response.destroy();
+      for (const query of ["from=end", "offset=5", "partition=all"]) {
+        const response = await server.open(`/v1/records?follow=1&${query}`, headers);
+        assert.equal(response.statusCode, 200);
+        response.destroy();
+      }
     }
   });
 

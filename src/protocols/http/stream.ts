@@ -23,6 +23,11 @@ export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
   sse: "text/event-stream",
 };
 
+type StreamExchange = Pick<
+  Exchange,
+  "request" | "response" | "call" | "open" | "startStream" | "fail"
+>;
+
 /** The id of the last event of a complete stream. */
 export const LAST_OF_ALL = "end";
 
@@ -30,8 +35,12 @@ export const LAST_OF_ALL = "end";
  * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are
  * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
  * client.
+ *
+ * The headers wait for the first record, for the end, or until the stream has caught up with the log. A failure before
+ * that has an error status, so that no client takes it for an empty answer.
  */
 export class RecordStream implements TopicSink {
+  readonly #exchange: StreamExchange;
   readonly #response: ServerResponse;
   readonly #call: ObservedCall;
   readonly #kind: StreamKind;
@@ -49,6 +58,11 @@ export class RecordStream implements TopicSink {
   /** Bytes written to the response and not yet sent. */
   #unsentBytes = 0;
   #held = false;
+  #hasHeaders = false;
+  /** The stream does not wait for new records, so a client can take any end for the right one. */
+  #hasEnd = false;
+  /** The last id of `tellPlace` before the headers. */
+  #firstId: string | undefined;
   #ended = false;
   #heartbeat: NodeJS.Timeout | undefined;
   #active = false;
@@ -59,11 +73,13 @@ export class RecordStream implements TopicSink {
   readonly #place: AnswerPlace;
 
   constructor(
-    { response, call, open }: Pick<Exchange, "response" | "call" | "open">,
+    exchange: StreamExchange,
     kind: StreamKind,
     limits: HttpLimits,
     onClose: (stream: RecordStream) => void,
   ) {
+    const { response, call, open } = exchange;
+    this.#exchange = exchange;
     this.#response = response;
     this.#call = call;
     this.#kind = kind;
@@ -78,6 +94,7 @@ export class RecordStream implements TopicSink {
    * of `PartitionTails.follow`.
    */
   follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
+    this.#hasEnd = Number.isFinite(options.endOffset);
     this.#tail = tails.follow(this, withFields(options, { format: FORMATS[this.#kind] }));
     this.#watchResponse();
   }
@@ -85,6 +102,7 @@ export class RecordStream implements TopicSink {
   /** The same for all partitions of a topic. `hasIds`: each event has the position as its id. */
   followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
     this.#hasPositionIds = hasIds;
+    this.#hasEnd = options.endOffsets !== undefined;
     const stream = new TopicStream(tails, this, withFields(options, { formatOf: lineFormatOf }));
     this.#tail = stream;
     if (this.#kind === "sse") {
@@ -99,10 +117,24 @@ export class RecordStream implements TopicSink {
   }
 
   #watchResponse(): void {
+    // Node reports a disconnected client only after the request was read to its end.
+    this.#exchange.request.resume();
     this.#response.once("close", () => this.#close());
+  }
+
+  /** Begins the answer with status 200, unless it has begun. */
+  sendHeaders(): void {
+    if (this.#hasHeaders || this.#ended) return;
+    this.#hasHeaders = true;
+    this.#exchange.startStream(STREAM_TYPES[this.#kind]);
+    if (this.#firstId !== undefined) this.tellPlace(this.#firstId);
     if (this.#kind !== "sse") return;
     this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
     this.#heartbeat.unref();
+  }
+
+  caughtUp(): void {
+    this.sendHeaders();
   }
 
   /**
@@ -110,7 +142,8 @@ export class RecordStream implements TopicSink {
    * record sends this id, and continues at the same offset although the end of the log has moved.
    */
   tellPlace(id: string): void {
-    if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
+    if (!this.#hasHeaders) this.#firstId = id;
+    else if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
   /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
@@ -133,6 +166,7 @@ export class RecordStream implements TopicSink {
   }
 
   write(chunk: Buffer, isPartial = false): boolean {
+    this.sendHeaders();
     const startOfEvent = this.#startOfEvent;
     if (startOfEvent !== undefined && !this.#isInRecord) this.#send(Buffer.from(startOfEvent()));
     this.#send(chunk);
@@ -150,6 +184,7 @@ export class RecordStream implements TopicSink {
 
   end(): void {
     if (this.#ended) return;
+    this.sendHeaders();
     if (this.#kind === "sse" && this.#lastId !== undefined) {
       this.#push(Buffer.from(`id: ${this.#lastId}\n\n`));
     }
@@ -163,8 +198,8 @@ export class RecordStream implements TopicSink {
   }
 
   /**
-   * Ends the stream with an error. The answer has already begun, so the error is its last line or
-   * event. Temporary errors are not sent as an event: an `EventSource` reconnects and resumes by
+   * Ends the stream with an error. If the answer has begun, the error is its last line or event. A
+   * temporary error is no event, at most a comment: an `EventSource` reconnects and resumes by
    * itself. Within a record, the response is broken off, so that no client takes a part for the whole.
    */
   fail(error: ProglogError): void {
@@ -175,11 +210,15 @@ export class RecordStream implements TopicSink {
       return;
     }
     this.#place.release();
+    if (!this.#hasHeaders) {
+      this.#ended = true;
+      this.#exchange.fail(error);
+      return;
+    }
     const json = JSON.stringify(errorBody(error));
     if (this.#kind === "ndjson") this.#send(Buffer.from(`${json}\n`));
-    else if (!error.retryable) {
-      this.#send(Buffer.from(`event: failure\ndata: ${json}\n\n`));
-    }
+    else if (!error.retryable) this.#send(Buffer.from(`event: failure\ndata: ${json}\n\n`));
+    else if (this.#hasEnd) this.#send(Buffer.from(`: ${json}\n\n`));
     this.#finish();
   }
 

@@ -449,7 +449,8 @@ const consumeRecords = operation("consumeRecords", {
   summary: "Read records from an offset on, and follow the log",
   description: [
     "NDJSON with one record per line, or server-sent events if the client accepts them, with the offset",
-    "as the event's id. An error after the start of the answer is the last line (an `Error`), or the event",
+    "as the event's id. An error before the first record has an error status, unless the stream has waited",
+    "for new records or is that of an `EventSource`. A later one is the last line (an `Error`), or the event",
     "`failure` if a retry cannot succeed. With `from=end`, events begin with an id without data, so that",
     "an `EventSource` that reconnects before its first record continues at the same offset. By default",
     "NDJSON ends at the last committed record, and events continue with new records; see `follow`.",

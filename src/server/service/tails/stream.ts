@@ -63,6 +63,8 @@ export interface TailSink {
   write(chunk: Buffer, isPartial?: boolean): boolean;
   /** The stream has passed offsets without a record, up to `nextOffset`. Returns like `write`. */
   skipped?(nextOffset: number): boolean;
+  /** The stream has written all that can be read, and waits for new records. */
+  caughtUp?(): void;
   /** The next record is in the archive. If this returns true, the sink has closed the stream, and fetches it. */
   takesFetch?(cold: ColdRead): boolean;
   /** The requested number of records or bytes has been written. */
@@ -200,6 +202,7 @@ export class TailStream extends TailEntry implements TailReader {
       while (bytes > 0 && !this.#tails.turnIsOver()) {
         if (this.#offset >= log.stableOffset) {
           this.#tails.wait(this);
+          this.#sink.caughtUp?.();
           return;
         }
         if (this.#sink.hasRoom?.() === false) {

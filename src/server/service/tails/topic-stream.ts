@@ -202,6 +202,7 @@ export class TopicStream implements ChangeListener {
     const [partition] = this.#fetch?.isDone === true ? [this.#fetch.partition] : this.#queue;
     if (partition === undefined) {
       this.#sink.onIdle?.();
+      if (cold === undefined) this.#sink.caughtUp?.();
       return;
     }
     if (this.#roundTurns === 0) {
