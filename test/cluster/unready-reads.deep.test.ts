@@ -1,11 +1,16 @@
-/** Reads while a server has no cluster, or is far behind. */
+/** Reads while a server has no cluster, is far behind, or has started with damage. */
 import assert from "node:assert/strict";
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
 
 import type { Agent } from "../../src/server/agent/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
+import { PeerEntries } from "../../src/cluster/replica/peer-entries.ts";
 import { API_VERSIONS } from "../../src/protocols/kafka/messages/index.ts";
+import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
 import { startCluster, TestCluster, until } from "../support/cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
@@ -101,3 +106,78 @@ test("clients do not notice a voter that catches up, which refuses reads", async
   }
   assert.equal(late.readiness.ready, false, "it was behind all the time");
 });
+
+/** Stops a server as if it had crashed, and damages the entry that created the topic `orders`. */
+async function crashAndDamage(server: Agent, dataDir: string): Promise<void> {
+  const [log, copy] = [join(dataDir, "logs/default"), `${dataDir}.copy`];
+  cpSync(log, copy, { recursive: true });
+  await server.close();
+  rmSync(log, { recursive: true });
+  cpSync(copy, log, { recursive: true });
+  const [path = ""] = readdirSync(log).flatMap((name) =>
+    name.endsWith(".log") ? join(log, name) : [],
+  );
+  const bytes = readFileSync(path);
+  bytes.write("XX", bytes.indexOf("orders"));
+  writeFileSync(path, bytes);
+}
+
+/** An idle log stores its commit index, and how far it is synced, after `idleFenceMs`. No event tells that. */
+const IDLE_MS = 1_000;
+
+async function namesAt({ httpAddress }: Agent): Promise<string[]> {
+  const answer = await fetch(`http://${httpAddress}/v1/topics`);
+  assert.equal(answer.status, 200);
+  const { topics } = (await answer.json()) as { topics: { name: string }[] };
+  return topics.map(({ name }) => name).filter((name) => name !== "default");
+}
+
+test("a follower that starts with damage below its commit index answers nothing until the repair", async (t) => {
+  const cluster = await startCluster(t, 3, { settings: { kafkaPort: "auto" } });
+  const leader = await cluster.untilLed();
+  const at = cluster.agents.findIndex((agent) => agent !== leader);
+  await using writer = connect(leader.rpcAddress);
+  for (const name of ["orders", "users"]) await writer.createTopic(name);
+  await sleep(IDLE_MS);
+  const dataDir = join(cluster.folder, TestCluster.nameOf(at));
+  await crashAndDamage(cluster.agents[at] as Agent, dataDir);
+  const asking = t.mock.method(PeerEntries.prototype, "ask", () => Promise.resolve(undefined));
+  const damaged = await cluster.start(at);
+  await until(() => damaged.replica.leader !== undefined, "the server finds no leader");
+  assert.equal(damaged.replica.committedIndex, leader.replica.committedIndex, "it is not behind");
+
+  const url = `http://${damaged.httpAddress}`;
+  assert.equal((await fetch(`${url}/subjects`)).ok, false, "schemas need a read barrier");
+  await assertRefusesReads(damaged, /repairing damaged entries/);
+  assert.equal((await fetch(`${url}/readyz`)).status, 503);
+  using kafka = await KafkaClient.open(damaged.kafkaAddress ?? "");
+  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
+
+  asking.mock.restore();
+  await until(() => damaged.readiness.ready, "the server does not become ready");
+  assert.deepEqual(await namesAt(damaged), ["orders", "users"]);
+  assert.equal((await fetch(`${url}/subjects`)).status, 200);
+});
+
+for (const [title, archive, names] of [
+  ["answers from what it has", "none", ["users"]],
+  ["first asks its archive", "whole", ["orders", "users"]],
+  ["continues if its archive lacks the entry too", "emptied", ["users"]],
+] as const) {
+  test(`a single server that starts with damage ${title}`, async (t) => {
+    const servers = new ArchivedServers(t);
+    const settings = { httpPort: "auto", ...(archive === "none" && { archive: "" }) } as const;
+    const first = await servers.start("data", settings);
+    await using writer = connect(first.rpcAddress);
+    for (const name of ["orders", "users"]) await writer.createTopic(name);
+    if (archive !== "none") await untilArchived(first);
+    await sleep(IDLE_MS);
+    await crashAndDamage(first, servers.path("data"));
+    if (archive === "emptied") rmSync(servers.archive, { recursive: true });
+    const server = await servers.start("data", settings);
+    assert.equal(server.readiness.ready, archive === "none");
+    await until(() => server.readiness.ready, "the server does not become ready");
+    assert.deepEqual(await namesAt(server), names);
+    await append(server, "more");
+  });
+}

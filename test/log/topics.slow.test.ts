@@ -5,6 +5,7 @@ import type { TestContext } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import {
   encodeBatch,
+  NO_MEMBERS,
   ProglogError,
   putU32,
   seededRandom,
@@ -134,6 +135,10 @@ test("damage behind the commit index of a start leaves the committed topics comp
   assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
 });
 
+function endOf({ committedTopics }: Log, name: string): number | undefined {
+  return committedTopics.table.named(name)?.partitions[0]?.nextOffset;
+}
+
 test("the committed topics are exact after a repair, wherever the damage lay at the start", async () => {
   const disk = await filled();
   const source = await openOn(disk.clone());
@@ -150,6 +155,9 @@ test("the committed topics are exact after a repair, wherever the damage lay at 
       create(each, "later");
     }
     await log.verify();
+    const isExact = (): boolean =>
+      ["a", "b"].every((name) => endOf(log, name) === endOf(intact, name));
+    assert.ok(log.committedTopics.lacksEntries || isExact(), `unmarked at ${commitIndex}`);
     for (const path of paths) {
       const isRepaired = await log.repair(
         (from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }),
@@ -157,6 +165,7 @@ test("the committed topics are exact after a repair, wherever the damage lay at 
       );
       assert.ok(isRepaired, path);
     }
+    assert.equal(log.committedTopics.lacksEntries, false);
     for (let index = commitIndex; index <= log.lastIndex; index++) {
       for (const each of logs) each.setCommitIndex(index);
       assert.deepEqual(
@@ -179,6 +188,62 @@ test("an earlier loss does not keep the committed topics from being completed", 
   await log.startAsOf(1);
   log.setCommitIndex(log.lastIndex);
   assert.ok(log.topics.isIncomplete);
+  assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
+});
+
+/** A log of three voters after a crash, whose active segment has all entries, and an intact copy. */
+async function withDamagedTail(): Promise<{ damaged: FaultDisk; intact: FaultDisk }> {
+  const disk = new FaultDisk({ random: seededRandom(5) });
+  await prepare(disk);
+  const log = await openOn(disk, ONE_SEGMENT);
+  const voters = [1, 2, 3].map((replicaId) => ({ replicaId, name: String(replicaId) }));
+  await log.saveHardState({ ...log.hardState, configuration: { ...NO_MEMBERS, voters } });
+  const a = create(log, "a");
+  await fill(log, [a], 2);
+  await fill(log, [a, create(log, "lost-topic")], 2);
+  await fill(log, [create(log, "b")], 2);
+  const [damaged, intact] = [disk.clone(), disk.clone()];
+  await log.close();
+  const [path = ""] = filesOf(damaged, ".log");
+  damaged.medium.flipBit(path, Buffer.from(damaged.medium.bytes(path)).indexOf("lost-topic") * 8);
+  return { damaged, intact };
+}
+
+const ONE_SEGMENT = { segmentBytesMax: 2 ** 20 };
+
+async function startedAt(disk: FaultDisk, commitIndex: number): Promise<Log> {
+  const log = await openOn(disk.clone(), ONE_SEGMENT);
+  Object.defineProperty(log, "commitIndex", { value: commitIndex });
+  await log.startAsOf(commitIndex);
+  return log;
+}
+
+test("damage in the tail marks the committed topics until its repair, unless it is not committed", async () => {
+  const { damaged, intact } = await withDamagedTail();
+  const source = await openOn(intact.clone(), ONE_SEGMENT);
+  const lostIndex = source.topics.named("lost-topic")?.id as number;
+  for (let commitIndex = 1; commitIndex <= source.lastIndex; commitIndex++) {
+    const log = await startedAt(damaged, commitIndex);
+    const { committedTopics } = log;
+    assert.equal(committedTopics.lacksEntries, commitIndex >= lostIndex, `at ${commitIndex}`);
+    await log.repair(
+      (from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }),
+      Number.MAX_SAFE_INTEGER,
+    );
+    assert.equal(committedTopics.lacksEntries, false);
+    const exact = await startedAt(intact, commitIndex);
+    assert.deepEqual(committedTopics.table.encode(), exact.committedTopics.table.encode());
+  }
+});
+
+test("entries that replace damaged ones in the tail are committed without a mark", async () => {
+  const { damaged } = await withDamagedTail();
+  const log = await startedAt(damaged, 2);
+  await log.truncateBack(3);
+  for (const name of ["c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n"]) {
+    await fill(log, [create(log, name)], 1);
+    assert.equal(log.committedTopics.lacksEntries, false, name);
+  }
   assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
 });
 

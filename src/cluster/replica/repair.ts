@@ -23,6 +23,8 @@ export interface RepairDeps {
   /** Called when everything that can be repaired is repaired. */
   readonly onRepaired: () => void;
   readonly onFailed: (error: ProglogError) => void;
+  /** Called after each pass, whatever its result. */
+  readonly onTried: () => void;
 }
 
 /**
@@ -39,9 +41,21 @@ export class Repair {
   #repairing: Promise<void> | undefined;
   /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
   #failed = { fromIndex: 0, attempts: 0 };
+  /** The start has skipped committed entries of the active segment, and a source may still have them. */
+  #awaitsTail: boolean;
 
   constructor(deps: RepairDeps) {
     this.#deps = deps;
+    const { isIncomplete } = deps.log.committedTopics.table;
+    this.#awaitsTail = isIncomplete && this.holdsAppends && this.hasUntriedSources;
+  }
+
+  /**
+   * Whether the committed topics lack damaged entries that can come back. A sole voter waits only until it has asked
+   * its archive, and then continues with what it has.
+   */
+  get lacksTopics(): boolean {
+    return this.#awaitsTail || this.#deps.log.committedTopics.lacksEntries;
   }
 
   /** Whether appends must wait: committed entries of the active segment are damaged. */
@@ -86,6 +100,8 @@ export class Repair {
       this.#cancel = undefined;
       this.#repairing = this.#pass().finally(() => {
         this.#repairing = undefined;
+        this.#awaitsTail &&= this.holdsAppends && this.hasUntriedSources;
+        this.#deps.onTried();
         this.start();
       });
     });

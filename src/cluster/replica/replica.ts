@@ -98,6 +98,7 @@ export class Replica implements AsyncDisposable {
   /** The configuration last reported to the change listeners. */
   #configuration: Configuration;
   #wasEstablished = false;
+  #lackedTopics: boolean;
   /** The high watermark last reported to the commit listeners. */
   #highWatermark: number;
   /**
@@ -125,7 +126,7 @@ export class Replica implements AsyncDisposable {
     });
     this.#reads = new ReadRounds({
       begin: () => consensus.readIndex(),
-      appliedIndex: () => consensus.commitIndex,
+      appliedIndex: () => (this.lacksTopics ? -1 : consensus.commitIndex),
       wake: () => consensus.wake(),
       roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
       ...ports,
@@ -167,8 +168,10 @@ export class Replica implements AsyncDisposable {
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
       onFailed: (error) => consensus.fail(error),
+      onTried: () => this.#checkTopics(),
       ...ports,
     });
+    this.#lackedTopics = this.lacksTopics;
   }
 
   /**
@@ -321,6 +324,11 @@ export class Replica implements AsyncDisposable {
     return this.#peerEntries.isIncomplete;
   }
 
+  /** See `Repair.lacksTopics`. No read barrier passes meanwhile, and the end is reported to `onChange`. */
+  get lacksTopics(): boolean {
+    return this.#repair.lacksTopics;
+  }
+
   /** The committed records of a partition in `topicTable`; undefined if it is not there. */
   recordsAt({ topic, partition }: TopicPartition): CommittedPartition | undefined {
     const found = this.topicTable.named(topic)?.partitions[partition];
@@ -408,7 +416,7 @@ export class Replica implements AsyncDisposable {
    */
   readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
-    if (this.#consensus.isAlone) return Promise.resolve();
+    if (this.#consensus.isAlone && !this.lacksTopics) return Promise.resolve();
     return this.#reads.barrier(signal, onConfirmed);
   }
 
@@ -653,6 +661,14 @@ export class Replica implements AsyncDisposable {
     this.members.applied();
     this.#tellListeners();
     this.#configured();
+    this.#checkTopics();
+  }
+
+  #checkTopics(): void {
+    if (this.#lackedTopics === this.lacksTopics) return;
+    this.#lackedTopics = this.lacksTopics;
+    this.#reads.applied();
+    this.#tellChange();
   }
 
   /** Listeners are also called when the leader becomes able to make changes. */

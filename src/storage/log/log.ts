@@ -343,13 +343,13 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * Sets the log start to that of the committed entries. Opening the log has also applied
+   * Sets the log start and the topics to those of the committed entries. Opening the log has also applied
    * uncommitted ones, which may be truncated. Returns the first damaged range that was skipped.
    */
   async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     this.#start = await this.#logStartAsOf(commitIndex);
-    // All topics count as committed until now.
-    const lacked = commitIndex < this.lastIndex ? await this.#topicsAsOf(commitIndex) : undefined;
+    const areTopicsExact = commitIndex >= this.lastIndex && !this.#awaitsRepair;
+    const lacked = areTopicsExact ? undefined : await this.#topicsAsOf(commitIndex);
     this.startReclaiming();
     return lacked;
   }
@@ -385,13 +385,13 @@ export class Log implements AsyncDisposable {
   async #topicsAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     const { lastIndex } = this;
     if (commitIndex >= lastIndex || this.control.featureLevel < TOPICS_LEVEL) {
-      this.#committed.restore(this.topics.encode(), Math.min(commitIndex, lastIndex));
+      const lacked = this.#awaitsRepair ? this.tailDamage[0] : undefined;
+      this.#committed.restore(this.topics.encode(), Math.min(commitIndex, lastIndex), lacked);
       return undefined;
     }
     const past = await topicsBefore(this.#segments, commitIndex);
     if (past === undefined) return undefined;
-    this.#committed.restore(past.topics, commitIndex);
-    for (const entry of past.later) this.#committed.appended(entry);
+    this.#committed.restorePast(past);
     if (past.lacked !== undefined) this.#committed.completeFrom(this.#wholeTopics, lastIndex);
     // More may have been committed meanwhile.
     this.#committed.commit(this.commitIndex);

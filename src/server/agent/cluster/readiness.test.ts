@@ -17,7 +17,13 @@ const membersWith = (voters: number[], learners: number[] = []) => ({
 /** A replica whose read barriers the test confirms and ends. */
 function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
   const clock = new ManualClock();
-  const status = { leader: 0, configuration, isEstablished: false, isIncomplete: false };
+  const status = {
+    leader: 0,
+    configuration,
+    isEstablished: false,
+    isIncomplete: false,
+    lacksTopics: false,
+  };
   let changed = (): void => undefined;
   let barrier: { confirm(): void; resolve(): void; reject(error: Error): void } | undefined;
   const replica = {
@@ -28,6 +34,9 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
     },
     get isIncomplete() {
       return status.isIncomplete;
+    },
+    get lacksTopics() {
+      return status.lacksTopics;
     },
     onChange: (listener: () => void) => {
       changed = listener;
@@ -156,6 +165,15 @@ test("after ten seconds without a leader, a server ends waiting reads with NOT_L
   server.readiness.close();
   server.pass(limits.leaderlessWaitMsMax);
   assert.equal(server.dismissed.length, 2);
+});
+
+test("a voter whose topics lack damaged entries refuses reads, also without a majority", () => {
+  const server = watched();
+  server.set({ lacksTopics: true });
+  server.pass(2 * limits.leaderlessReadsAfterMs);
+  assert.match(server.state().join(), /repairing damaged entries.*,refuses$/);
+  server.set({ lacksTopics: false });
+  assert.deepEqual(server.state(), ["no leader is known", "answers"]);
 });
 
 test("a new server is not ready while the others may have entries that it lacks", async () => {

@@ -8,10 +8,12 @@ const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
 const INCOMPLETE =
   "the server is checking the archive for lost packs, or copying their entries from other servers";
+const REPAIRING =
+  "the server is repairing damaged entries, without which its topics are incomplete";
 
 type WatchedReplica = Pick<
   Replica,
-  "replicaId" | "status" | "isLeading" | "isIncomplete" | "onChange" | "readBarrier"
+  "replicaId" | "status" | "isLeading" | "isIncomplete" | "lacksTopics" | "onChange" | "readBarrier"
 >;
 
 /**
@@ -21,7 +23,8 @@ type WatchedReplica = Pick<
  * leader's commit index, so a follower finds its lag with one read barrier after another.
  *
  * A server that is not ready still answers reads during an election, and a voter does so without a majority. It refuses
- * them if it has no cluster, has not caught up since its start, or is behind its leader.
+ * them if it has no cluster, has not caught up since its start, or is behind its leader. It always refuses them while
+ * its topics lack damaged entries: an old state of the log is of use without a majority, but one that never existed is not.
  *
  * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
@@ -88,8 +91,10 @@ export class ClusterReadiness {
     if (isAlone) [this.#isCaughtUp, this.#isBehind] = [true, false];
     else this.#cancelTick ??= this.#clock.after(limits.readinessTickMs, () => this.#tick());
 
+    const { lacksTopics, isLeading } = this.#replica;
     let reason: string | undefined;
     if (!isMember) reason = NOT_JOINED;
+    else if (lacksTopics) reason = REPAIRING;
     else if (!isAlone && leader === 0) reason = NO_LEADER;
     else if (!this.#isCaughtUp) reason = CATCHING_UP;
     else if (this.#replica.isIncomplete) reason = INCOMPLETE;
@@ -98,7 +103,7 @@ export class ClusterReadiness {
       this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);
     const refuses = !isMember || (this.#isBehind && !isLastResort);
     // A leader has all committed entries, but knows which they are only when one of its own is committed.
-    this.#refusal = refuses && !this.#replica.isLeading ? reason : undefined;
+    this.#refusal = lacksTopics || (refuses && !isLeading) ? reason : undefined;
     this.#onChange(reason);
     return reason;
   }

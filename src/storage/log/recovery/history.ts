@@ -121,7 +121,7 @@ export async function topicsBefore(
   segments: SegmentList,
   upToIndex: number,
   repaired: readonly Entry[] = [],
-): Promise<(PastTopics & { readonly lacked: DamagedRange | undefined }) | undefined> {
+): Promise<PastTopics | undefined> {
   const all = [...segments.all];
   let first = Math.max(
     0,

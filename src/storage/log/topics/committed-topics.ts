@@ -15,6 +15,7 @@ import {
 import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
+import type { DamagedRange } from "../segment/scan.ts";
 import { PartitionMap } from "./partition-map.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { RecordCounts } from "./record-counts.ts";
@@ -51,6 +52,8 @@ export interface PastTopics {
   readonly index: number;
   readonly topics: Uint8Array;
   readonly later: readonly Entry[];
+  /** The first damaged range that was skipped. */
+  readonly lacked: DamagedRange | undefined;
 }
 
 /**
@@ -72,6 +75,8 @@ export class CommittedTopics {
   #index = 0;
   /** The state that replaces the table when the entry `index` is committed. */
   #replacement: { readonly index: number; readonly topics: Uint8Array | undefined } | undefined;
+  /** The first damaged entry that was skipped, if a repair is to bring it back. */
+  #lackedIndex = Infinity;
   #removals = 0;
 
   constructor(cache?: BatchCache) {
@@ -121,17 +126,24 @@ export class CommittedTopics {
     return this.#replacement !== undefined;
   }
 
+  /**
+   * Whether committed entries are missing from the table until a repair. Any topic, offset or removal can be wrong
+   * then, and no read would show that. Damage above the commit index does not count: it cannot be applied.
+   */
+  get lacksEntries(): boolean {
+    return this.#lackedIndex <= this.#index;
+  }
+
   /** Takes the topics that were read again with repaired entries, while more was appended and committed. */
-  repaired({ index, topics, later }: PastTopics): void {
+  repaired(past: PastTopics): void {
     const replacement = this.#replacement;
     if (replacement === undefined) return;
     const commitIndex = this.#index;
-    const entries = [
-      ...later.filter((entry) => entry.index <= replacement.index),
+    const later = [
+      ...past.later.filter((entry) => entry.index <= replacement.index),
       ...[...this.#pending].filter((entry) => entry.index > replacement.index),
     ];
-    this.restore(topics, index);
-    for (const entry of entries) this.#pending.push(entry);
+    this.restorePast({ ...past, later });
     if (this.table.isIncomplete) this.#replacement = replacement;
     this.commit(commitIndex);
   }
@@ -163,12 +175,20 @@ export class CommittedTopics {
 
   /** Drops the entries from `fromIndex` on. None of them may be in the table. */
   cut(fromIndex: number): void {
+    if (this.#lackedIndex >= fromIndex) this.#lackedIndex = Infinity;
     while ((this.#pending.peekLast()?.index ?? -1) >= fromIndex) this.#pending.pop();
   }
 
-  /** Replaces everything by the encoded state after the entry `index`. */
-  restore(topics: Uint8Array, index: number): void {
+  /** Replaces everything by topics that were read from the segments. */
+  restorePast({ index, topics, later, lacked }: PastTopics): void {
+    this.restore(topics, index, lacked);
+    for (const entry of later) this.#pending.push(entry);
+  }
+
+  /** Replaces everything by the encoded state after the entry `index`. See `lacksEntries` for `lacked`. */
+  restore(topics: Uint8Array, index: number, lacked?: DamagedRange): void {
     this.#replacement = undefined;
+    this.#lackedIndex = lacked?.fromIndex ?? Infinity;
     this.#pending.clear();
     this.#emptied.clear();
     this.#removals += 1;
