@@ -87,7 +87,7 @@ export class Archiver implements Companion {
     tell();
   }
 
-  /** Begins a new session, as a new leader would. Its scrub reads all objects again. */
+  /** Begins a new session, as a new leader would. */
   claimAgain(): void {
     this.#hasClaimed = false;
     this.writer?.setLeading(false);

@@ -203,7 +203,7 @@ export class ArchiveRun {
       this.archivers.find(({ hasCaughtUp }) => hasCaughtUp);
     await this.#until("A9", () => repairs.undone(leader(), ["lost", "shortened"]));
     if ((await repairs.undone(leader(), HARM_KINDS)) !== undefined) {
-      // The scrub would read an object again only after a week.
+      // The next leader must continue the scrub. A round is due within seconds here, not within a week.
       leader()?.claimAgain();
       const scrubMs = SCRUB_MS * archive.bucket.direct.objects.size;
       await this.#until("A9", () => repairs.undone(leader(), HARM_KINDS), SETTLE_MS + scrubMs);

@@ -84,6 +84,7 @@ function drawMixture(world: World): Mixture {
       examinedPacksMax: pick([2, 600]),
       sweepIntervalMs: 4_000,
       checkIntervalMs: 5_000,
+      scrubRoundMs: 20_000,
       headPollMs: 1_000,
       pageRowsMax: pick([3, 4_096]),
       ...earlyPackLimits(world),

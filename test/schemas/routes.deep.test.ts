@@ -162,7 +162,7 @@ describe("the schema registry", () => {
 
 test("the registry is the same after a round of compaction and a restore", async (t) => {
   const servers = new ArchivedServers(t);
-  const first = await servers.start("first", { compactionInterval: 50 });
+  const first = await servers.start("first", { compactionInterval: 50, archiveRestore: true });
   const api = new RegistryApi(first.rpcAddress);
   await api.register("kept", avro("Kept"));
   for (const letter of "ab") {

@@ -257,7 +257,7 @@ describe("the commands that messages suggest", () => {
     await until(() => recovered.archiveStatus()?.state === "stopped", "it continues the archive");
     const problem = recovered.archiveStatus()?.problem ?? "";
     await recovered.close();
-    await succeeds(advisedIn(problem, dataDir));
+    await succeeds(advisedIn(problem.split("If its log is behind")[0] ?? "", dataDir));
     const owner = await servers.start("new");
     await untilArchived(owner);
     assert.deepEqual(await valuesOf(owner), ["one", "two"]);

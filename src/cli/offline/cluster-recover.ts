@@ -1,5 +1,6 @@
 import { statSync } from "node:fs";
 import { parseAddress, recoverDataLog } from "#server/agent";
+import { shellWord } from "#storage/archive";
 import { invalid, misconfigured, ProglogError } from "#base";
 import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
@@ -14,7 +15,19 @@ const WARNING = [
   "First stop all other servers. If several of them still have their data, recover the one with the",
   "highest last term, and of those the highest last index: proglog log verify shows both. Afterwards",
   "empty the data directories of the others, and start them again with --start-join-addrs.",
+  "A continuous archive may have more records than this server. If proglog archive status LOCATION",
+  "ends after the last index of this log, do not recover: run proglog restore LOCATION --data-dir",
+  "NEW-DIRECTORY --take-over --force, and keep this directory.",
 ];
+
+/** The command knows no settings, and the take-over compares the log with the archive exactly. */
+function archiveSteps(directory: string): string[] {
+  return [
+    "If the cluster has a continuous archive, run this before you start the server:",
+    `proglog archive take-over LOCATION --data-dir ${shellWord(directory)} --force`,
+    "If this log is behind the archive, that command changes nothing, and you can still restore the archive.",
+  ];
+}
 
 /** `proglog cluster recover`, for a data directory that no server has open. */
 export async function recover(
@@ -42,6 +55,7 @@ export async function recover(
     `${offsetsInWords(lowest, next)}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`,
     `the id of the new cluster is ${clusterId}`,
   );
+  terminal.warn(...archiveSteps(directory));
 }
 
 function isDirectory(path: string): boolean {

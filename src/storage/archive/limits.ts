@@ -18,6 +18,10 @@ export const claimAttemptsMax = 4;
 export const sweptKeysMax = 1_000;
 /** A rebuilt `head` skips this many epochs: their writers may have stored nothing yet. */
 export const rebuildEpochsSkipped = 1_000;
+/** How long a start waits for a sign that the owner runs. The owner looks for the question every ten seconds. */
+export const ownerAnswerMsMax = 25_000;
+/** The time between two looks for that sign. */
+export const ownerAnswerPollMs = 500;
 /** The time for which a command repeats a failed request. */
 export const commandRetriesMsMax = 60_000;
 

@@ -64,6 +64,7 @@ test("a server that loses its archive ends with archive-restore, and otherwise o
   await untilArchived(first);
   let onFailure: (error: ProglogError) => void = () => undefined;
   const failure = new Promise<ProglogError>((resolve) => (onFailure = resolve));
+  await restoreDataDirectory({ store: servers.store, dataDir: servers.path("b"), takeOver: true });
   const second = await servers.start("b", RESTORES, { onFailure });
   await append(first, "late");
   await heard.told("archive.lost");
@@ -220,5 +221,6 @@ test("the command that a leader names for a lost head lets it continue", async (
   await runCli(command.split(" "));
   await untilArchived(agent);
   await agent.close();
-  assert.deepEqual(await valuesOf(await servers.start("b", RESTORES)), ["one"]);
+  await restoreDataDirectory({ store: servers.store, dataDir: servers.path("b"), takeOver: true });
+  assert.deepEqual(await valuesOf(await servers.start("b")), ["one"]);
 });

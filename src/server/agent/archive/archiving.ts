@@ -87,6 +87,7 @@ export class Archiving {
       scrubBytesPerSecond: config.scrubBytesPerSecond,
       reliance: relianceOf(data),
       beginsTiering: localBytes > 0 ? isSupported : undefined,
+      isReserved: !config.archiveRestore,
       // The next start from an empty directory would lack all that this server acknowledges from now on.
       onLost: config.archiveRestore ? this.#guard.onLost : undefined,
     });

@@ -1,5 +1,6 @@
 /** A new server of a cluster with tiering takes the history from the archive, as cold segments. */
 import { commandText, fillForJoin, peekHead, planJoin } from "#storage/archive";
+import type { HeadSummary } from "#storage/archive";
 import { hasCode, keepAlive, misconfigured, ProglogError } from "#base";
 import { ProducerTable } from "#cluster/replica";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
@@ -17,7 +18,7 @@ export async function prepareJoin(
   isIncomplete: boolean,
 ): Promise<boolean> {
   const { observer, disk } = options;
-  if (!isIncomplete && !(await isOnlyCopy(options))) return false;
+  if (!isIncomplete && (await headOf(options))?.isOnlyCopy !== true) return false;
   const access = accessTo(options);
   const opening = { observer, disk, waitsIfNew: true };
   // The waits between retries do not keep the process alive.
@@ -46,19 +47,23 @@ export async function prepareJoin(
 /** Throws `CONFIGURATION` if a new cluster would start beside the only copy of another one's records. */
 export async function checkNewCluster(options: StartOptions): Promise<void> {
   const { store } = options;
-  if (!(await isOnlyCopy(options))) return;
+  const head = await headOf(options);
+  if (head?.isOnlyCopy !== true) return;
+  const single = head.isReserved
+    ? ""
+    : "To continue the log of a single server, add --archive-restore. ";
   throw misconfigured(
     `the data directory is empty, and ${store.location} has the only copy of a cluster's older records. ` +
-      "To continue the log of a single server, add --archive-restore. To join a running cluster, add --start-join-addrs. " +
-      `If a cluster has lost all its disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
+      `${single}To join a running cluster, add --start-join-addrs. ` +
+      `If the former servers have lost all their disks, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
       "To begin a new log, use another --archive",
   );
 }
 
 /** Waits for the store. Without its answer, a server would download the whole history, or begin a second log. */
-async function isOnlyCopy(options: StartOptions): Promise<boolean> {
+async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
   try {
-    return (await peekHead(accessTo(options)).finally(keepAlive()))?.isOnlyCopy === true;
+    return await peekHead(accessTo(options)).finally(keepAlive());
   } catch (error) {
     if (!hasCode(error, "UNAVAILABLE")) throw error;
     const message = `an empty server with --local-bytes must read ${options.store.location} first: ${error.message}. Start it again when the store answers`;

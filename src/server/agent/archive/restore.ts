@@ -41,6 +41,7 @@ import { defaultNodeName } from "../config/settings.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
+import { relianceOf } from "./tiering.ts";
 
 const END = { kind: "end" } as const;
 
@@ -142,6 +143,8 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
     const view = await takeOverForStart({
       ...access,
       owner: data.directory.meta.clusterId,
+      onAsking: (owner, waitMsMax) =>
+        observer.log("info", "archive.owner-asked", { cluster_id: owner, wait_ms: waitMsMax }),
       check: async (view) => {
         // The take-over rejects a backup. The advice below would not work for one.
         if (isBackup(view.head)) return;
@@ -152,7 +155,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
         const plan = await planRestore({ ...access, view, target: END });
         await checkPacksListed({ ...access, view }, plan.firstIndex);
         const { voters = [] } = (await configurationAtEnd({ ...access, view })) ?? {};
-        if (voters.length > 1) throw severalVoters(store, voters.length);
+        if (voters.length > 1) throw severalVoters(store, view.head, voters.length);
         warnIfUnfinished(plan, observer);
       },
     }).catch(async (error: unknown) => {
@@ -207,10 +210,11 @@ function isBackup({ kind, owner }: Head): boolean {
   return kind === "backup" && owner !== NO_OWNER;
 }
 
-function severalVoters(store: ObjectStore, count: number): ProglogError {
+function severalVoters(store: ObjectStore, { isOnlyCopy }: Head, count: number): ProglogError {
+  const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""}`;
   return misconfigured(
     `${store.location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
-      `for a single server: if the cluster is lost, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over")}`,
+      `for a single server: if the cluster is lost, run ${commandText("restore", store, flags)}`,
   );
 }
 
@@ -264,7 +268,12 @@ export async function takeOverArchive(
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
   const source = packSourceOf(data, () => Promise.resolve());
-  const claimant = { owner: clusterId, log: source, isForced: options.force };
+  const claimant = {
+    owner: clusterId,
+    log: source,
+    isForced: options.force,
+    reliance: relianceOf(data),
+  };
   const { nextIndex } = await takeOver({ ...accessTo(options), ...claimant });
   return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
 }

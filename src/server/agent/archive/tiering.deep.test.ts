@@ -8,6 +8,7 @@ import {
   valuesOf,
 } from "../../../../test/support/archived-server.ts";
 import { until } from "../../../../test/support/cluster.ts";
+import { succeeds } from "../../../../test/support/server.ts";
 import { Deferred } from "#base";
 import type { ProglogError } from "#base";
 import { openStore, runBackup } from "#storage/archive";
@@ -25,7 +26,11 @@ const seedOf = ({ gossipAddress }: Agent) => ({ startJoinAddrs: [gossipAddress] 
 
 test("a server with cold segments", async (t) => {
   const servers = new ArchivedServers(t);
-  const first = await servers.start("first", { ...TIERED, nodeName: "first" });
+  const first = await servers.start("first", {
+    ...TIERED,
+    nodeName: "first",
+    archiveRestore: true,
+  });
   await append(first, ...VALUES);
   await untilArchived(first);
   await until(
@@ -61,6 +66,29 @@ test("a server with cold segments", async (t) => {
       code: "CONFIGURATION",
       message: /add --archive-restore/,
     });
+  });
+
+  await t.test("keeps its archive from an empty server once it drops archive-restore", async () => {
+    const settings = { ...TIERED, archive: copyOfArchive("reserved-archive") };
+    cpSync(servers.path("first"), servers.path("reserving"), { recursive: true });
+    const owner = await servers.start("reserving", settings);
+    await untilArchived(owner);
+    const refusal = await servers
+      .start("staging", { ...settings, archiveRestore: true })
+      .then(() => "", String);
+    await assert.rejects(servers.start("blank", settings), /records\. To join a running cluster/);
+    await append(owner, "new");
+    await untilArchived(owner);
+    await owner.close();
+    const commands = [...refusal.matchAll(/"proglog ([^"]+)"/g)];
+    assert.equal(commands.length, 2, refusal);
+    for (const [at, name] of ["staging", "spare"].entries()) {
+      await succeeds((commands[at]?.[1] ?? "").replace("DIRECTORY", servers.path(name)).split(" "));
+      const archive = at === 0 ? settings.archive : servers.path("spare-archive");
+      await using agent = await servers.start(name, { ...TIERED, archive });
+      await untilArchived(agent);
+      assert.deepEqual(await valuesOf(agent), [...VALUES, "new"]);
+    }
   });
 
   await t.test("can leave an archive that another cluster has taken over", async () => {

@@ -60,7 +60,7 @@ export interface CatalogState {
 
 export type CatalogChange = Partial<
   Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "isFirstUpload" | "tails" | "erasures"> &
-    Pick<Head, "isOnlyCopy" | "verifiedEnd" | "lostPacks"> &
+    Pick<Head, "isOnlyCopy" | "isReserved" | "verifiedEnd" | "lostPacks"> &
     Pick<CatalogState, "packs">
 >;
 
@@ -74,6 +74,7 @@ export function emptyState(kind: ArchiveKind, owner: string, random: Random): Ca
     owner,
     isFirstUpload: false,
     isOnlyCopy: false,
+    isReserved: false,
     verifiedEnd: 0,
     ...numbers,
     ...lists,

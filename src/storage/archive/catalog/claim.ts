@@ -5,7 +5,7 @@
  * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
  * 3. It reads and checks again, and stores where the tail of the former writers ends.
  */
-import { hasCode, misconfigured, printable, ProglogError } from "#base";
+import { hasCode, misconfigured, printable, ProglogError, systemClock } from "#base";
 import type { Cursor } from "#storage/log";
 import * as limits from "../limits.ts";
 import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
@@ -21,8 +21,9 @@ import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
 import { asTail, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
-import { beforeLeaving, checkReliance, checkTakeOver } from "./only-copy.ts";
+import { beforeLeaving, checkReliance, checkTakeOver, stepsIfBehind } from "./only-copy.ts";
 import type { Reliance } from "./only-copy.ts";
+import { isOwnerRunning, reservedArchive } from "./presence.ts";
 import type { TailChain } from "./tail.ts";
 import { noArchive, readArchive, withListing } from "./view.ts";
 import type { ArchiveView, Listing } from "./view.ts";
@@ -42,6 +43,10 @@ export interface ClaimRequest {
   readonly isTakeOver?: boolean;
   /** Whether a take-over may take the only copy of the owner's records. */
   readonly isForced?: boolean | undefined;
+  /** See `HeadSummary`. */
+  readonly isReserved?: boolean | undefined;
+  /** For the take-over of a start: the epoch in which it has found that no owner objects. */
+  readonly start?: { readonly vacantEpoch: number };
   /** For a server that may have cold segments. */
   readonly reliance?: Reliance | undefined;
   /** For a server: it begins anew in a place that an operator has emptied, despite its own late uploads. */
@@ -121,7 +126,7 @@ async function lastRow(
 
 async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
   const { store, random, retry } = ports;
-  const { kind, owner } = request;
+  const { kind, owner, isReserved = false } = request;
   const first = await inspectForClaim(ports, request);
   if (first.listing === undefined && request.isTakeOver === true) throw noArchive(store);
   if (request.reliance !== undefined) checkReliance(store, first.listing?.head, request.reliance);
@@ -139,7 +144,8 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   // A restore must still see that the former owner had entries which the archive lacks.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
-    return { epoch, kind, owner, goalIndex, isFirstUpload, tails: [...head.tails, ...own] };
+    const tails = [...head.tails, ...own];
+    return { epoch, kind, owner, isReserved, goalIndex, isFirstUpload, tails };
   });
   let last = first;
   if (state.head.tails.some(({ end }) => end === Infinity)) {
@@ -185,6 +191,11 @@ export function firstUploadUnfinished(
 /** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
 export function checkOwner(place: Place, head: HeadSummary, request: ClaimRequest): void {
   const { location } = place;
+  if (request.start !== undefined && head.isReserved) {
+    // The owner can have claimed the archive again since the start looked at it, or have begun tiering.
+    const isVacant = head.epoch === request.start.vacantEpoch && !head.isOnlyCopy;
+    if (!isVacant) throw reservedArchive(place, head);
+  }
   if (request.isTakeOver === true && head.owner !== request.owner)
     checkTakeOver(place, head, request.isForced);
   const isRebuilt = head.owner === NO_OWNER;
@@ -206,7 +217,8 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, `--data-dir DIRECTORY${flags}`)}`;
+      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, `--data-dir DIRECTORY${flags}`)}. ` +
+        `If its log is behind the archive, ${stepsIfBehind(place, head, request.reliance)}`;
   throw new ProglogError(
     "CONFIGURATION",
     `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
@@ -217,20 +229,22 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
 /** Checks that the log continues the archive. Returns its commit index. */
 async function compare(
   { store, signal }: CatalogPorts,
-  { log, allowsGap, reliance }: ClaimRequest,
+  { log, allowsGap, reliance, isTakeOver = false }: ClaimRequest,
   { listing, end }: Omit<Inspected, "commitIndex">,
 ): Promise<number> {
   if (log === undefined) return 0;
   // The barrier follows the listing, so the log has every entry that any leader of its cluster has archived.
   const { firstIndex, commitIndex } = await log.barrier(signal);
   if (listing === undefined || end === undefined) return commitIndex;
+  // Neither side can tell the original from the copy, so the advice must destroy neither.
+  const advice = isTakeOver
+    ? `Nothing was changed. If the server was behind when it was recovered, ${stepsIfBehind(store, listing.head, reliance)}`
+    : "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
+      `Both can have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`;
   const diverged = (why: string): ProglogError =>
     new ProglogError(
       "CONFIGURATION",
-      // Neither side can tell the original from the copy, so the advice must destroy neither.
-      `this log does not continue the archive ${store.location}: ${why}. ` +
-        "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
-        `Both can have records that the other lacks, so keep the data directory. ${beforeLeaving(reliance)}To continue with this log, use another location`,
+      `this log does not continue the archive ${store.location}: ${why}. ${advice}`,
       { details: { reason: "diverged" } },
     );
   const lastIndex = listing.chain.nextIndex - 1;
@@ -259,19 +273,28 @@ export interface TakeOverOptions extends CommandOptions {
   /** The new owner's log, unless it will be restored from the result. */
   readonly log?: ComparedLog | undefined;
   readonly isForced?: ClaimRequest["isForced"];
+  readonly reliance?: ClaimRequest["reliance"];
 }
 
 /**
  * Gives a continuous archive to another cluster, and returns it as it is afterwards: the former owner
  * can add nothing to it. The log of the new owner must begin with exactly these entries.
  */
-export async function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
+export function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
+  // The server of the new owner may not have `archive-restore`. Its first claim shows that.
+  return takeOverWith(options, { isReserved: true });
+}
+
+async function takeOverWith(
+  options: TakeOverOptions,
+  terms: Pick<ClaimRequest, "isReserved" | "start">,
+): Promise<ArchiveView> {
   const ports = commandPorts(options);
   const { store, signal, retry } = ports;
-  const { owner, log, isForced } = options;
+  const { owner, log, isForced, reliance } = options;
   await checkConditions(store, ports);
   const request = { kind: "continuous", owner, log, allowsGap: false, isTakeOver: true } as const;
-  const { catalog } = await claim(ports, { ...request, isForced });
+  const { catalog } = await claim(ports, { ...request, ...terms, isForced, reliance });
   const view = await retry(() => readArchive(store, { signal }));
   if (view?.head.token !== catalog.head.token) throw deposed(store);
   return view;
@@ -282,6 +305,8 @@ export interface StartOptions extends CommandOptions {
   readonly owner: string;
   /** Rejects an archive with entries that the server cannot start from, before its owner loses it. */
   readonly check?: ((view: ArchiveView) => Promise<void> | void) | undefined;
+  /** Called before the wait for an answer of the owner. */
+  readonly onAsking?: ((owner: string, waitMsMax: number) => void) | undefined;
 }
 
 /**
@@ -289,11 +314,21 @@ export interface StartOptions extends CommandOptions {
  * Undefined if there is no entry, so that it may create a new log. After an error it must not start.
  */
 export async function takeOverForStart(options: StartOptions): Promise<ArchiveView | undefined> {
-  const { store, signal, retry } = commandPorts(options);
+  const ports = commandPorts(options);
+  const { store, signal, retry } = ports;
   const found = await retry(() => readArchive(store, { signal }));
   if (found === undefined) return undefined;
   if (found.nextIndex > 0) await options.check?.(found);
-  const view = await takeOver({ ...options, isForced: true });
+  const { head } = found;
+  if (head.isReserved) {
+    // A silent owner may only be restarting. Its disk has all records, unless this is the only copy.
+    if (head.isOnlyCopy) throw reservedArchive(store, head);
+    options.onAsking?.(head.owner, limits.ownerAnswerMsMax);
+    if (await isOwnerRunning(ports, options.clock ?? systemClock))
+      throw reservedArchive(store, head);
+  }
+  const start = { vacantEpoch: head.epoch };
+  const view = await takeOverWith({ ...options, isForced: true }, { start });
   return view.nextIndex > 0 ? view : undefined;
 }
 

@@ -47,6 +47,11 @@ export interface HeadSummary {
   readonly owner: string;
   /** Whether servers may have evicted entries. Releases without tiering reject such a `head`. */
   readonly isOnlyCopy: boolean;
+  /**
+   * Whether the owner expects no successor, because it lacks `archive-restore`. Releases up to 0.4.0 ignore
+   * this and write false, so it never outlasts the claim of a server that would not answer a question.
+   */
+  readonly isReserved: boolean;
 }
 
 export interface Head extends HeadSummary {
@@ -118,6 +123,7 @@ const AT = {
   kind: 52,
   ownerLength: 53,
   isFirstUpload: 54,
+  isReserved: 55,
   owner: 56,
 } as const;
 
@@ -138,6 +144,7 @@ export function encodeHead(head: Head): Uint8Array {
   bytes[AT.kind] = KINDS.indexOf(head.kind);
   bytes[AT.ownerLength] = owner.length;
   bytes[AT.isFirstUpload] = Number(head.isFirstUpload);
+  bytes[AT.isReserved] = Number(head.isReserved);
   bytes.set(owner, AT.owner);
   putU32(bytes, AT.summaryChecksum, crc32(bytes.subarray(AT.version)));
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
@@ -218,6 +225,7 @@ function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
     kind,
     owner: new TextDecoder().decode(owner),
     isOnlyCopy: version === ONLY_COPY_VERSION,
+    isReserved: bytes[AT.isReserved] === 1,
   };
 }
 

@@ -3,7 +3,7 @@ import { misconfigured } from "#base";
 import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ReadAccess } from "../packs/stored.ts";
-import { rebuildSteps } from "../stores/advice.ts";
+import { commandText, rebuildSteps } from "../stores/advice.ts";
 import type { Place } from "../stores/advice.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
 import { commandPorts } from "./catalog.ts";
@@ -55,7 +55,8 @@ export function wrongArchive(
   const found = head === undefined ? "no archive" : `the archive ${head.archiveId}`;
   return misconfigured(
     `the older records of this server are only in the archive ${archiveId}, and ${location} has ${found}. ` +
-      "Set --archive to the former location, or copy all objects from there",
+      "Set --archive to the former location, or copy all objects from there. " +
+      "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes",
   );
 }
 
@@ -80,6 +81,27 @@ export function beforeLeaving(reliance: Reliance | undefined): string {
   return (
     "The older records of this server are only in that archive, whose new writer can delete them. " +
     "To keep them, first run with --local-bytes 0 and without --archive-restore, until the server has no cold bytes. "
+  );
+}
+
+/**
+ * The two ways on for a recovered cluster whose log lacks the archive's last entry, beginning in lower case. Neither
+ * deletes a record: the restore continues the packs that the cold segments need, and the other way only reads them.
+ */
+export function stepsIfBehind(
+  place: Place,
+  { isOnlyCopy }: HeadSummary,
+  reliance: Reliance | undefined,
+): string {
+  const flags = `--data-dir NEW-DIRECTORY --take-over${isOnlyCopy ? " --force" : ""}`;
+  const download =
+    reliance?.archiveId === undefined
+      ? ""
+      : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs a disk for all records. Then ";
+  return (
+    `continue with the archive's records: run ${commandText("restore", place, flags)}, and start the server there. ` +
+    "Keep the present directory, because only it has the records that were appended after the recovery. " +
+    `To continue with the log of the recovered server instead, ${download}give it another --archive`
   );
 }
 

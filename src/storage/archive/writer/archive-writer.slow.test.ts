@@ -1,18 +1,17 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
-import { type Program, Server, valueAt } from "../../../../test/archive/log-program.ts";
+import { Server, valueAt } from "../../../../test/archive/log-program.ts";
 import {
   assertRestores,
   assertSwept,
   keysWith,
   ORDERS,
   orders,
-  serverOf,
-  Time,
   viewOf,
 } from "../../../../test/archive/writer-rig.ts";
+import { leader, type Options, Rig, standby } from "../../../../test/archive/writing-server.ts";
 import { DIRECTORY } from "../../../../test/log/workload.ts";
-import { type Observer, ProglogError, seededRandom, silentObserver } from "#base";
+import { type Observer, ProglogError, silentObserver } from "#base";
 import { segmentPath } from "../../log/segment/segment-files.ts";
 import { ProducerTable } from "#cluster/replica";
 import { takeOver, takeOverForStart } from "../catalog/claim.ts";
@@ -20,81 +19,10 @@ import { rebuildHead } from "../catalog/rebuild.ts";
 import { readSide } from "../packs/stored.ts";
 import { verifyArchive } from "../restore/verify.ts";
 import { MemoryStore, storeDown, type StoreRequest } from "../testing/memory-store.ts";
-import { ArchiveWriter, type ArchiveWriterOptions } from "./archive-writer.ts";
 import { runBackup } from "./backup.ts";
 import { scrubRequestBytes } from "./limits.ts";
 
 const MINUTE_MS = 60_000;
-
-/** A server with its writer. Peers share the program, the time and the bucket. */
-class Rig {
-  readonly program: Program;
-  readonly server: Server;
-  readonly time: Time;
-  readonly store: MemoryStore;
-  readonly writer: ArchiveWriter;
-  readonly events: string[] = [];
-
-  constructor(t: TestContext, server: Server, options: Options) {
-    const { program, peer } = options;
-    this.program = program;
-    this.server = server;
-    this.time = peer?.time ?? new Time();
-    this.store = new MemoryStore(peer?.store.objects);
-    this.writer = new ArchiveWriter({
-      store: this.store,
-      source: server.source(),
-      intervalMs: 1_000,
-      retentionMs: 0,
-      clock: this.time.clock,
-      random: seededRandom(peer === undefined ? 1 : 2),
-      observer: { ...silentObserver, log: (_, event) => this.events.push(event) },
-      ...options,
-    });
-    t.after(() => this.writer.close());
-  }
-
-  async append(count: number): Promise<void> {
-    await this.server.follow(orders(count, this.program));
-  }
-
-  async catchUp(): Promise<void> {
-    const { time, writer, server, program } = this;
-    await server.follow(program);
-    await time.until(() => writer.status.archivedIndex === program.lastIndex);
-  }
-
-  async lead(): Promise<this> {
-    this.writer.setLeading(true);
-    await this.catchUp();
-    return this;
-  }
-
-  /** Deletes all records, and the segments that the hold allows. */
-  async purge(): Promise<void> {
-    this.program.removeAll();
-    this.program.moveLogStart();
-    await (await this.server.follow(this.program)).clean();
-  }
-
-  goDown(error: Error = storeDown()): void {
-    this.store.intercept = () => Promise.reject(error);
-  }
-}
-
-interface Options extends Partial<ArchiveWriterOptions> {
-  readonly program: Program;
-  readonly peer?: Rig;
-}
-
-async function standby(t: TestContext, options: Partial<Options> = {}): Promise<Rig> {
-  const program = options.program ?? options.peer?.program ?? orders(2);
-  return new Rig(t, await serverOf(program), { ...options, program });
-}
-
-async function leader(t: TestContext, options: Partial<Options> = {}): Promise<Rig> {
-  return (await standby(t, options)).lead();
-}
 
 describe("the continuous writer", () => {
   test("archives each entry within 1.5 intervals, with two requests in each", async (t) => {
@@ -147,7 +75,7 @@ describe("the continuous writer", () => {
     assert.ok(isPacking);
   });
 
-  test("sends no request between two checks while the cluster is idle, and a follower ever fewer", async (t) => {
+  test("sends one request in ten seconds while the cluster is idle, and a follower ever fewer", async (t) => {
     const rig = await leader(t, { limits: { checkIntervalMs: 30 * MINUTE_MS } });
     const follower = await standby(t, { peer: rig });
     await rig.append(1);
@@ -157,7 +85,7 @@ describe("the continuous writer", () => {
     await rig.time.pass(MINUTE_MS);
     const before = [rig.store.requests, follower.store.requests] as const;
     await rig.time.pass(25 * MINUTE_MS);
-    assert.equal(rig.store.requests, before[0]);
+    assert.equal(rig.store.requests - before[0], 25 * 6);
     const polls = follower.store.requests - before[1];
     assert.ok(polls > 0 && polls < 8, `${polls} requests`);
   });
@@ -196,8 +124,9 @@ describe("the continuous writer", () => {
     const { state, lagMs, problem } = writer.status;
     assert.deepEqual([state, problem], ["retrying", storeDown().message]);
     assert.ok((lagMs ?? 0) >= MINUTE_MS);
-    assert.ok(store.requests < 60, `${store.requests} requests`);
-    assert.deepEqual(rig.events, ["archive.claimed", "archive.failed"]);
+    // Two tasks fail and retry: the upload, and the reading of `head`.
+    assert.ok(store.requests < 110, `${store.requests} requests`);
+    assert.deepEqual(rig.events, ["archive.claimed", "archive.failed", "archive.failed"]);
     const tails: string[] = [];
     store.intercept = ({ method, key }, carryOut) => {
       if (method === "put" && key.startsWith("tail/")) tails.push(key);
@@ -209,6 +138,21 @@ describe("the continuous writer", () => {
     await time.until(() => writer.status.state === "archiving");
     await server.clean();
     assert.ok(server.log.firstIndex > heldIndex);
+  });
+
+  test("reports an outage of the store while the cluster is idle, and its end", async (t) => {
+    const { time, writer, store, events } = await leader(t, { scrubBytesPerSecond: 1e9 });
+    await time.pass(MINUTE_MS);
+    for (const outageMs of [0, 5 * MINUTE_MS]) {
+      store.intercept = () => Promise.reject(storeDown());
+      await time.until(() => writer.status.state === "retrying", 13_000);
+      await time.pass(outageMs);
+      assert.equal(writer.status.problem, storeDown().message);
+      store.intercept = undefined;
+      await time.until(() => writer.status.problem === null, 11_000);
+    }
+    const outage = ["archive.failed", "archive.recovered"];
+    assert.deepEqual(events, ["archive.claimed", ...outage, ...outage]);
   });
 
   test("archives the segments before a damaged one, and uploads them once", async (t) => {
@@ -636,14 +580,13 @@ describe("the leader of a damaged archive", () => {
   });
 
   test("sees within a few checks that a pack with a flipped bit was put back", async (t) => {
-    const rig = await withTail(t, SCRUBS);
+    const limits = { ...SCRUBS.limits, scrubRoundMs: MINUTE_MS };
+    const rig = await withTail(t, { ...SCRUBS, limits });
     const { store, time, writer } = rig;
     await rig.purge();
     const key = keyAt(rig, "packs/", 0);
     const bytes = store.objects.get(key) ?? assert.fail();
     store.objects.set(key, bytes.with(0, (bytes[0] ?? 0) ^ 1));
-    writer.setLeading(false);
-    writer.setLeading(true);
     await time.until(() => /is damaged/.test(writer.status.problem ?? ""));
     store.objects.set(key, bytes);
     await time.until(() => writer.status.state === "archiving", 15_000);
@@ -720,7 +663,7 @@ describe("the leader of a damaged archive", () => {
       return Promise.resolve(carryOut());
     };
     await rig.time.pass(MINUTE_MS);
-    assert.equal(readAtMs.length, rig.store.objects.size - 1);
+    assert.equal(readAtMs.length, rig.store.keys("").filter((key) => key.includes("/")).length);
     assert.ok(readAtMs.every((ms, at) => ms >= (readAtMs[at - 1] ?? -Infinity) + 1_000));
   });
 
@@ -733,7 +676,9 @@ describe("the leader of a damaged archive", () => {
 
   for (const late of ["tail/", "packs/"]) {
     test(`begins anew in an emptied place, despite its late upload to ${late}`, async (t) => {
-      const rig = await withTail(t, { intervalMs: late === "tail/" ? 100 : 60_000 });
+      // A reading of `head` would show the empty place before the upload.
+      const limits = { headPollMs: 10 * MINUTE_MS };
+      const rig = await withTail(t, { intervalMs: late === "tail/" ? 100 : 60_000, limits });
       const { store, time } = rig;
       store.objects.clear();
       await rig.append(late === "tail/" ? 1 : 40);

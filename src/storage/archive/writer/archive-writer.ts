@@ -47,9 +47,11 @@ export interface ArchiveWriterOptions {
   readonly observer?: Observer | undefined;
   /**
    * Called when a leader finds that another cluster owns the archive, or that another log has continued
-   * it, and not again while that lasts. With it, an idle leader reads `head` too.
+   * it, and not again while that lasts.
    */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
+  /** Whether a server that starts from an empty directory must leave the archive to this one. */
+  readonly isReserved?: boolean | undefined;
   readonly reliance?: Reliance | undefined;
   /** Only for a server that evicts: whether all members can continue an archive that is the only copy. */
   readonly beginsTiering?: (() => boolean) | undefined;
@@ -306,7 +308,6 @@ export class ArchiveWriter implements AsyncDisposable {
         stop,
         limits: this.#limits,
         scrubBytesPerSecond: this.#options.scrubBytesPerSecond ?? 0,
-        confirmsWhenIdle: this.#options.onLost !== undefined,
         reliance: this.#options.reliance,
         beginsTiering: this.#options.beginsTiering,
         onArchived: (index, appendedAt) => {
@@ -355,8 +356,8 @@ export class ArchiveWriter implements AsyncDisposable {
     // A log with other entries must not pass the comparison by deleting them.
     const allowsGap = !this.#hasDiverged;
     const beginsAnew = { former: this.#former };
-    const { source: log, reliance } = this.#options;
-    return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance };
+    const { source: log, reliance, isReserved } = this.#options;
+    return { kind: "continuous", owner, log, allowsGap, beginsAnew, reliance, isReserved };
   }
 
   #archived(index: number, appendedAt: number): void {

@@ -37,9 +37,14 @@ export interface WriterLimits {
   readonly examinedPacksMax: number;
   /** The longest time between two sweeps. Only they find the late uploads of former writers. */
   readonly sweepIntervalMs: number;
-  /** The time between two comparisons of the listings with `head`, and between two rounds of the scrub. */
+  /** The time between two comparisons of the listings with `head`, and between two looks of the scrub for new objects. */
   readonly checkIntervalMs: number;
-  /** A follower reads `head` this often while a closed segment waits, and less often while nothing changes. */
+  /** The scrub begins again with the oldest pack after this time, or when it has read them all if that takes longer. */
+  readonly scrubRoundMs: number;
+  /**
+   * The leader reads `head` this often. So does a follower while a closed segment waits, but less often
+   * while nothing changes.
+   */
   readonly headPollMs: number;
   /** Default: that of the catalog. */
   readonly pageRowsMax?: number;
@@ -62,11 +67,16 @@ export const writerLimits: WriterLimits = {
   examinedPacksMax: 600,
   sweepIntervalMs: DAY_MS,
   checkIntervalMs: 10 * MINUTE_MS,
+  scrubRoundMs: 7 * DAY_MS,
   headPollMs: 10_000,
 };
 
-/** The scrub reads an intact object again after this time. */
-export const scrubAgainMs: number = 7 * DAY_MS;
+/** The scrub stores its progress at most this often while it reads. A new leader repeats that much of it. */
+export const scrubStoreIntervalMs = 2_000;
+/** The damaged or unread objects that the progress lists. After a change of leader, others wait for the next round. */
+export const scrubUnprovenMax = 10_000;
+/** It has room for the keys of those objects. */
+export const scrubProgressBytesMax: number = MiB;
 /** What a request counts for the rate of the scrub, so that small objects are read slowly too. */
 export const scrubRequestBytes: number = MiB / 4;
 /** The time between the two reads that show an object to be lost. */

@@ -1,4 +1,4 @@
-import { hasCode, type ProglogError, sleep } from "#base";
+import { hasCode, ProglogError, sleep } from "#base";
 import type { Clock } from "#base";
 import type { Catalog } from "../catalog/catalog.ts";
 import { readHead } from "../catalog/head.ts";
@@ -10,10 +10,13 @@ import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
+import { isLasting } from "./cleaner.ts";
 import * as limits from "./limits.ts";
+import { ScrubSchedule } from "./scrub-schedule.ts";
+import type { Scheduled } from "./scrub-schedule.ts";
 
 /** An object that a restore can need. */
-export interface Needed extends ListedObject {
+export interface Needed extends ListedObject, Scheduled {
   /** Absent for a page, and for a tail object of a former writer. */
   readonly row?: Row;
   readonly page?: Page;
@@ -24,7 +27,7 @@ export interface Loss extends Needed {
 }
 
 export function neededFor(row: Row): Needed {
-  return { ...objectOf(row), row };
+  return { ...objectOf(row), row, nextIndex: row.after.index };
 }
 
 export interface ScrubberOptions {
@@ -33,14 +36,13 @@ export interface ScrubberOptions {
   /** The tail objects that count now. */
   readonly tail: () => readonly Needed[];
   readonly bytesPerSecond: number;
-  /** After this time, a damaged object is read again: an operator may have put it back. */
-  readonly lostAgainMs: number;
+  readonly roundMs: number;
   /** Called with losses that were not known. */
   readonly onLost: (losses: readonly Loss[]) => void;
 }
 
 /**
- * Finds the objects of an archive that are missing or damaged. It changes nothing.
+ * Finds the objects of an archive that are missing or damaged. It changes none of them.
  *
  * A listing can lag, a download can be spoilt on its way, and cleanup or a successor deletes objects at any
  * time. So an object is lost only if two reads of it fail, and this writer's `head` still needs it afterwards.
@@ -50,13 +52,14 @@ export class Scrubber {
   readonly #losses = new Map<string, Loss>();
   /** The lost objects that the last listing did not have. */
   #unlisted = new Set<string>();
-  /** When each object is read again, by the monotonic clock. */
-  #dueAtMs = new Map<string, number>();
-  /** The rest of the present round. The newest object is the last, and is read first. */
-  #round: Needed[] = [];
+  readonly #inherited: readonly Needed[];
+  #schedule: ScrubSchedule | undefined;
+  /** The last one is read first. */
+  #due: Needed[] = [];
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
+    this.#inherited = this.#needed();
   }
 
   /** A loss ends when its object is intact again, or is no longer needed. */
@@ -97,40 +100,48 @@ export class Scrubber {
       await this.#examine([object], () => this.#readAll(object));
   }
 
-  /** Reads the next object that is due, at the limited rate. Returns false at the end of a round. */
+  /** Reads the next object that is due, at the limited rate. Returns whether more are due. */
   async readNext(): Promise<boolean> {
-    const { catalog, clock, bytesPerSecond, lostAgainMs } = this.#options;
-    const pause = (bytes: number): Promise<void> =>
-      sleep(clock, (1_000 * bytes) / bytesPerSecond, catalog.ports.signal);
-    if (this.#round.length === 0) this.#beginRound();
-    const object = this.#round.at(-1);
-    if (object === undefined) return false;
-    try {
-      await pause(limits.scrubRequestBytes);
-      // Cleanup may have replaced it since the round began.
-      if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
-    } catch (error) {
-      // One object that the store refuses must not keep the others from being read.
-      this.#round.unshift(...this.#round.splice(-1));
-      throw error;
+    const { catalog, clock, roundMs } = this.#options;
+    this.#schedule ??= await ScrubSchedule.load({ catalog, clock, roundMs }, this.#inherited);
+    const schedule = this.#schedule;
+    if (this.#due.length === 0) {
+      // Other tasks find losses too.
+      for (const loss of this.losses) schedule.doubt(loss);
+      this.#due = schedule.due(this.#needed()).reverse();
     }
-    const pauseMs = this.#losses.has(object.key) ? lostAgainMs : limits.scrubAgainMs;
-    this.#dueAtMs.set(object.key, clock.monotonic() + pauseMs);
-    this.#round.pop();
-    return this.#round.length > 0;
+    const object = this.#due.pop();
+    if (object !== undefined) {
+      try {
+        schedule.pass(object, { isIntact: await this.#scrub(object) });
+      } catch (error) {
+        // One object that the store refuses must not keep this leader or the next from reading the others.
+        schedule.pass(object, { isIntact: false });
+        if (error instanceof ProglogError && isLasting(error))
+          await schedule.store({ isLast: true });
+        throw error;
+      }
+    }
+    await schedule.store({ isLast: this.#due.length === 0 });
+    return this.#due.length > 0;
   }
 
-  #beginRound(): void {
-    const needed = this.#needed();
-    const nowMs = this.#options.clock.monotonic();
-    this.#dueAtMs = new Map(needed.map(({ key }) => [key, this.#dueAtMs.get(key) ?? nowMs]));
-    this.#round = needed.filter(({ key }) => (this.#dueAtMs.get(key) ?? nowMs) <= nowMs);
+  /** Returns false if the object is lost. */
+  async #scrub(object: Needed): Promise<boolean> {
+    const { catalog, clock, bytesPerSecond } = this.#options;
+    const pause = (bytes: number): Promise<void> =>
+      sleep(clock, (1_000 * bytes) / bytesPerSecond, catalog.ports.signal);
+    await pause(limits.scrubRequestBytes);
+    // Cleanup may have replaced it since it became due.
+    if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
+    return !this.#losses.has(object.key);
   }
 
   #needed(): Needed[] {
     const { catalog, tail } = this.#options;
     const pages = catalog.pages.map((page) => {
-      return { key: pageKey(page.link), sizeBytes: page.rows.length * ROW_BYTES, page };
+      const nextIndex = page.rows.at(-1)?.after.index ?? 0;
+      return { key: pageKey(page.link), sizeBytes: page.rows.length * ROW_BYTES, nextIndex, page };
     });
     return [...catalog.packs.map(neededFor), ...pages, ...tail()];
   }
@@ -146,7 +157,7 @@ export class Scrubber {
     objects: readonly Needed[],
     read: (object: Needed) => Promise<unknown>,
   ): Promise<void> {
-    const { catalog, clock, onLost, lostAgainMs } = this.#options;
+    const { catalog, clock, onLost } = this.#options;
     const { signal } = catalog.ports;
     const failing = async (some: readonly Needed[]): Promise<Loss[]> => {
       const results = await inParallel(some, async (object): Promise<Loss[]> => {
@@ -169,10 +180,7 @@ export class Scrubber {
     await catalog.settle();
     await catalog.confirm();
     const fresh = new Set(failed.map(({ key }) => key).filter((key) => !this.#losses.has(key)));
-    for (const loss of failed) {
-      this.#losses.set(loss.key, loss);
-      this.#dueAtMs.set(loss.key, clock.monotonic() + lostAgainMs);
-    }
+    for (const loss of failed) this.#losses.set(loss.key, loss);
     const found = this.losses.filter(({ key }) => fresh.has(key));
     if (found.length > 0) onLost(found);
   }

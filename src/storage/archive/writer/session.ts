@@ -5,6 +5,7 @@ import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
 import { markOnlyCopy } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
+import { answerQuestion } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import type { NamedPack, Pack } from "../packs/pack.ts";
@@ -37,8 +38,6 @@ export interface SessionOptions {
   readonly retentionMs: number;
   readonly scrubBytesPerSecond: number;
   readonly limits: WriterLimits;
-  /** Whether it reads `head` also while it uploads nothing, to notice a successor before the next append. */
-  readonly confirmsWhenIdle: boolean;
   readonly reliance: Reliance | undefined;
   /** Whether the archive should become the only copy now. */
   readonly beginsTiering: (() => boolean) | undefined;
@@ -53,8 +52,8 @@ export interface SessionOptions {
 
 /**
  * The work of a leader from its claim until it is deposed or no longer leads. Its tasks run side by
- * side, so that a large pack, a rewrite or a check never delays the tail. None sends a request unless
- * something is due.
+ * side, so that a large pack, a rewrite or a check never delays the tail. Only the task `head`
+ * sends requests while nothing is due.
  */
 export class Session {
   /** Resolves when all tasks have ended. */
@@ -65,8 +64,8 @@ export class Session {
   readonly #scrubber: Scrubber;
   readonly #tasks: Readonly<Record<Exclude<SessionTask, "scrub" | "verify" | "head">, Task>>;
   readonly #verifier: Task | undefined;
-  /** The tail objects that count, each with the index after it. */
-  #tail: (Needed & { readonly nextIndex: number })[];
+  /** The tail objects that count. */
+  #tail: Needed[];
   /** Packs must reach this index to replace a tail that has lost an object. */
   #brokenTailEnd = 0;
   /** The number of comparisons that `check` has asked for, and that number when the last one began. */
@@ -122,7 +121,7 @@ export class Session {
       clock,
       tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
       bytesPerSecond: options.scrubBytesPerSecond,
-      lostAgainMs: limits.checkIntervalMs,
+      roundMs: limits.scrubRoundMs,
       onLost: (losses) => this.#lost(losses),
     });
     this.#tasks = {
@@ -134,7 +133,7 @@ export class Session {
     if (chain.missingIndex !== undefined) this.#replaceTail();
     const tasks = Object.values(this.#tasks);
     if (options.scrubBytesPerSecond > 0) tasks.push(this.#start("scrub", () => this.#scrub()));
-    if (options.confirmsWhenIdle) tasks.push(this.#start("head", () => this.#confirm()));
+    tasks.push(this.#start("head", () => this.#confirm()));
     if (catalog.verifies)
       tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
@@ -198,8 +197,12 @@ export class Session {
     return Math.max(this.#tailEnd, this.#packsEnd);
   }
 
+  /** Shows a successor or an outage of the store before the next append does. */
   async #confirm(): Promise<number> {
+    const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
+    // A start leaves an only copy alone without asking.
+    if (head.isReserved && !head.isOnlyCopy) await answerQuestion(ports);
     return this.#options.limits.headPollMs;
   }
 
@@ -218,7 +221,7 @@ export class Session {
     await this.#catalog.confirm();
     this.#unconfirmed = undefined;
     this.#tailEnd = row.after.index;
-    this.#tail.push({ ...neededFor(row), nextIndex: row.after.index });
+    this.#tail.push(neededFor(row));
     if (row.erasureCount > 0) this.#erasuresEnd = row.after.index;
     // The sweep after a pack may have come before this object.
     if (row.after.index <= this.#packsEnd) this.#sweptEnd = 0;

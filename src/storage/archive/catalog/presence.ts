@@ -1,0 +1,57 @@
+/**
+ * Keeps a start from an empty directory away from the archive of a server that expects no successor.
+ *
+ * An idle owner writes nothing, so the archive does not show whether it still runs. The new server therefore
+ * stores a question, and a running owner answers by deleting it. This needs no common clock, and does not
+ * interrupt the owner's uploads, however often a supervisor repeats the rejected start.
+ */
+import { misconfigured, printable, sleep } from "#base";
+import type { Clock, ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import { commandText } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
+import { bodyOf, bytesOf } from "../stores/body.ts";
+import { PROBE_PREFIX } from "../stores/conditions.ts";
+import type { CatalogPorts } from "./catalog.ts";
+import type { HeadSummary } from "./head.ts";
+
+/** With this prefix, it counts as no part of the archive in any release. */
+const QUESTION_KEY = `${PROBE_PREFIX}owner`;
+const QUESTION = Uint8Array.of(1);
+
+/** For the owner. */
+export async function answerQuestion(ports: CatalogPorts): Promise<void> {
+  const { store, signal, retry } = ports;
+  if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));
+}
+
+/** Whether the owner answers within `ownerAnswerMsMax`. */
+export async function isOwnerRunning(ports: CatalogPorts, clock: Clock): Promise<boolean> {
+  const { store, signal, retry } = ports;
+  await retry(() => store.put(QUESTION_KEY, bodyOf(QUESTION), { signal }));
+  // Only the pauses count: while the store fails, the owner cannot answer either.
+  for (let waitedMs = 0; waitedMs < limits.ownerAnswerMsMax; waitedMs += limits.ownerAnswerPollMs) {
+    await sleep(clock, limits.ownerAnswerPollMs, signal);
+    if (!(await isAsked(ports))) return true;
+  }
+  await retry(() => store.delete([QUESTION_KEY], { signal }));
+  return false;
+}
+
+async function isAsked({ store, signal }: CatalogPorts): Promise<boolean> {
+  const object = await store.get(QUESTION_KEY, { signal });
+  if (object !== undefined) await bytesOf(object, QUESTION.length);
+  return object !== undefined;
+}
+
+/** The error for a start that may not take the archive. */
+export function reservedArchive(place: Place, { owner, isOnlyCopy }: HeadSummary): ProglogError {
+  const why = isOnlyCopy
+    ? `has the only copy of the older records of the cluster ${printable(owner)}, whose server does not use`
+    : `belongs to the cluster ${printable(owner)}, whose server is running without`;
+  return misconfigured(
+    `${place.location} ${why} --archive-restore, so this start does not take it over. ` +
+      `To replace that server, stop it for good, and run ${commandText("restore", place, "--data-dir DIRECTORY --take-over --force")}. ` +
+      `For a copy of its records, run ${commandText("restore", place, "--data-dir DIRECTORY")}, and start with another --archive`,
+  );
+}

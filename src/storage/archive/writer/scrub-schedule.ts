@@ -1,0 +1,109 @@
+import type { Clock } from "#base";
+import type { Catalog } from "../catalog/catalog.ts";
+import { TAIL_PREFIX } from "../packs/row.ts";
+import * as limits from "./limits.ts";
+import { encodeProgress, readProgress, storeProgress } from "./scrub-progress.ts";
+import type { ScrubProgress } from "./scrub-progress.ts";
+
+export interface Scheduled {
+  readonly key: string;
+  /** The index after its last entry. A page has that of its last pack. */
+  readonly nextIndex: number;
+}
+
+export interface ScheduleOptions {
+  readonly catalog: Catalog;
+  readonly clock: Clock;
+  /** The shortest time between the beginnings of two rounds. */
+  readonly roundMs: number;
+}
+
+/** Decides which objects the scrub reads, and continues where the former leader has stopped. */
+export class ScrubSchedule {
+  readonly #options: ScheduleOptions;
+  readonly #progress: ScrubProgress;
+  /** The keys at the last call of `due`. */
+  #known: ReadonlySet<string>;
+  #stored: Uint8Array;
+  #storedAtMs = -Infinity;
+
+  /** `inherited` has the objects of former leaders. */
+  static async load(
+    options: ScheduleOptions,
+    inherited: readonly Scheduled[],
+  ): Promise<ScrubSchedule> {
+    const { catalog, clock } = options;
+    const first = { ...newRound(catalog, clock), tailEnd: 0, unproven: new Set<string>() };
+    return new ScrubSchedule(options, (await readProgress(catalog)) ?? first, inherited);
+  }
+
+  private constructor(
+    options: ScheduleOptions,
+    progress: ScrubProgress,
+    inherited: readonly Scheduled[],
+  ) {
+    this.#options = options;
+    this.#progress = progress;
+    this.#known = new Set(inherited.map(({ key }) => key));
+    this.#stored = encodeProgress(options.catalog.head.archiveId, progress);
+  }
+
+  /** The objects to read now, in that order. */
+  due<T extends Scheduled>(needed: readonly T[]): T[] {
+    const { catalog, clock, roundMs } = this.#options;
+    const progress = this.#progress;
+    const { unproven } = progress;
+    // A beginning far in the future comes from a wrong clock, and must not postpone the next round.
+    const isOld = Math.abs(clock.now() - progress.begunAtMs) >= roundMs;
+    if (isOld && progress.packsEnd >= Math.min(progress.roundEnd, catalog.head.packsEnd))
+      Object.assign(progress, newRound(catalog, clock));
+    const keys = new Set(needed.map(({ key }) => key));
+    for (const key of unproven) if (!keys.has(key)) unproven.delete(key);
+    const isPassed = (object: T): boolean => object.nextIndex <= progress[endFor(object)];
+    const passed = needed.filter(isPassed);
+    // A rewrite or a repair has stored a new object behind the round.
+    for (const { key } of passed) if (!this.#known.has(key)) unproven.add(key);
+    this.#known = keys;
+    const ahead = needed.filter((object) => !isPassed(object));
+    ahead.sort((a, b) => a.nextIndex - b.nextIndex);
+    const again = passed.filter(({ key }) => unproven.has(key));
+    // In turns, so that a new leader soon reports known damage, and advances the round despite it.
+    const turns = ahead.flatMap((object, at) => [object, ...again.slice(at, at + 1)]);
+    return [...turns, ...again.slice(ahead.length)];
+  }
+
+  /** Call this for the objects of `due`, in their order. */
+  pass(object: Scheduled, { isIntact }: { readonly isIntact: boolean }): void {
+    const end = endFor(object);
+    this.#progress[end] = Math.max(this.#progress[end], object.nextIndex);
+    if (isIntact) this.#progress.unproven.delete(object.key);
+    else this.doubt(object);
+  }
+
+  /** The object is due until it has been read and is intact. */
+  doubt({ key }: Scheduled): void {
+    this.#progress.unproven.add(key);
+  }
+
+  /** Stores a change of the progress, unless the last one was stored just now and more will follow. */
+  async store({ isLast }: { readonly isLast: boolean }): Promise<void> {
+    const { catalog, clock } = this.#options;
+    if (!isLast && clock.monotonic() - this.#storedAtMs < limits.scrubStoreIntervalMs) return;
+    const bytes = encodeProgress(catalog.head.archiveId, this.#progress);
+    if (Buffer.compare(bytes, this.#stored) === 0) return;
+    this.#storedAtMs = clock.monotonic();
+    await storeProgress(catalog, bytes);
+    this.#stored = bytes;
+  }
+}
+
+function newRound(
+  { head }: Catalog,
+  clock: Clock,
+): Pick<ScrubProgress, "begunAtMs" | "roundEnd" | "packsEnd"> {
+  return { begunAtMs: Math.floor(clock.now()), roundEnd: head.packsEnd, packsEnd: 0 };
+}
+
+function endFor({ key }: Scheduled): "packsEnd" | "tailEnd" {
+  return key.startsWith(TAIL_PREFIX) ? "tailEnd" : "packsEnd";
+}
