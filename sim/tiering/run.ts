@@ -36,8 +36,8 @@ import { CLUSTER_ID, Tier } from "./tier.ts";
 const LOOK_MS = 200;
 /** It allows for the longest backoff of the archive's writer. */
 const SETTLE_MS = 60_000;
-/** A server must fetch this number of segments back in that time. */
-const FETCHES_PER_LIMIT = 100;
+/** A server that fetches its segments back crashes after about every second one, for at most this time. */
+const FETCH_CRASHES_MS = 60_000;
 const OUTAGE_MS_MAX = 3_000;
 /** Such a record is most of its pack, which is then worth a rewrite. */
 const LARGE_BYTES = 1_800;
@@ -303,7 +303,6 @@ class TieringRun {
     this.#restart(tier);
     this.#crashShare = this.#stage.pick(0, 0.02);
     await this.#untilFetched(tier);
-    this.#crashShare = 0;
     for (const held of uploads) held.release();
     await this.#readAt(tier, [STATE, MIXED, FORMER]);
   }
@@ -382,22 +381,18 @@ class TieringRun {
     await this.#evictAll();
   }
 
-  /**
-   * The number of segments grows with the storm, and crashes go on between their downloads. So the time limit
-   * applies to each group of segments, and not to all of them.
-   */
+  /** E5 holds after the faults. Crashes between the downloads are faults, so they end before its limit begins. */
   async #untilFetched(tier: Tier): Promise<void> {
     const { machine } = tier;
-    const left = (): number => (machine.replica === undefined ? Infinity : tier.coldRanges.length);
-    await this.#until("E5", () =>
-      left() < Infinity ? undefined : `${machine.name} does not start`,
-    );
-    for (let goal = left(); goal > 0 && this.base.play.violations.length === 0;) {
-      goal = Math.max(0, goal - FETCHES_PER_LIMIT);
-      await this.#until("E5", () =>
-        left() <= goal ? undefined : `${machine.name} keeps cold segments`,
-      );
+    const { play, stage } = this.base;
+    const isDone = (): boolean => machine.replica !== undefined && tier.coldRanges.length === 0;
+    const endMs = stage.world.nowMs + FETCH_CRASHES_MS;
+    while (this.#crashShare > 0 && stage.world.nowMs < endMs && !isDone()) {
+      await play.run(LOOK_MS);
+      if (play.violations.length > 0) return;
     }
+    this.#crashShare = 0;
+    await this.#until("E5", () => (isDone() ? undefined : `${machine.name} keeps cold segments`));
   }
 
   async #readAt({ machine }: Tier, targets: readonly TopicPartition[]): Promise<void> {
