@@ -575,9 +575,9 @@ export class Log implements AsyncDisposable {
     return expiredEnd(this, old, { retentionMs, limitOffset, commitIndex });
   }
 
-  /** What to remove from all topics, so that the segments have at most `rule.bytesMax`. */
+  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
-    return planTotalCut(this.#segments.all, this.#committed, rule);
+    return planTotalCut(this.#segments.all, this.#committed, this, rule);
   }
 
   /** Finds out which segments topics still need, for the next `logStartAt`. */

@@ -8,6 +8,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { dropCountMax } from "./retention.ts";
+import { type SizedLog, TotalSize } from "./total-size.ts";
 
 export interface TotalRule {
   readonly bytesMax: number;
@@ -32,35 +33,40 @@ export interface TotalCut {
 
 /**
  * The position of the first segment to keep: the newest segments stay, as many as fit into the limit,
- * and always the active one. Older ones do not count, so that segments which wait for their deletion
- * cost no further records. A cut advances by at most a tenth of the segments, so that a wrong setting
- * can be noticed. Undefined if there is nothing to cut.
+ * and always the active one. Those before the last cut do not count, so that segments which wait for their
+ * deletion cost no further records. A cut advances by at most a tenth of the segments, so that a wrong
+ * setting can be noticed. Undefined if there is nothing to cut.
  */
-export function firstKept(
-  segments: readonly Pick<Segment, "firstIndex" | "sizeBytes">[],
+export async function firstKept(
+  segments: readonly Pick<Segment, "firstIndex">[],
+  size: Pick<TotalSize, "firstFitting">,
   { bytesMax, cutIndex }: TotalRule,
   commitIndex: number,
-): number | undefined {
-  let bytes = 0;
-  const lastExcess = segments.findLastIndex(({ sizeBytes }) => (bytes += sizeBytes) > bytesMax);
+): Promise<number | undefined> {
   const lastCommitted = segments.findLastIndex(({ firstIndex }) => firstIndex <= commitIndex + 1);
   const done = Math.max(
     0,
     segments.findLastIndex(({ firstIndex }) => firstIndex <= cutIndex),
   );
-  const kept = Math.min(lastExcess + 1, lastCommitted, done + dropCountMax(segments.length));
+  const fitting = await size.firstFitting(done, bytesMax);
+  const kept = Math.min(fitting, lastCommitted, done + dropCountMax(segments.length));
   return kept > done ? kept : undefined;
 }
 
-/** Reads the state before one segment, and no records. Undefined if the log is within the limit. */
+/** Reads the states before some segments, and no records. Undefined if the log is within the limit. */
 export async function planTotalCut(
-  segments: readonly Segment[],
+  all: readonly Segment[],
   committed: CommittedTopics,
+  log: SizedLog,
   rule: TotalRule,
 ): Promise<TotalCut | undefined> {
+  // Segments are added and deleted during the search.
+  const segments = [...all];
   // An open transaction keeps its segments, so that no cut passes a stable offset.
   const open = committed.table.transactions.oldestOpenIndex ?? Infinity;
-  const segment = segments[firstKept(segments, rule, Math.min(committed.index, open - 1)) ?? -1];
+  const size = new TotalSize(segments, log, committed.table);
+  const kept = await firstKept(segments, size, rule, Math.min(committed.index, open - 1));
+  const segment = segments[kept ?? -1];
   if (segment === undefined) return undefined;
   const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
   const before = await segment.topicsBefore();

@@ -1,0 +1,215 @@
+/**
+ * What segments count for the limit of all topics. Removed records must not push out live ones, so they count
+ * only where they will stay on the disk: in local segments that `Reclaim` does not rewrite.
+ *
+ * Nothing is remembered, so a leader that has just started or joined gets the same result. The states at both
+ * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { BATCH_OVERHEAD_BYTES } from "#base";
+import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import type { Segment } from "../segment/segment.ts";
+import { TopicRows } from "../segment/side-search.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+import { shareBelow } from "./reclaimable.ts";
+
+/** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
+const SPANS_MAX = 32;
+/** With many partitions, a step has fewer spans, so that it compares about this many rows. */
+const STEP_ROWS_MAX = 100_000;
+/** An entry has at most two fences: that of its write, and an idle one. */
+const FENCES_BYTES_MAX = 2 * FENCE_BYTES;
+/** The most bytes of a file that belong to one byte of a batch. */
+const FRAMED_RATIO_MAX = 1 + (ENTRY_HEADER_BYTES + FENCES_BYTES_MAX) / BATCH_OVERHEAD_BYTES;
+
+const NO_ROWS = new TopicRows(new Uint8Array(0));
+
+export type SizedSegment = Pick<
+  Segment,
+  "head" | "end" | "sizeBytes" | "isCold" | "damage" | "topicsBefore"
+>;
+
+export interface SizedLog extends Pick<LogParts["log"], "control" | "lowestOffset"> {
+  /** With uncommitted entries. */
+  readonly topics: Pick<TopicTable, "encode">;
+  readonly space: { readonly freeBytes: number };
+}
+
+/** The position of a segment in the list, and the topics before it. */
+interface Border {
+  readonly at: number;
+  readonly rows: TopicRows;
+}
+
+/** One search in the segments of a log. */
+export class TotalSize {
+  readonly #segments: readonly SizedSegment[];
+  readonly #log: SizedLog;
+  readonly #table: TopicTable;
+  /** The `topicBytes` at the end of the last segment. */
+  readonly #endTopicBytes: number;
+  #leftBytes = 0;
+
+  /** `table` has the committed topics. */
+  constructor(segments: readonly SizedSegment[], log: SizedLog, table: TopicTable) {
+    this.#segments = segments;
+    this.#log = log;
+    this.#table = table;
+    this.#endTopicBytes = log.control.topicBytes ?? 0;
+  }
+
+  /** The position of the oldest segment, from `from` on, that fits into `bytesMax` with all later ones. */
+  async firstFitting(from: number, bytesMax: number): Promise<number> {
+    const end = this.#segments.length;
+    if (this.#fileBytes(from, end) <= bytesMax) return from;
+    this.#leftBytes = bytesMax;
+    const last = { at: end, rows: new TopicRows(this.#log.topics.encode()) };
+    // Without the first state, older live records count too.
+    const first = (await this.#borderAt(from)) ?? { at: from, rows: NO_ROWS };
+    return (await this.#search(first, last)) ?? from;
+  }
+
+  /** Subtracts spans from `#leftBytes`, newest first, and divides the one that does not fit. Undefined if all fit. */
+  async #search(first: Border, last: Border): Promise<number | undefined> {
+    let end = last;
+    for (const at of [...this.#divide(first.at, last.at), first.at]) {
+      const start = at === first.at ? first : await this.#innerBorder(at, end.at);
+      if (start === undefined) continue;
+      const bytes = await this.#countedBytes(start, end);
+      if (bytes <= this.#leftBytes) this.#leftBytes -= bytes;
+      // It is one segment, or the states inside it are damaged.
+      else if (end.at - start.at === 1 || (start === first && end === last)) return start.at + 1;
+      else {
+        const found = await this.#search(start, end);
+        if (found !== undefined) return found;
+      }
+      end = start;
+    }
+    return undefined;
+  }
+
+  /** The starts of spans with files of about equal size, newest first, without `from`. */
+  #divide(from: number, to: number): number[] {
+    const affordable = Math.floor(STEP_ROWS_MAX / (this.#table.partitionCount + 1));
+    const spanBytes = this.#fileBytes(from, to) / Math.max(2, Math.min(SPANS_MAX, affordable));
+    const starts: number[] = [];
+    for (let at = to - 1, bytes = 0; at > from; at--) {
+      bytes += this.#sizeAt(at);
+      if (bytes + this.#sizeAt(at - 1) <= spanBytes) continue;
+      starts.push(at);
+      bytes = 0;
+    }
+    return starts;
+  }
+
+  /** If the state at `at` is damaged, the next one takes its place. */
+  async #innerBorder(at: number, endAt: number): Promise<Border | undefined> {
+    return (await this.#borderAt(at)) ?? (at + 1 < endAt ? this.#borderAt(at + 1) : undefined);
+  }
+
+  async #borderAt(at: number): Promise<Border | undefined> {
+    const rows = await this.#segments[at]?.topicsBefore();
+    return rows && { at, rows };
+  }
+
+  async #countedBytes(start: Border, end: Border): Promise<number> {
+    const sums = this.#sums(start.at, end.at);
+    const { knownBytes, keptBytes } = await topicBytes(start, end, this.#table);
+    const inHeads = end.rows.transactions.headBytes - start.rows.transactions.headBytes;
+    // Topics that are missing from an incomplete table may exist.
+    const mayGo = this.#table.isIncomplete ? knownBytes : sums.topicBytes - inHeads;
+    const removedBytes = sums.removedDefaultBytes + Math.max(0, mayGo - keptBytes);
+    // No state says to which batches the headers and fences belong. The removed ones get as many as they can have.
+    const liveBytes = Math.max(
+      keptBytes + sums.keptDefaultBytes,
+      sums.formerBytes - removedBytes * FRAMED_RATIO_MAX,
+    );
+    // The rule of `Reclaim`. Once it has no work left, no span is due, so the files themselves fit the limit.
+    const savedBytes = sums.formerBytes - sums.fileBytes;
+    const isDue =
+      removedBytes - savedBytes >= sums.fileBytes * limits.reclaimShareMin &&
+      liveBytes / (end.at - start.at) < this.#log.space.freeBytes;
+    if (!isDue && !sums.hasCold) return sums.fileBytes;
+    return Math.min(sums.fileBytes, liveBytes + sums.damagedBytes);
+  }
+
+  /** What the heads of the segments say, which are in memory. */
+  #sums(from: number, to: number) {
+    const { lowestOffset } = this.#log;
+    const sums = {
+      fileBytes: 0,
+      formerBytes: 0,
+      damagedBytes: 0,
+      topicBytes: 0,
+      keptDefaultBytes: 0,
+      removedDefaultBytes: 0,
+      hasCold: false,
+    };
+    for (let at = from; at < to; at++) {
+      const { head, end, sizeBytes, isCold, damage } = this.#segments[at] as SizedSegment;
+      const next = this.#segments[at + 1]?.head;
+      const isLinked = next?.previousFirstIndex === head.firstIndex;
+      const formerBytes = Math.max(sizeBytes, isLinked ? next.previousBytes : 0);
+      // Each server counts these for itself, and the packs of a join can be from several.
+      const counted =
+        (next ? (next.topicBytes ?? 0) : this.#endTopicBytes) - (head.topicBytes ?? 0);
+      const inTopics = Math.max(0, Math.min(formerBytes, counted));
+      sums.fileBytes += sizeBytes;
+      sums.formerBytes += formerBytes;
+      sums.topicBytes += inTopics;
+      sums.hasCold ||= isCold;
+      if (damage.length > 0) sums.damagedBytes += sizeBytes;
+      const records = end.offset - head.nextOffset;
+      if (records === 0) continue;
+      const entries = end.index - head.firstIndex;
+      // `default` has the rest of the file, except for an unknown number of fences.
+      const rest = Math.max(0, formerBytes - inTopics - entries * ENTRY_HEADER_BYTES);
+      const unfenced = Math.max(rest - entries * FENCES_BYTES_MAX, records * BATCH_OVERHEAD_BYTES);
+      const share = shareBelow(lowestOffset, head.nextOffset, end.offset);
+      sums.removedDefaultBytes += rest * share;
+      sums.keptDefaultBytes += Math.min(rest, unfenced) * (1 - share);
+    }
+    return sums;
+  }
+
+  #fileBytes(from: number, to: number): number {
+    let bytes = 0;
+    for (let at = from; at < to; at++) bytes += this.#sizeAt(at);
+    return bytes;
+  }
+
+  #sizeAt(at: number): number {
+    return (this.#segments[at] as SizedSegment).sizeBytes;
+  }
+}
+
+/**
+ * The size of the batches between two borders: of all present topics and copies, and of those that are not
+ * removed. An unfinished copy does not count as kept, because either it or its originals will be removed.
+ */
+async function topicBytes(
+  start: Border,
+  end: Border,
+  table: TopicTable,
+): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
+  let knownBytes = 0;
+  let keptBytes = 0;
+  for (let at = 0; at < end.rows.count; at++) {
+    if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+    const row = end.rows.at(at);
+    const partition = table.partition(row);
+    if (partition === undefined) continue;
+    const before = start.rows.find(row);
+    const bytes = row.appendedBytes - (before?.appendedBytes ?? 0);
+    knownBytes += bytes;
+    const share = shareBelow(partition.ownLowestOffset, before?.nextOffset ?? 0, row.nextOffset);
+    if (share === 1 || partition === table.unfinishedCopy) continue;
+    // `removedBytes` can lack a part of one segment. Offsets show that part, but say little about many segments.
+    const isInOne = end.at - start.at === 1 && table.copyWithId(row.topicId) === undefined;
+    const byOffsets = isInOne ? bytes * (1 - share) : bytes;
+    keptBytes += Math.max(0, Math.min(byOffsets, row.appendedBytes - partition.removedBytes));
+  }
+  return { knownBytes, keptBytes };
+}
