@@ -48,9 +48,9 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "records-removed-before-the-commit",
-    file: "src/storage/log/cleanup/reclaim.ts",
-    find: "    return this.#deps.committed.table;",
-    replace: "    return (this.#deps.log as unknown as { topics: TopicTable }).topics;",
+    file: "src/storage/log/cleanup/reclaimable.ts",
+    find: "topics: committed.table,",
+    replace: "topics: (log as unknown as { topics: TopicTable }).topics,",
     why: "a segment is rewritten without records whose removal is not committed",
   },
   {
@@ -69,9 +69,9 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "repair-brings-removed-records-back",
-    file: "src/storage/log/cleanup/reclaim.ts",
-    find: "settled?.life === segment.life ? settled.bytes : 0",
-    replace: "settled === undefined ? 0 : settled.bytes",
+    file: "src/storage/log/cleanup/removed-segments.ts",
+    find: "if (settled?.life === life) return",
+    replace: "if (settled !== undefined) return",
     why: "removed records that came back with a repair stay on the disk",
   },
   {

@@ -193,11 +193,12 @@ test("an erasure is pending until no pack has its content", async (t) => {
   const isArchived = (): boolean => packs().some((path) => readFileSync(path).includes("secret"));
   let agent = await restart();
   await using client = connect(agent.rpcAddress);
-  const onDisk = t.mock.method(ErasedSegments.prototype, "next");
+  const onDisk = t.mock.method(ErasedSegments.prototype, "find");
   await client.eraseKey("people", "k");
   await until(
     () =>
-      onDisk.mock.callCount() > 0 && (onDisk.mock.calls[0]?.this as ErasedSegments).pending === 0,
+      onDisk.mock.callCount() > 0 &&
+      (onDisk.mock.calls[0]?.this as ErasedSegments).pending.length === 0,
   );
   assert.deepEqual([isArchived(), (await client.reclaimStatus()).pendingErasures], [true, 1]);
   // A new leader does not wait for the next round of its maintenance.

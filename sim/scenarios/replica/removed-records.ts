@@ -101,6 +101,8 @@ export async function uncommittedRemoval(): Promise<readonly Violation[]> {
   lab.cluster.isolate(old);
   replica.removeBefore(to, 40).catch(() => undefined);
   await lab.run(RECLAIM_MS);
+  // In the background, segments are looked at again only after a committed removal.
+  await lab.answer((old.log as Log).reclaim());
   await lab.successorOf(old);
   lab.cluster.network.healAll();
   await lab.untilAgreed();

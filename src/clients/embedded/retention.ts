@@ -5,6 +5,7 @@ import {
   encodeRemovals,
   encodeTopicChange,
   isEmptied,
+  REMOVALS_MAX,
 } from "#storage/log";
 import type { LogStart, Removal } from "#storage/log";
 import * as limits from "./limits.ts";
@@ -54,10 +55,10 @@ export class EmbeddedRetention {
 
   /** Deletes the segments without a record that can still be read. Call it in turn. */
   async freeSegments(): Promise<void> {
-    const { log, clock } = this.#writer;
+    const { log } = this.#writer;
     for (;;) {
       // This finds the first segment that topics need, a few segments at a time.
-      await log.planTopicRemovals(clock.now());
+      await log.findTopicFront();
       const start = log.logStartAt(log.lowestOffset);
       if (start.index <= log.control.logStart.index) return;
       await this.startAt(start);
@@ -94,7 +95,8 @@ export class EmbeddedRetention {
 
   async #remove(removals: readonly Removal[]): Promise<void> {
     if (removals.length === 0) return;
-    this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+    for (let at = 0; at < removals.length; at += REMOVALS_MAX)
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals.slice(at, at + REMOVALS_MAX)));
     await this.#writer.sync();
   }
 

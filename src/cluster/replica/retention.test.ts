@@ -19,6 +19,7 @@ test("the removals of a partition wait for the end of its round of compaction", 
     committedTopics: { table: { size: 1, all: [] } },
     planRetention: () => undefined,
     planExpiry: () => Promise.resolve(undefined),
+    findTopicFront: () => Promise.resolve(),
     planTopicRemovals: planned(5),
     planBatchRemovals: planned(7),
   };

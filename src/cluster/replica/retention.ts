@@ -117,6 +117,8 @@ export class Retention {
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
+    // The next pass can then delete the segments of these records.
+    if (removals.length + inSegments.length > 0) await this.#log.findTopicFront();
   }
 
   /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
@@ -125,8 +127,10 @@ export class Retention {
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {
-    if (removals.length === 0) return;
-    await this.#appends.propose({ kind: "removal", payload: encodeRemovals(removals) }, {});
+    for (let at = 0; at < removals.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals(removals.slice(at, at + REMOVALS_MAX));
+      await this.#appends.propose({ kind: "removal", payload }, {});
+    }
   }
 
   /** Deletes the records of `default` that are too old in a segment that is still needed. */

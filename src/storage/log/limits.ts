@@ -83,21 +83,32 @@ export const freeBytesCheckIntervalMs = 1_000;
 export const freeBytesCheckBytes: number = 4 * MiB;
 /** The share of segments that one retention pass may delete; at least one segment. */
 export const retentionShareMax = 0.1;
+/** It may also delete as many as were filled in this time. That is several passes, so it catches up. */
+export const retentionCatchUpMs = 30_000;
 /** The emptied entries that a segment stores as one, before their compression. */
 export const emptiedRunBytesMax: number = 128 * KiB;
 /** The size at which such a run ends. Compressing it blocks the event loop. */
 export const emptiedRunBytesWanted: number = 16 * KiB;
 /** A segment is rewritten if it has at least this share of removed records. */
 export const reclaimShareMin = 0.25;
-/**
- * The rate at which segments are read and written for this, the pause between two of them, and the
- * pause if there are none.
- */
-export const reclaimBytesPerSecond: number = 8 * MiB;
+/** The pause between two searches for such segments; and the same while they are being found. */
 export const reclaimPauseMs = 10_000;
-export const reclaimStepMs = 1_000;
-/** The pause after all segments with erased records were rewritten, until the next ones are. */
+export const reclaimBusyPauseMs = 1_000;
+/** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
+export const reclaimWaitMs = 15_000;
+/** Rewrites write at this rate, or faster if all that are due would take longer than this time. */
+export const rewriteBytesPerSecondMin: number = 8 * MiB;
+export const rewriteBacklogMs = 5_000;
+/** What a rewrite reads in one turn of the event loop: without appends, and at most. */
+export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
+export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
+export interface StepLimit {
+  readonly entries: number;
+  readonly bytes: number;
+}
+/** The mean time between two rounds of erasing, and the rounds that can run ahead of that rate. */
 export const erasingPauseMs = 600_000;
+export const erasingBurstRounds = 30;
 /** Bytes that are read or written at once for the new file of a segment, and until its next fsync. */
 export const replacementStepBytes: number = 32 * KiB;
 export const replacementSyncBytes: number = 4 * MiB;

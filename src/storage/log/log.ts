@@ -363,10 +363,8 @@ export class Log implements AsyncDisposable {
    * Gives back the space of removed records now, at full speed. It also happens in the background,
    * after `startReclaiming`.
    */
-  async reclaim(): Promise<void> {
-    // Also what could not be rewritten before.
-    this.#reclaim.lookAgain();
-    while (await this.#reclaim.step());
+  reclaim(): Promise<void> {
+    return this.#reclaim.run();
   }
 
   /** The removed records that are still on the disk, and the space that rewriting has given back. */

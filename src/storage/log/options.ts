@@ -47,8 +47,9 @@ export interface LogOptions {
   /** The rate at which sealed segments are checked in the background; 0 disables the check. */
   readonly scrubBytesPerSecond?: number;
   /**
-   * The rate at which sealed segments are rewritten without removed and erased records; 0 disables
-   * this, so that their content stays on the disk.
+   * The highest rate at which sealed segments are read to rewrite them without removed and erased
+   * records; 0 disables this, so that their content stays on the disk. By default, the rate follows
+   * the backlog. With a limit below the rate of appends, the disk can fill despite retention.
    */
   readonly reclaimBytesPerSecond?: number;
   /**
@@ -89,7 +90,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     fsync: true,
     freeBytesMin: limits.freeBytesMin,
     scrubBytesPerSecond: limits.scrubBytesPerSecond,
-    reclaimBytesPerSecond: limits.reclaimBytesPerSecond,
+    reclaimBytesPerSecond: Infinity,
     onFailure: () => undefined,
     ...given,
   };

@@ -1,8 +1,7 @@
 import type { Log, LogStart } from "#storage/log";
 
 /**
- * Applies committed log starts, one at a time and a few segments per pass, and never while the log
- * is being replaced.
+ * Applies committed log starts, one at a time, and never while the log is being replaced.
  */
 export class Trimmer {
   readonly #log: Pick<Log, "startAt">;
@@ -10,6 +9,7 @@ export class Trimmer {
   #wanted: LogStart | undefined;
   #last: LogStart | undefined;
   #segmentsLeft = 0;
+  #waiting = 0;
   #running: Promise<void> | undefined;
 
   constructor(log: Pick<Log, "startAt">, onFailed: (error: unknown) => void) {
@@ -27,14 +27,16 @@ export class Trimmer {
     return this.#last !== undefined;
   }
 
-  /** Continues a pass that left segments. */
+  /** Continues if segments were left, such as held ones. */
   more(): void {
     if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#last);
   }
 
-  /** Resolves when no deletion is running or requested. */
+  /** Resolves when no deletion is running or requested. Many segments can be left for `more`. */
   async idle(): Promise<void> {
+    this.#waiting += 1;
     while (this.#running !== undefined) await this.#running;
+    this.#waiting -= 1;
   }
 
   async #run(): Promise<void> {
@@ -42,7 +44,11 @@ export class Trimmer {
       for (let next = this.#wanted; next !== undefined; next = this.#wanted) {
         this.#wanted = undefined;
         this.#last = next;
-        this.#segmentsLeft = await this.#log.startAt(next);
+        // A call deletes only some segments. Fewer are left each time, unless the next one is in use.
+        for (let before = Infinity; ; before = this.#segmentsLeft) {
+          this.#segmentsLeft = await this.#log.startAt(next);
+          if (this.#segmentsLeft === 0 || this.#segmentsLeft >= before || this.#waiting > 0) break;
+        }
       }
     } catch (error) {
       this.#onFailed(error);

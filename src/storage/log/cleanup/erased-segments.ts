@@ -1,6 +1,5 @@
 import {
   batchBaseOffset,
-  batchEndOffset,
   COMPACTION_LEVEL,
   DEFAULT_TOPIC_ID,
   isEmptiedBatch,
@@ -8,18 +7,18 @@ import {
 } from "#base";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
+import { comparePartitions, offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { LogParts } from "../parts.ts";
 import { readRun } from "../read/batch-finder.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
+import type { ReadBatchesOptions } from "../read/reader.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Erasures } from "../topics/erasures.ts";
-import type { TopicTable } from "../topics/topic-table.ts";
 
-/** The size of one read while erased records are looked for. */
-const READ_BYTES = 256 * 1024;
+/** Reads begin with one batch, and grow to this size while the erased records are close together. */
+const READ_BYTES_MAX = 256 * 1024;
 /** Errors of reads after which the rest of a range can still be looked at. */
 const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
 
@@ -27,20 +26,11 @@ export interface ErasedSegmentsDeps extends LogParts {
   readonly batchFinder: BatchFinder;
 }
 
-/** One search through all ranges of erased records. */
-class Round {
-  /** The offset up to which a range was looked at. */
-  readonly lookedTo = new Map<KnownErasure, number>();
-  /** Ranges that still have content, because it cannot be removed now. */
-  readonly unfinished = new Set<KnownErasure>();
-  /** Segments that could not be rewritten. */
-  readonly failed = new Set<Segment>();
-  /** It comes last. Erasures that are committed meanwhile stay pending until the next round. */
-  copies: ErasedCopies | undefined;
-
-  offsetOf(erasure: KnownErasure): number {
-    return this.lookedTo.get(erasure) ?? erasure.from;
-  }
+export interface FoundErased {
+  /** The segments to rewrite, oldest first. */
+  readonly segments: readonly Segment[];
+  /** Whether the content of all ranges has left the disk. */
+  readonly isComplete: boolean;
 }
 
 /**
@@ -51,7 +41,6 @@ class Round {
 export class ErasedSegments {
   readonly #deps: ErasedSegmentsDeps;
   #clean = new WeakSet<KnownErasure>();
-  #round = new Round();
   readonly #withoutCopies = new WeakMap<Segment, number>();
 
   constructor(deps: ErasedSegmentsDeps) {
@@ -61,129 +50,154 @@ export class ErasedSegments {
   /** Call this after a repair. */
   lookAgain(): void {
     this.#clean = new WeakSet();
-    this.#round = new Round();
   }
 
-  /** Looks at unfinished ranges again. */
-  beginRound(): void {
-    this.#round = new Round();
+  /** The ranges whose content may still be on the disk, sorted. */
+  get pending(): KnownErasure[] {
+    return this.#deps.committed.table.erasures.all.filter((each) => !this.#clean.has(each));
   }
 
-  /** The segment is left alone until the next round. */
-  failed(segment: Segment): void {
-    this.#round.failed.add(segment);
-  }
-
-  /** The number of ranges whose content may still be on the disk. */
-  get pending(): number {
-    let count = 0;
-    for (const erasure of this.#all) if (!this.#clean.has(erasure)) count += 1;
-    return count;
-  }
-
-  /** Whether this round has looked at everything. */
-  get isRoundOver(): boolean {
-    const round = this.#round;
-    if (round.copies?.isOver !== true) return false;
-    return this.#all.every((each) => this.#clean.has(each) || round.offsetOf(each) >= each.to);
-  }
-
-  /** The next segment to rewrite; undefined if none was found before `isTimeUp` returned true. */
-  async next(isTimeUp: () => boolean): Promise<Segment | undefined> {
-    const round = this.#round;
+  /** Searches for these ranges of `pending`. Those without content are no longer pending afterwards. */
+  async find(pending: readonly KnownErasure[], signal: AbortSignal): Promise<FoundErased> {
+    const { segments, log } = this.#deps;
+    // After a repair during the search, its results go to a set that is no longer used.
     const clean = this.#clean;
-    const copied: KnownErasure[] = [];
-    for (const erasure of [...this.#all]) {
-      if (clean.has(erasure)) continue;
-      while (round.offsetOf(erasure) < erasure.to) {
-        const segment = await this.#look(erasure, round);
-        if (segment !== undefined) return segment;
-        if (isTimeUp()) return undefined;
-      }
-      if (this.#mayBeCopied(erasure)) copied.push(erasure);
-      else if (!round.unfinished.has(erasure)) clean.add(erasure);
+    // A leader can commit entries before it has written them.
+    const sought = pending.filter(
+      (each) => !clean.has(each) && each.index < segments.active.end.index,
+    );
+    const ranges = new Erasures(sought);
+    const originals = new ErasedOriginals(this.#deps, ranges);
+    await originals.search(signal);
+    const mayBeCopied = ({ topicId }: KnownErasure): boolean =>
+      topicId !== DEFAULT_TOPIC_ID && log.control.featureLevel >= COMPACTION_LEVEL;
+    const copied = new Erasures(sought.filter(mayBeCopied));
+    const copies = await new ErasedCopies(this.#deps, copied, this.#withoutCopies).search(signal);
+    if (signal.aborted) return { segments: [], isComplete: false };
+    const firstCopyIndex = copies[0]?.firstIndex ?? Infinity;
+    for (const each of sought) {
+      const isInCopy = mayBeCopied(each) && each.index >= firstCopyIndex;
+      if (!isInCopy && !originals.unfinished.has(each)) clean.add(each);
     }
-    const { segments, committed } = this.#deps;
-    const deps = { segments, table: committed.table, withoutCopies: this.#withoutCopies };
-    const copies = (round.copies ??= new ErasedCopies(deps, copied));
-    for (let looks = 0; !copies.isOver; looks++) {
-      if (looks > 0 && isTimeUp()) return undefined;
-      const segment = await copies.look(round.failed);
-      if (segment !== undefined) return segment;
-    }
-    for (const erasure of copied) {
-      if (!round.unfinished.has(erasure) && copies.isClean(erasure)) clean.add(erasure);
-    }
-    return undefined;
-  }
-
-  #mayBeCopied({ topicId }: KnownErasure): boolean {
-    return topicId !== DEFAULT_TOPIC_ID && this.#deps.log.control.featureLevel >= COMPACTION_LEVEL;
-  }
-
-  get #all(): readonly KnownErasure[] {
-    return this.#deps.committed.table.erasures.all;
-  }
-
-  /**
-   * Looks at some batches of a range. Returns the segment of the first one that still has content,
-   * unless that segment has failed.
-   */
-  async #look(erasure: KnownErasure, round: Round): Promise<Segment | undefined> {
-    const from = round.offsetOf(erasure);
-    const { to } = erasure;
-    try {
-      const { segment, batches } = await this.#read(erasure, from);
-      for (const batch of batches) {
-        const isFirst = batch === batches[0];
-        // The newest batches are in memory, also after their eviction.
-        const isEvicted = isFirst && segment?.isCold === true;
-        if (!isEvicted && (await eraseRecords(batch, [{ from, to }])) !== batch) {
-          // The segment is that of the first batch. The next look begins with this one.
-          if (!isFirst) return undefined;
-          if (segment !== undefined && !round.failed.has(segment)) return segment;
-          round.unfinished.add(erasure);
-        }
-        round.lookedTo.set(erasure, Math.max(from, batchEndOffset(batch)));
-      }
-      if (batches.length === 0) round.lookedTo.set(erasure, to);
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      const isSkipped =
-        SKIPPED.has(error.code) || ("cold" in error.details && "to_offset" in error.details);
-      // Damaged records are looked at again after their repair.
-      if (!isSkipped) round.unfinished.add(erasure);
-      const next = isSkipped ? Number(error.details["to_offset"] ?? error.details["lowest"]) : to;
-      round.lookedTo.set(erasure, next > from ? next : to);
-    }
-    return undefined;
-  }
-
-  /** The batches from an offset on as they are on the disk, and the segment of the first one. */
-  async #read(
-    erasure: KnownErasure,
-    from: number,
-  ): Promise<{ readonly segment: Segment | undefined; readonly batches: readonly Uint8Array[] }> {
-    const { segments, reader, batchFinder } = this.#deps;
-    const options = { maxBytes: READ_BYTES, limitOffset: erasure.to };
-    if (erasure.topicId === DEFAULT_TOPIC_ID) {
-      const batches = await reader.batches(from, options);
-      const [first] = batches;
-      const offset = first === undefined ? from : Math.max(from, batchBaseOffset(first));
-      return { segment: segments.forOffset(offset), batches };
-    }
-    const segment = await batchFinder.segmentWith(erasure, from);
-    const batches = await batchFinder.read(erasure, from, options);
-    const local = segment?.isCold === true ? segments.forIndex(batches[0]?.index ?? 0) : segment;
-    return { segment: local, batches: batches.map(({ batch }) => batch) };
+    const found = [...new Set([...originals.found, ...copies])];
+    found.sort((a, b) => a.firstIndex - b.firstIndex);
+    return { segments: found, isComplete: pending.every((each) => clean.has(each)) };
   }
 }
 
-interface ErasedCopiesDeps {
-  readonly segments: SegmentList;
-  readonly table: TopicTable;
-  /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
-  readonly withoutCopies: WeakMap<Segment, number>;
+/** What one read has shown about the offsets of a partition up to `end`. */
+interface Looked {
+  readonly end: number;
+  readonly isClean: boolean;
+  readonly readBytes: number;
+}
+
+/**
+ * One search for erased records in their own partitions. It looks at each batch once, with all its
+ * ranges. After the first batch with content, it leaves the segment, because a rewrite erases them all.
+ */
+class ErasedOriginals {
+  readonly found = new Set<Segment>();
+  /** Ranges that may still have content. */
+  readonly unfinished = new Set<KnownErasure>();
+  readonly #deps: ErasedSegmentsDeps;
+  readonly #ranges: Erasures;
+
+  constructor(deps: ErasedSegmentsDeps, ranges: Erasures) {
+    this.#deps = deps;
+    this.#ranges = ranges;
+  }
+
+  async search(signal: AbortSignal): Promise<void> {
+    const { all } = this.#ranges;
+    let start = 0;
+    for (const [at, erasure] of all.entries()) {
+      const next = all[at + 1];
+      if (next !== undefined && comparePartitions(next, erasure) === 0) continue;
+      await this.#searchPartition(all.slice(start, at + 1), signal);
+      start = at + 1;
+    }
+  }
+
+  async #searchPartition(erasures: readonly KnownErasure[], signal: AbortSignal): Promise<void> {
+    const limitOffset = (erasures.at(-1) as KnownErasure).to;
+    let last: Looked & { readonly from: number } = { from: 0, end: 0, isClean: true, readBytes: 0 };
+    for (const erasure of erasures) {
+      if (!last.isClean && erasure.from < last.end) this.unfinished.add(erasure);
+      while (last.end < erasure.to && !signal.aborted) {
+        const from = Math.max(last.end, erasure.from);
+        const isClose = from - last.end <= 2 * (last.end - last.from);
+        const maxBytes = Math.max(1, isClose ? Math.min(4 * last.readBytes, READ_BYTES_MAX) : 0);
+        const looked = await this.#look(erasure, from, { maxBytes, limitOffset });
+        last = { ...looked, from };
+        if (!last.isClean) this.unfinished.add(erasure);
+      }
+    }
+  }
+
+  /** Looks at the batches from an offset of a range on, up to the first one with content. */
+  async #look(erasure: KnownErasure, from: number, options: ReadBatchesOptions): Promise<Looked> {
+    let end = from;
+    let readBytes = 0;
+    try {
+      for (const { batch, segment } of await this.#read(erasure, from, options)) {
+        const offsets = offsetsOf(batch);
+        const { to } = offsets;
+        // The newest batches are in memory, also after their eviction.
+        const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
+        if (ranges.length > 0 && (await eraseRecords(batch, ranges)) !== batch) {
+          // The next look begins with this batch, so that the ranges before it count as clean.
+          if (end > from) break;
+          if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
+          this.found.add(segment);
+          const segmentEnd = await this.#endIn(segment, erasure);
+          return { end: Math.max(to, segmentEnd), isClean: false, readBytes: 0 };
+        }
+        end = to;
+        readBytes += batch.length;
+      }
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (end === from) return afterError(error, { from, to: erasure.to });
+    }
+    return { end: end > from ? end : erasure.to, isClean: true, readBytes };
+  }
+
+  /** The batches from an offset on as they are on the disk. */
+  async #read(
+    id: PartitionId,
+    from: number,
+    options: ReadBatchesOptions,
+  ): Promise<{ readonly batch: Uint8Array; readonly segment: Segment | undefined }[]> {
+    const { segments, reader, batchFinder } = this.#deps;
+    if (id.topicId === DEFAULT_TOPIC_ID) {
+      const batches = await reader.batches(from, options);
+      return batches.map((batch) => ({
+        batch,
+        segment: segments.forOffset(batchBaseOffset(batch)),
+      }));
+    }
+    const batches = await batchFinder.read(id, from, options);
+    return batches.map(({ batch, index }) => ({ batch, segment: segments.forIndex(index) }));
+  }
+
+  /**
+   * The offset at which a partition ends in a segment; 0 if it is unknown. It needs no checksum: ranges
+   * that are passed over stay pending.
+   */
+  async #endIn(segment: Segment, id: PartitionId): Promise<number> {
+    if (id.topicId === DEFAULT_TOPIC_ID) return segment.end.offset;
+    const next = this.#deps.segments.after(segment);
+    return next === undefined ? Infinity : ((await next.rowBefore(id))?.nextOffset ?? 0);
+  }
+}
+
+/** Where a search continues after it has failed at the start of a range. */
+function afterError({ code, details }: ProglogError, { from, to }: OffsetRange): Looked {
+  // Damaged records are looked at again after their repair.
+  const isSkipped = SKIPPED.has(code) || ("cold" in details && "to_offset" in details);
+  const next = Number(details["to_offset"] ?? details["lowest"]);
+  return { end: next > from ? next : to, isClean: isSkipped, readBytes: 0 };
 }
 
 /**
@@ -192,64 +206,48 @@ interface ErasedCopiesDeps {
  * looks at each topic in a segment's index that is no topic of clients now.
  */
 class ErasedCopies {
-  readonly #deps: ErasedCopiesDeps;
-  readonly #sought: ReadonlySet<KnownErasure>;
-  readonly #ranges = new Erasures();
-  /** The index of the last erasure. A copy that begins after an erasure does not get its content. */
-  readonly #endIndex: number;
-  /** An index in the next segment to look at. */
-  #nextIndex: number;
-  /** The first index of the first segment that keeps its content, because it cannot be rewritten. */
-  #failedIndex = Infinity;
+  readonly #deps: LogParts;
+  readonly #ranges: Erasures;
+  /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
+  readonly #withoutCopies: WeakMap<Segment, number>;
   /** The origins of the topics that were seen; undefined for one that is no copy. */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
-  constructor(deps: ErasedCopiesDeps, erasures: readonly KnownErasure[]) {
+  constructor(deps: LogParts, ranges: Erasures, withoutCopies: WeakMap<Segment, number>) {
     this.#deps = deps;
-    // A leader can commit entries before it has written them.
-    const written = erasures.filter(({ index }) => index < deps.segments.active.end.index);
-    this.#sought = new Set(written);
-    for (const erasure of written) this.#ranges.add(erasure);
-    this.#nextIndex = written.reduce((first, { topicId }) => Math.min(first, topicId), Infinity);
-    this.#endIndex = written.reduce((last, { index }) => Math.max(last, index), 0);
+    this.#ranges = ranges;
+    this.#withoutCopies = withoutCopies;
   }
 
-  get isOver(): boolean {
-    return Math.max(this.#nextIndex, this.#deps.segments.first.firstIndex) >= this.#endIndex;
-  }
-
-  /** Whether this search has shown that no copy has the content. */
-  isClean(erasure: KnownErasure): boolean {
-    return this.isOver && this.#sought.has(erasure) && erasure.index < this.#failedIndex;
-  }
-
-  /**
-   * Looks at the next segment, and returns it if it must be rewritten. The next call then looks at it
-   * again, and passes it if it is among the `failed` ones.
-   */
-  async look(failed: ReadonlySet<Segment>): Promise<Segment | undefined> {
-    const { segments } = this.#deps;
-    const segment = segments.forIndex(this.#nextIndex) ?? segments.first;
-    const { index: end } = segment.end;
-    if (await segment.reading(() => this.#hasContent(segment))) {
-      if (!failed.has(segment)) return segment;
-      this.#failedIndex = Math.min(this.#failedIndex, segment.firstIndex);
+  /** The segments with content, oldest first. */
+  async search(signal: AbortSignal): Promise<Segment[]> {
+    const { all } = this.#ranges;
+    const firstIndex = all[0]?.topicId ?? Infinity;
+    // A copy that begins after an erasure does not get its content.
+    const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
+    const segments = [...this.#deps.segments.all];
+    const found: Segment[] = [];
+    for (const [at, segment] of segments.entries()) {
+      if (segment.firstIndex >= endIndex || signal.aborted) break;
+      if (segment.end.index <= firstIndex) continue;
+      if (await segment.reading(() => this.#hasContent(segment, segments[at + 1])))
+        found.push(segment);
     }
-    // A log that was replaced can end before the erasures.
-    this.#nextIndex = end > this.#nextIndex ? end : Infinity;
-    return undefined;
+    return found;
   }
 
-  async #hasContent(segment: Segment): Promise<boolean> {
-    const { segments, table, withoutCopies } = this.#deps;
+  async #hasContent(segment: Segment, next: Segment | undefined): Promise<boolean> {
+    const { segments, committed } = this.#deps;
+    const { table } = committed;
     const { life } = segment;
-    const next = segments.after(segment);
     const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
-    if (segment.isCold || isBeforeCopies || withoutCopies.get(segment) === life) return false;
+    if (segment.isCold || isBeforeCopies || this.#withoutCopies.get(segment) === life) return false;
+    // Retention has deleted it during the search.
+    if (segment.firstIndex < segments.first.firstIndex) return false;
     const ids = (await segment.topicIds()).filter((id) => table.withId(id) === undefined);
     for (const id of ids) if (await this.#copyHasContent(segment, id)) return true;
     const hasCopies = ids.some((id) => this.#origins.get(id) !== undefined);
-    if (next !== undefined && !hasCopies) withoutCopies.set(segment, life);
+    if (next !== undefined && !hasCopies) this.#withoutCopies.set(segment, life);
     return false;
   }
 

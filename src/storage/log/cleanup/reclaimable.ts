@@ -4,14 +4,20 @@ import type { IsRemoved } from "../format/emptied-entries.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import type { TopicTable } from "../topics/topic-table.ts";
+import type { Partition, TopicTable } from "../topics/topic-table.ts";
 
 /** What is removed: records of topics as the table says, and those of `default` below an offset. */
 export interface Removed {
   readonly topics: TopicTable;
   readonly lowestOffset: number;
+}
+
+/** What a rewrite may drop. Uncommitted removals and deletions may be truncated. */
+export function removedFor({ committed, log }: LogParts): Removed {
+  return { topics: committed.table, lowestOffset: log.lowestOffset };
 }
 
 export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {
@@ -35,6 +41,9 @@ export interface SegmentStates {
   readonly after: TopicRows;
 }
 
+/** Gets each partition with kept records between two states, and whether it also has removed ones there. */
+type OnKept = (partition: Partition, hasRemoved: boolean) => void;
+
 /**
  * About how many bytes of a sealed segment belonged to removed records when the segment ended,
  * without reading it: the states around it show how much each partition had.
@@ -42,12 +51,13 @@ export interface SegmentStates {
 export async function removedBytesIn(
   { segment, before, next, after }: SegmentStates,
   { topics, lowestOffset }: Removed,
+  onKept?: OnKept,
 ): Promise<number> {
   const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
   const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
   const inDefault = next.head.previousBytes - headers - inTopics;
   const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
-  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics);
+  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
   // Topics that are missing from an incomplete table may exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
@@ -59,6 +69,7 @@ export async function topicBytesBetween(
   before: TopicRows,
   after: TopicRows,
   topics: TopicTable,
+  onKept?: OnKept,
 ): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
   let knownBytes = 0;
   let keptBytes = 0;
@@ -74,13 +85,14 @@ export async function topicBytesBetween(
     const isSame = found !== undefined && comparePartitions(found, id) === 0;
     const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
     knownBytes += bytes;
-    // The offsets of a copy have large gaps, so they say little about its bytes.
-    if (topics.copyWithId(id.topicId) !== undefined) {
-      keptBytes += Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes));
-      continue;
-    }
     const share = shareBelow(partition.ownLowestOffset, isSame ? found.nextOffset : 0, nextOffset);
-    keptBytes += bytes * (1 - share);
+    // The offsets of a copy have large gaps, so they say little about its bytes.
+    const kept =
+      topics.copyWithId(id.topicId) === undefined
+        ? bytes * (1 - share)
+        : Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes));
+    keptBytes += kept;
+    if (kept > 0) onKept?.(partition, kept < bytes);
   }
   return { knownBytes, keptBytes };
 }

@@ -3,11 +3,17 @@ import { test } from "node:test";
 import { planRetention } from "./retention.ts";
 import type { SegmentFacts } from "./retention.ts";
 
-/** Segments with ten entries, ten offsets and 100 bytes each. */
-function segments(count: number): SegmentFacts[] {
+/** Segments with ten entries, ten offsets and 100 bytes each, which took `fillMs` each. */
+function segments(count: number, fillMs: (k: number) => number = () => 60_000): SegmentFacts[] {
+  let timeMs = 0;
   return Array.from({ length: count }, (_, k) => ({
     sizeBytes: 100,
-    end: { index: 1 + (k + 1) * 10, offset: (k + 1) * 10, term: 1, appendedAt: 0 },
+    end: {
+      index: 1 + (k + 1) * 10,
+      offset: (k + 1) * 10,
+      term: 1,
+      appendedAt: (timeMs += fillMs(k)),
+    },
   }));
 }
 const start = { index: 1, offset: 0, retentionBytes: 0, retentionMs: 0 };
@@ -35,6 +41,20 @@ test("one pass deletes at most a tenth of the segments, but at least one", () =>
   assert.equal(planRetention(segments(5), rule, now)?.offset, 10);
 });
 
+test("a pass deletes more if a tenth would be slower than the appends, then or now", () => {
+  const rule = { ...start, retentionMs: 1 };
+  const fastThen = segments(50, (k) => (k < 20 ? 1_000 : 60_000));
+  assert.equal(planRetention(fastThen, rule, now)?.offset, 200);
+  const fastNow = segments(50, (k) => (k < 30 ? 60_000 : 1_000));
+  assert.equal(planRetention(fastNow, { ...start, retentionBytes: 1 }, now)?.offset, 200);
+});
+
+test("segments without a readable record are all deleted in one pass", () => {
+  assert.equal(planRetention(segments(50), { ...start, offset: 400 }, now)?.index, 401);
+  const ofTopics = segments(50).map(({ end }) => ({ sizeBytes: 0, end: { ...end, offset: 0 } }));
+  assert.equal(planRetention(ofTopics, start, { ...now, topicFront: 301 })?.index, 301);
+});
+
 test("uncommitted entries are not deleted", () => {
   const rule = { ...start, retentionMs: 1 };
   assert.equal(planRetention(segments(50), rule, { ...now, commitIndex: 25 })?.offset, 20);
@@ -42,6 +62,6 @@ test("uncommitted entries are not deleted", () => {
 });
 
 test("a log start within a segment does not decrease", () => {
-  const within = { ...start, index: 1, offset: 13, retentionBytes: 100 };
+  const within = { ...start, index: 1, offset: 13, retentionBytes: 250 };
   assert.deepEqual(planRetention(segments(4), within, now), { ...within, index: 11 });
 });

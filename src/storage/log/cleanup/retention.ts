@@ -12,7 +12,8 @@ export interface SegmentFacts extends Pick<Segment, "end"> {
  * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from
  * the front, as long as at least `retentionBytes` remain, or if they are older than `retentionMs`.
  * One pass deletes at most a tenth of the segments, but at least one, so that a wrong setting can
- * be noticed before the log is empty. Nothing above `commitIndex` is deleted.
+ * be noticed before the log is empty. It deletes more if that would be slower than the appends.
+ * Nothing above `commitIndex` is deleted.
  *
  * Records of topics keep their segments: the index does not pass `topicFront`, while the lowest
  * offset of `default` does.
@@ -32,13 +33,16 @@ export function planRetention(
   const droppable = segments.slice(0, -1);
   let bytes = segments.reduce((sum, each) => sum + (isLeft(each) ? each.sizeBytes : 0), 0);
   let dropped = 0;
+  let droppedMax = 0;
   let next: LogStart | undefined;
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
     const index = Math.max(start.index, Math.min(segment.end.index, now.topicFront));
-    const isFreed = segment.end.index > start.index && segment.end.index <= now.topicFront;
-    if (isFreed || isLeft(segment)) dropped += 1;
-    if (dropped > dropCountMax(segments.length)) break;
+    // Without a record of `default` that can be read, nothing is lost by a wrong setting.
+    if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
+      droppedMax ||= Math.max(dropCountMax(segments.length), fastCount(segments, at));
+      if (++dropped > droppedMax) break;
+    }
     // Its records of `default` are deleted already, and only topics have needed it since. The lowest
     // offset must not decrease.
     if (!isLeft(segment)) {
@@ -55,7 +59,21 @@ export function planRetention(
   return isNew ? next : undefined;
 }
 
-/** The maximum number of segments that one pass deletes. */
+/**
+ * The segments that were filled within `retentionCatchUpMs`: from the one at `first` on, or at the end
+ * of the log. Retention by age must keep up with the former rate, and retention by size with the present one.
+ */
+function fastCount(segments: readonly SegmentFacts[], first: number): number {
+  const countAround = (at: number): number => {
+    const timeMs = (segments[at] as SegmentFacts).end.appendedAt;
+    const isClose = ({ end }: SegmentFacts): boolean =>
+      Math.abs(end.appendedAt - timeMs) <= limits.retentionCatchUpMs;
+    return segments.slice(first, -1).filter(isClose).length;
+  };
+  return Math.max(countAround(first), countAround(segments.length - 1));
+}
+
+/** A tenth of the segments, but at least one. */
 export function dropCountMax(segments: number): number {
   return Math.max(1, Math.floor(segments * limits.retentionShareMax));
 }

@@ -1,12 +1,13 @@
 import { concatBytes } from "#base";
 import type { Entry } from "#base";
 import type { Disk } from "../disk/disk.ts";
+import { reusedMemory } from "../disk/file-window.ts";
 import { isForRun, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { frameOf, withPayload } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Replacement } from "../segment/replacement.ts";
-import type { CheckedFile, Pause } from "../segment/replacement.ts";
+import type { CheckedFile, Pace } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -16,7 +17,7 @@ import type { Erasures } from "../topics/erasures.ts";
 export interface RewriteOptions {
   readonly isRemoved: IsRemoved;
   readonly erasures: Erasures;
-  readonly pause: Pause;
+  readonly pace: Pace;
 }
 
 /**
@@ -26,22 +27,26 @@ export interface RewriteOptions {
 export async function rewrite(
   disk: Disk,
   segment: Segment,
-  { isRemoved, erasures, pause }: RewriteOptions,
+  { isRemoved, erasures, pace }: RewriteOptions,
 ): Promise<{ readonly file: Replacement; readonly checked: CheckedFile } | undefined> {
   const { life } = segment;
   const file = await Replacement.open(disk, segment, "rewrite");
   try {
     const writer = new EntryWriter(file, segment.start);
     await file.writeFences(segment.start);
+    const allocate = reusedMemory();
     let result: ScanResult | undefined;
     while (result?.isDone !== true) {
       const position = result?.endPosition ?? 0;
+      const { writtenBytes } = file;
+      const stepBytes = pace.stepBytes();
       result = await segment.reading(() =>
         segment.scan({
           position,
           cursor: result?.cursor ?? segment.start,
-          bytesMax: limits.replacementStepBytes,
-          chunkBytes: limits.replacementStepBytes,
+          bytesMax: stepBytes,
+          chunkBytes: stepBytes,
+          allocate,
           onEntry: (entry) => {
             const left = withoutRemoved(entry, isRemoved);
             writer.take(left, entryWithoutErased(left, erasures));
@@ -51,11 +56,11 @@ export async function rewrite(
       const isLost = result.damage.some(({ fence }) => fence === undefined);
       if (isLost || segment.life !== life) break;
       await writer.flush();
-      await pause(result.endPosition - position);
+      await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
     }
     await writer.end();
     const checked =
-      result.isDone && segment.life === life ? await file.check(segment.end, pause) : undefined;
+      result.isDone && segment.life === life ? await file.check(segment.end, pace) : undefined;
     if (checked !== undefined) return { file, checked };
   } catch (error) {
     await file.drop();
@@ -69,10 +74,12 @@ export async function rewrite(
 export class EntryWriter {
   readonly #file: Replacement;
   #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
+  /** The frames before those, which are not written yet. */
+  readonly #complete: Uint8Array[] = [];
+  #completeBytes = 0;
   #run: Entry[] = [];
   #runBytes = 0;
   #cursor: Cursor;
-  #fencedAt = 0;
 
   constructor(file: Replacement, start: Cursor) {
     this.#file = file;
@@ -100,26 +107,27 @@ export class EntryWriter {
     this.#cursor = cursorAfter(entry);
   }
 
-  /** Writes the entries that are complete. */
+  /** Writes the entries if they are enough for a write. */
   async flush(): Promise<void> {
-    await this.#writeFrames();
-    if (this.#file.writtenBytes - this.#fencedAt >= limits.replacementStepBytes) await this.end();
+    await this.#completeFrames();
+    if (this.#completeBytes >= limits.replacementStepBytes) await this.end();
   }
 
   /** Writes everything, and a fence that confirms it. */
   async end(): Promise<void> {
     this.#endRun();
-    await this.#writeFrames();
+    await this.#completeFrames();
+    this.#completeBytes = 0;
+    if (this.#complete.length > 0) await this.#file.write(concatBytes(this.#complete.splice(0)));
     await this.#file.writeFences(this.#cursor);
-    this.#fencedAt = this.#file.writtenBytes;
   }
 
-  async #writeFrames(): Promise<void> {
-    const frames: Uint8Array[] = [];
-    for (const frame of this.#frames.splice(0)) {
-      frames.push(frame instanceof Promise ? await frame : frame);
+  async #completeFrames(): Promise<void> {
+    for (const each of this.#frames.splice(0)) {
+      const frame = each instanceof Promise ? await each : each;
+      this.#complete.push(frame);
+      this.#completeBytes += frame.length;
     }
-    if (frames.length > 0) await this.#file.write(concatBytes(frames));
   }
 
   #endRun(): void {

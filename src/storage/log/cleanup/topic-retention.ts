@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { cached, expiryOf, isDeletedWhenEmpty, retentionOf } from "#base";
+import type { TopicSettings } from "#base";
 import type { Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -9,8 +10,6 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition, Topic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 
-/** Segments whose state is read in one pass. The next pass continues. */
-const STATES_READ_MAX = 8;
 /** Removals in one entry. */
 export const REMOVALS_MAX = 10_000;
 
@@ -30,6 +29,8 @@ export class TopicRetention {
    * find nothing new before there is another segment, or another setting.
    */
   #withoutExcess = "";
+  /** The first index of the segment whose state the last pass could not read any more. */
+  #resumeIndex = 0;
 
   constructor(segments: SegmentList, committed: CommittedTopics) {
     this.#segments = segments;
@@ -54,18 +55,20 @@ export class TopicRetention {
     this.#holder = undefined;
   }
 
-  /** Looks for the first segment with a record of a topic, a few segments at a time. */
+  /** Looks for the first segment with a record of a topic, within `retentionReadBytesMax`. The next call continues. */
   async findFront(): Promise<void> {
     const { table } = this.#committed;
     const holder = this.#holder;
     const holds = holder && table.partition(holder.partition);
     if (table.size === 0 || (holds && holds.ownLowestOffset === holder.ownLowestOffset)) return;
     const all = this.#segments.all.filter(({ end }) => end.index > this.#front);
-    for (const [at, segment] of all.slice(0, STATES_READ_MAX).entries()) {
+    let leftBytes = limits.retentionReadBytesMax;
+    for (const [at, segment] of all.entries()) {
       const next = all[at + 1];
-      if (next === undefined || !this.#isCommittedBefore(next)) return;
+      if (next === undefined || !this.#isCommittedBefore(next) || leftBytes <= 0) return;
       const before = await next.topicsBefore();
       if (before === undefined) return;
+      leftBytes -= readBytesOf(before);
       const partition = await this.#firstWithRecords(before);
       // The log may have been replaced meanwhile.
       if (!this.#segments.all.includes(next)) return;
@@ -104,7 +107,7 @@ export class TopicRetention {
   /**
    * The records of topics that are too old, or too many, by the settings of each topic: those in
    * whole segments, and all records of a partition whose last one is too old. Retention never passes
-   * the stable offset.
+   * the stable offset. There can be more than `REMOVALS_MAX`.
    */
   async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
     const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
@@ -112,16 +115,16 @@ export class TopicRetention {
       (limitMs: number) => agesMs(limitMs).findLastIndex((ageMs) => ageMs > limitMs) + 1,
     );
     const oldOf = cached(olderThan);
-    const states = new Map<Segment, TopicRows | undefined>();
+    const cuts = new Map<Segment, Cut[]>();
     const removals: Removal[] = [];
     const state = `${all.at(-1)?.firstIndex} ${this.#committed.table.settingsVersion}`;
     const mayHaveExcess = state !== this.#withoutExcess;
-    let isComplete = true;
     for (const topic of this.#committed.table.all) {
       const looked = this.#look();
       if (looked !== undefined) await looked;
-      const { retentionMs, retentionBytes } = retentionOf(topic.settings);
-      const expiry = expiryOf(topic.settings);
+      const { settings } = topic;
+      const { retentionMs, retentionBytes } = retentionOf(settings);
+      const expiry = expiryOf(settings);
       if (retentionMs < 0 && retentionBytes < 0 && expiry === undefined) continue;
       const oldEnd = retentionMs < 0 ? 0 : Math.min(oldEndOf(retentionMs), all.length - 1);
       const old = retentionMs < 0 ? undefined : oldOf(retentionMs);
@@ -134,21 +137,51 @@ export class TopicRetention {
             isWithin(oldOf(expiry.keptMs), Math.max(expiry.atMs, lastAppendedAt)));
         if (isOld && partition.stableOffset === partition.nextOffset) {
           removals.push(removalOfAll(partition));
-          if (removals.length === REMOVALS_MAX) return removals;
           continue;
         }
         const isLimited = retentionBytes >= 0 && mayHaveExcess;
         const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
         const segment = all[Math.max(oldEnd, largeEnd)];
         if (segment === undefined || segment === all[0]) continue;
-        if (!states.has(segment)) {
-          if (states.size === STATES_READ_MAX) {
-            isComplete = false;
-            continue;
-          }
-          states.set(segment, await segment.topicsBefore());
-        }
-        const row = states.get(segment)?.find(partition);
+        if (!cuts.has(segment)) cuts.set(segment, []);
+        cuts
+          .get(segment)
+          ?.push({ partition, settings, keptBytesMin: largeEnd > oldEnd ? retentionBytes : 0 });
+      }
+    }
+    const isComplete = await this.#planCuts(cuts, removals);
+    if (isComplete && removals.length === 0) this.#withoutExcess = state;
+    return removals;
+  }
+
+  /**
+   * Adds the removals of the records before segments. It reads their states within `retentionReadBytesMax`,
+   * and the next pass begins with the rest, so that no partition is left out for ever. Returns false if
+   * the next pass can find more.
+   */
+  async #planCuts(
+    cuts: ReadonlyMap<Segment, readonly Cut[]>,
+    removals: Removal[],
+  ): Promise<boolean> {
+    const sorted = [...cuts].sort(([a], [b]) => a.firstIndex - b.firstIndex);
+    const first = sorted.findIndex(([{ firstIndex }]) => firstIndex >= this.#resumeIndex);
+    sorted.push(...sorted.splice(0, first));
+    this.#resumeIndex = 0;
+    let leftBytes = limits.retentionReadBytesMax;
+    let isComplete = true;
+    for (const [segment, ofSegment] of sorted) {
+      if (leftBytes <= 0) {
+        this.#resumeIndex = segment.firstIndex;
+        return false;
+      }
+      const before = await segment.topicsBefore();
+      leftBytes -= readBytesOf(before);
+      for (const { partition, settings, keptBytesMin } of ofSegment) {
+        const looked = this.#look();
+        if (looked !== undefined) await looked;
+        // The topic may have been deleted or changed during the reads.
+        if (this.#committed.table.withId(partition.topicId)?.settings !== settings) continue;
+        const row = before?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
         // The row knows nothing about the batches of a copy. `BatchRetention` reads them.
         if (row.nextOffset < partition.ownLowestOffset) continue;
@@ -158,16 +191,13 @@ export class TopicRetention {
           continue;
         }
         // The search has read unverified rows.
-        const left = partition.appendedBytes - row.appendedBytes;
-        if (largeEnd > oldEnd && left < retentionBytes) continue;
+        if (partition.appendedBytes - row.appendedBytes < keptBytesMin) continue;
         const { topicId, partition: number } = partition;
         const [offset, removedBytes] = [row.nextOffset, row.appendedBytes];
         removals.push({ topicId, partition: number, offset, removedBytes });
-        if (removals.length === REMOVALS_MAX) return removals;
       }
     }
-    if (isComplete && removals.length === 0) this.#withoutExcess = state;
-    return removals;
+    return isComplete;
   }
 
   /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
@@ -190,6 +220,18 @@ export class TopicRetention {
     }
     return { topicId, partition: number, offset, removedBytes };
   }
+}
+
+/** A partition whose records before a segment can be removed, by these settings of its topic. */
+interface Cut {
+  readonly partition: Partition;
+  readonly settings: TopicSettings;
+  readonly keptBytesMin: number;
+}
+
+/** What the read of a state counts for `retentionReadBytesMax`. */
+function readBytesOf(state: TopicRows | undefined): number {
+  return Math.max(state?.encoded.length ?? 0, limits.retentionReadBytesMin);
 }
 
 /** What retention by time needs to know. */

@@ -16,6 +16,7 @@ import {
   frameOf,
   readEntry,
 } from "../format/entry.ts";
+import type { OffsetRange } from "../format/erased-batch.ts";
 import { offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { type PartRow, PartsIndex } from "../segment/parts-index.ts";
@@ -34,8 +35,8 @@ export function isInternal(partition: Partition): boolean {
 interface Content {
   readonly sizeBytes: number;
   readonly index: PartsIndex;
-  /** Each partition, with the end of its first batch. */
-  readonly fronts: readonly (PartitionId & { readonly to: number })[];
+  /** Each partition, with the end of its first batch, and the offsets of all. */
+  readonly fronts: readonly (PartitionId & { readonly to: number; offsets: OffsetRange })[];
 }
 
 export class KeptFile {
@@ -79,7 +80,7 @@ export class KeptFile {
     return this.#content.fronts.every((front) => {
       const partition = table.partition(front);
       if (partition === undefined || front.to <= partition.ownLowestOffset) return false;
-      return table.erasures.lastIndexIn(originOf(partition)) <= this.#erasedIndex;
+      return table.erasures.lastIndexIn(originOf(partition), front.offsets) <= this.#erasedIndex;
     });
   }
 
@@ -118,8 +119,10 @@ async function readContent(file: DiskFile): Promise<Content | undefined> {
     index.note(entry, position);
     for (const { topicId, partition, batch } of partsIn(entry)) {
       const last = fronts.at(-1);
-      if (last?.topicId === topicId && last.partition === partition) continue;
-      fronts.push({ topicId, partition, to: offsetsOf(batch).to });
+      const offsets = offsetsOf(batch);
+      if (last?.topicId === topicId && last.partition === partition)
+        last.offsets = { from: last.offsets.from, to: offsets.to };
+      else fronts.push({ topicId, partition, to: offsets.to, offsets });
     }
     position += total;
   }

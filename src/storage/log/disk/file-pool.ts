@@ -22,6 +22,8 @@ export class FilePool {
   #onLeft: (() => void)[] = [];
   /** The last file whose space is freed. They are freed one after another. */
   #freed: Promise<void> = Promise.resolve();
+  /** The files that are being freed, or wait for it. */
+  #unfreed = 0;
   #isClosed = false;
 
   constructor(disk: Disk, openMax: number) {
@@ -73,12 +75,14 @@ export class FilePool {
       throw error;
     }
     if (file === undefined) return;
+    this.#unfreed += 1;
     this.#freed = this.#freed
       .then(() => this.#free(path, file))
       // Closing the file frees the rest.
       .catch(() => undefined)
       .then(() => file.close())
-      .catch(() => undefined);
+      .catch(() => undefined)
+      .then(() => void (this.#unfreed -= 1));
   }
 
   async close(): Promise<void> {
@@ -93,8 +97,10 @@ export class FilePool {
       await new Promise<void>((resolve) => this.#onLeft.push(resolve));
     }
     if ((await file.hasName?.()) !== false) return;
-    let bytes = (await file.size()) - limits.freedStepBytes;
-    for (; bytes > 0 && !this.#isClosed; bytes -= limits.freedStepBytes) await file.truncate(bytes);
+    // Each step takes a turn of the event loop, and a busy one has few. So steps grow with the queue.
+    const stepBytes = (): number => this.#unfreed * limits.freedStepBytes;
+    let bytes = (await file.size()) - stepBytes();
+    for (; bytes > 0 && !this.#isClosed; bytes -= stepBytes()) await file.truncate(bytes);
   }
 
   #drop(slot: Slot): void {

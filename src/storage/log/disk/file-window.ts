@@ -3,6 +3,23 @@ import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 
+/** Returns memory of this size for the next load of a window. */
+export type Allocate = (bytes: number) => Buffer;
+
+const allocateNew: Allocate = (bytes) => Buffer.allocUnsafeSlow(bytes);
+
+/**
+ * The same memory for each load, for a reader that keeps no view of the bytes. New memory costs more
+ * than reading it and checking it together: page faults, and collections of the whole heap.
+ */
+export function reusedMemory(): Allocate {
+  let memory = Buffer.alloc(0);
+  return (bytes) => {
+    if (memory.length < bytes) memory = Buffer.allocUnsafeSlow(Math.ceil(1.25 * bytes));
+    return memory.subarray(0, bytes);
+  };
+}
+
 /**
  * A moving window over a file. Loaded bytes are read synchronously. Unreadable pages appear as
  * zeros.
@@ -11,12 +28,19 @@ export class FileWindow {
   readonly #file: DiskFile;
   readonly #sizeBytes: number;
   readonly #chunkBytes: number;
+  readonly #allocate: Allocate;
   #bytes: Buffer = Buffer.alloc(0);
   #start = 0;
   #lastHole: Hole | undefined;
 
   /** Covers the first `sizeBytes` of the file, independent of its length. */
-  constructor(file: DiskFile, sizeBytes: number, chunkBytes: number = limits.scanChunkBytes) {
+  constructor(
+    file: DiskFile,
+    sizeBytes: number,
+    chunkBytes: number = limits.scanChunkBytes,
+    allocate: Allocate = allocateNew,
+  ) {
+    this.#allocate = allocate;
     this.#file = file;
     this.#sizeBytes = sizeBytes;
     this.#chunkBytes = chunkBytes;
@@ -52,7 +76,7 @@ export class FileWindow {
     if (this.has(position, length)) return true;
     const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
     if (wanted < length) return false;
-    const bytes = Buffer.allocUnsafeSlow(wanted);
+    const bytes = this.#allocate(wanted);
     const largeBytes = length > limits.entryPayloadBytesMax ? wanted : 0;
     heldEntries.bytes += largeBytes;
     let read: number;

@@ -1,4 +1,5 @@
 import type { Disk, DiskFile } from "../disk/disk.ts";
+import { reusedMemory } from "../disk/file-window.ts";
 import { FENCE_BYTES, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Indexes } from "./indexes.ts";
@@ -11,10 +12,18 @@ export interface CheckedFile extends NewFile {
   readonly result: ScanResult;
 }
 
-/** Called after each step of a long task with its size, to limit the rate. Rejects to end the task. */
-export type Pause = (bytes: number) => Promise<void>;
+/** Divides a long task into steps, and limits their rate. */
+export interface Pace {
+  /** The bytes to read in the next step. */
+  readonly stepBytes: () => number;
+  /** Called after each step. Rejects to end the task. */
+  readonly pause: (readBytes: number, writtenBytes: number) => Promise<void>;
+}
 
-const atOnce: Pause = () => Promise.resolve();
+const UNPAUSED: Pace = {
+  stepBytes: () => limits.replacementStepBytes,
+  pause: () => Promise.resolve(),
+};
 
 /**
  * A second file for a segment. It replaces the first one only after it was written, fsynced and
@@ -68,28 +77,31 @@ export class Replacement {
    * Makes the file durable, and reads it as at a start. Undefined if it is damaged or does not end
    * at `end`.
    */
-  async check(end: Cursor, pause: Pause = atOnce): Promise<CheckedFile | undefined> {
+  async check(end: Cursor, pace: Pace = UNPAUSED): Promise<CheckedFile | undefined> {
     await this.#file.sync();
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
     const file = await this.#disk.open(this.#path, "read");
     try {
+      const allocate = reusedMemory();
       let result: ScanResult | undefined;
       while (result?.isDone !== true) {
         const position = result?.endPosition ?? 0;
+        const stepBytes = pace.stepBytes();
         result = await scanSegment({
           file,
           sizeBytes,
           salt: head.salt,
           position,
           cursor: result?.cursor ?? start,
-          bytesMax: limits.replacementStepBytes,
-          chunkBytes: limits.replacementStepBytes,
+          bytesMax: stepBytes,
+          chunkBytes: stepBytes,
+          allocate,
           onEntry: (entry, at) => indexes.note(entry, at),
         });
         if (result.damage.length > 0) return undefined;
-        await pause(result.endPosition - position);
+        await pace.pause(result.endPosition - position, 0);
       }
       const { cursor } = result;
       const isWhole =

@@ -3,7 +3,7 @@ import { ENTRY_TYPE } from "#base";
 import type { Entry } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
 import { FileWindow } from "../disk/file-window.ts";
-import type { Hole } from "../disk/file-window.ts";
+import type { Allocate, Hole } from "../disk/file-window.ts";
 import { unpackRun } from "../format/emptied-entries.ts";
 import {
   BAD_FRAME,
@@ -88,6 +88,8 @@ export interface ScanOptions {
   readonly bytesMax?: number;
   /** The number of bytes to load at once. */
   readonly chunkBytes?: number;
+  /** The memory into which they are loaded. If it is reused, payloads are valid only during `onEntry`. */
+  readonly allocate?: Allocate;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -138,7 +140,8 @@ class Scan {
 
   constructor(options: ScanOptions) {
     this.#options = options;
-    this.#window = new FileWindow(options.file, options.sizeBytes, options.chunkBytes);
+    const { file, sizeBytes, chunkBytes, allocate } = options;
+    this.#window = new FileWindow(file, sizeBytes, chunkBytes, allocate);
     this.#salt = Buffer.from(options.salt);
     this.#position = options.position;
     this.#cursor = options.cursor;

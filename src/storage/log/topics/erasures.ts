@@ -42,7 +42,12 @@ export interface KnownErasure extends Erasure {
  */
 export class Erasures {
   /** Sorted by partition and offset. Ranges neither overlap nor touch. */
-  #all: KnownErasure[] = [];
+  #all: KnownErasure[];
+
+  /** `all` must be ranges of another table, in their order. */
+  constructor(all: KnownErasure[] = []) {
+    this.#all = all;
+  }
 
   get count(): number {
     return this.#all.length;
@@ -106,12 +111,12 @@ export class Erasures {
     return found;
   }
 
-  /** The index of a partition's latest erasure; 0 if it has none. */
-  lastIndexIn(id: PartitionId): number {
+  /** The index of the latest erasure in a partition, or in some of its offsets; 0 if there is none. */
+  lastIndexIn(id: PartitionId, { from, to }: OffsetRange = { from: 0, to: Infinity }): number {
     let index = 0;
-    for (let at = this.#firstEndingAt(id, 0); at < this.#all.length; at++) {
+    for (let at = this.#firstEndingAt(id, from + 1); at < this.#all.length; at++) {
       const next = this.#all[at] as KnownErasure;
-      if (comparePartitions(next, id) !== 0) break;
+      if (comparePartitions(next, id) !== 0 || next.from >= to) break;
       index = Math.max(index, next.index);
     }
     return index;
@@ -297,7 +302,7 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
   const { type, payload } = entry;
   const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
     isErasable(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
-  const copy = (): Entry => withPayload(entry, payload.slice());
+  const copy = (): Entry => withPayload(entry, new Uint8Array(payload));
   if (type === ENTRY_TYPE.records) {
     return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
   }

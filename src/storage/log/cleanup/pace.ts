@@ -1,0 +1,70 @@
+import type { Clock } from "#base";
+import * as limits from "../limits.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/** Shorter pauses are added up, because no timer is that short. */
+const PAUSE_MS_MIN = 1;
+
+/** The sizes of the steps in which one segment is read. Each takes a turn of the event loop. */
+export class StepSizes {
+  readonly #segments: SegmentList;
+  readonly #entryBytes: number;
+  #active: Segment;
+  #activeBytes: number;
+
+  constructor(segments: SegmentList, { sizeBytes, firstIndex, end }: Segment) {
+    this.#segments = segments;
+    this.#entryBytes = sizeBytes / Math.max(1, end.index - firstIndex);
+    this.#active = segments.active;
+    this.#activeBytes = segments.active.sizeBytes;
+  }
+
+  /**
+   * A step is short, because appends wait for it. But a busy event loop has few turns, and each appends
+   * much. Steps of a fixed size would then fall behind, so a step also gets twice the bytes that were
+   * appended during the one before.
+   */
+  next(): number {
+    const { active } = this.#segments;
+    const inNewSegment = active === this.#active ? 0 : active.sizeBytes;
+    const appendedBytes = Math.max(0, this.#active.sizeBytes - this.#activeBytes) + inNewSegment;
+    this.#active = active;
+    this.#activeBytes = active.sizeBytes;
+    const { rewriteStepAtRest: atRest, rewriteStepMax: most } = limits;
+    const bytes = Math.min(this.#bytesOf(atRest) + 2 * appendedBytes, this.#bytesOf(most));
+    return Math.max(limits.replacementStepBytes, Math.ceil(bytes));
+  }
+
+  #bytesOf({ entries, bytes }: { readonly entries: number; readonly bytes: number }): number {
+    return Math.min(entries * this.#entryBytes, bytes);
+  }
+}
+
+/**
+ * The rate of the rewrites that one pass has found. Only written bytes count: they delay the fsyncs of
+ * appends, while removed records are just read. The rate grows with the backlog, so that no rate of
+ * appends can outrun it.
+ */
+export class WriteRate {
+  readonly #clock: Clock;
+  readonly #bytesPerMs: number;
+  /** The monotonic time from which the next bytes may be written. */
+  #nextAtMs: number;
+
+  constructor(clock: Clock, backlogBytes: number) {
+    this.#clock = clock;
+    this.#bytesPerMs = Math.max(
+      limits.rewriteBytesPerSecondMin / 1_000,
+      backlogBytes / limits.rewriteBacklogMs,
+    );
+    this.#nextAtMs = clock.monotonic();
+  }
+
+  /** The pause after these bytes were written. */
+  pauseMs(writtenBytes: number): number {
+    this.#nextAtMs += writtenBytes / this.#bytesPerMs;
+    const ms = this.#nextAtMs - this.#clock.monotonic();
+    return ms < PAUSE_MS_MIN ? 0 : ms;
+  }
+}

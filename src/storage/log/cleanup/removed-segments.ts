@@ -1,0 +1,205 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import { removedBytesIn, removedFor, shareBelow } from "./reclaimable.ts";
+
+/** A closed segment with removed records that a rewrite would drop. */
+export interface RemovedSegment {
+  readonly segment: Segment;
+  /** That of the segment when it was looked at. */
+  readonly life: number;
+  /** Their size, approximately. */
+  readonly bytes: number;
+  /**
+   * Whether retention is about to save the rewrite: it can delete the segment as a whole, or is in the
+   * middle of a partition's records there.
+   */
+  readonly isPassing: boolean;
+  /** Call this after a rewrite, so that these records count no more. */
+  readonly settle: () => void;
+}
+
+/** What the states around a segment have shown. */
+interface Look {
+  readonly life: number;
+  /** The removed share of its records of `default`. */
+  readonly defaultShare: number;
+  readonly removedBytes: number;
+  readonly hasKept: boolean;
+  /** Whether a partition has both removed and kept records in it. */
+  readonly isDivided: boolean;
+}
+
+/** Where the kept records of a partition began when they were last seen. */
+interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
+  /** The first index of the first segment with such records. */
+  index: number;
+}
+
+/**
+ * Finds the segments with removed records. Behind one record that is kept, a log has ever more
+ * segments, so a search must not read the states of all. Removals cut only the beginning of a
+ * partition. After one, only the segments from its former front to its new one are looked at again.
+ */
+export class RemovedSegments {
+  readonly #deps: LogParts;
+  #looks = new WeakMap<Segment, Look>();
+  readonly #fronts = new Map<string, Front>();
+  /** Former fronts of partitions whose new one is not found yet. */
+  readonly #moved = new Map<string, Front>();
+  /** The `removals` of the committed topics when the fronts were last compared. */
+  #removals = -1;
+  /** Whether the topics were incomplete at the looks; undefined if all looks must be repeated. */
+  #wasIncomplete: boolean | undefined;
+  /** The removed bytes that a file had when it was rewritten, or could not be. */
+  readonly #settled = new WeakMap<Segment, { readonly life: number; readonly bytes: number }>();
+
+  constructor(deps: LogParts) {
+    this.#deps = deps;
+  }
+
+  /** Call this after a repair. */
+  lookAgain(): void {
+    this.#wasIncomplete = undefined;
+  }
+
+  /** The local, committed segments with removed records, oldest first. One search runs at a time. */
+  async find(signal: AbortSignal): Promise<RemovedSegment[]> {
+    const { log, segments, committed } = this.#deps;
+    await this.#findMoved();
+    const found: RemovedSegment[] = [];
+    const all = [...segments.all];
+    let movedIndex = this.#firstMovedIndex();
+    /** The topics before a segment, from the look at the one before. */
+    let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
+    let isNeeded = false;
+    for (const [at, segment] of all.entries()) {
+      if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+      if (signal.aborted) return [];
+      const next = all[at + 1];
+      if (next === undefined || next.firstIndex > committed.index + 1) break;
+      // It will be deleted as a whole.
+      if (next.firstIndex <= log.control.logStart.index) continue;
+      let look = segment.isCold ? undefined : this.#looks.get(segment);
+      const isCurrent =
+        look?.life === segment.life &&
+        look.defaultShare === this.#defaultShare(segment) &&
+        next.firstIndex <= movedIndex;
+      if (!isCurrent && !segment.isCold) {
+        this.#looks.delete(segment);
+        const before = known?.segment === segment ? known.rows : await segment.topicsBefore();
+        const after = await next.topicsBefore();
+        known = { segment: next, rows: after };
+        look = before && after && (await this.#look(segment, before, next, after));
+        movedIndex = this.#firstMovedIndex();
+      }
+      isNeeded ||= look?.hasKept ?? true;
+      if (look === undefined) continue;
+      const { life, removedBytes } = look;
+      const bytes = removedBytes - this.#settledBytes(segment, next, look);
+      const settle = (): void =>
+        void this.#settled.set(segment, { life: segment.life, bytes: removedBytes });
+      if (bytes > 0)
+        found.push({ segment, life, bytes, isPassing: !isNeeded || look.isDivided, settle });
+    }
+    // Later segments have not been looked at yet.
+    this.#moved.clear();
+    return found;
+  }
+
+  async #findMoved(): Promise<void> {
+    const { table, removals } = this.#deps.committed;
+    if (this.#wasIncomplete !== table.isIncomplete) {
+      this.#wasIncomplete = table.isIncomplete;
+      this.#looks = new WeakMap();
+      this.#fronts.clear();
+    }
+    if (this.#removals === removals) return;
+    this.#removals = removals;
+    let looks = 0;
+    for (const [key, front] of this.#fronts) {
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      const { ownLowestOffset, removedBytes } = table.partition(front) ?? {};
+      if (ownLowestOffset === front.ownLowestOffset && removedBytes === front.removedBytes)
+        continue;
+      this.#fronts.delete(key);
+      if (!this.#moved.has(key)) this.#moved.set(key, front);
+    }
+  }
+
+  #firstMovedIndex(): number {
+    let first = Infinity;
+    for (const { index } of this.#moved.values()) first = Math.min(first, index);
+    return first;
+  }
+
+  #defaultShare({ head, end }: Segment): number {
+    if (end.offset === head.nextOffset) return 1;
+    return shareBelow(this.#deps.log.lowestOffset, head.nextOffset, end.offset);
+  }
+
+  async #look(segment: Segment, before: TopicRows, next: Segment, after: TopicRows): Promise<Look> {
+    const { life, firstIndex } = segment;
+    const defaultShare = this.#defaultShare(segment);
+    let hasKept = defaultShare < 1;
+    let isDivided = hasKept && defaultShare > 0;
+    const removed = removedFor(this.#deps);
+    const states = { segment, before, next, after };
+    const removedBytes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
+      hasKept = true;
+      isDivided ||= hasRemoved;
+      this.#noteFront(partition, firstIndex);
+    });
+    await this.#forgetEnded(next, after);
+    const look = { life, defaultShare, removedBytes, hasKept, isDivided };
+    this.#looks.set(segment, look);
+    return look;
+  }
+
+  #noteFront(
+    { topicId, partition, ownLowestOffset, removedBytes }: Partition,
+    index: number,
+  ): void {
+    const key = `${topicId} ${partition}`;
+    const front = this.#fronts.get(key);
+    if (front !== undefined) front.index = Math.min(front.index, index);
+    else this.#fronts.set(key, { topicId, partition, ownLowestOffset, removedBytes, index });
+    this.#moved.delete(key);
+  }
+
+  /** A partition without records from `next` on has no new front to be found. */
+  async #forgetEnded(next: Segment, after: TopicRows): Promise<void> {
+    const { table } = this.#deps.committed;
+    let looks = 0;
+    for (const [key, front] of this.#moved) {
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      if (front.index >= next.firstIndex) continue;
+      const row = after.find(front);
+      if (row === undefined || row.nextOffset === table.partition(front)?.nextOffset)
+        this.#moved.delete(key);
+    }
+  }
+
+  /**
+   * After a start, only the saved space shows what earlier rewrites have dropped. It also has the
+   * headers of entries, which for small records are more than the records, so it counts only up to the
+   * bytes that are removed at that time.
+   */
+  #settledBytes(segment: Segment, next: Segment, { life, removedBytes }: Look): number {
+    const settled = this.#settled.get(segment);
+    if (settled?.life === life) return settled.bytes;
+    const bytes = Math.min(removedBytes, savedIn(segment, next));
+    this.#settled.set(segment, { life, bytes });
+    return bytes;
+  }
+}
+
+/** The space that rewriting a segment has given back: the next one knows its former size. */
+export function savedIn(segment: Segment, { head }: Segment): number {
+  if (head.previousFirstIndex !== segment.firstIndex) return 0;
+  return Math.max(0, head.previousBytes - segment.sizeBytes);
+}

@@ -1,0 +1,136 @@
+import type { SpaceGuard } from "../free-space.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
+import { changedMeanwhile } from "../recovery/repair.ts";
+import type { RepairLock } from "../recovery/repair.ts";
+import type { Pace } from "../segment/replacement.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { Lane } from "./lane.ts";
+import { StepSizes } from "./pace.ts";
+import type { WriteRate } from "./pace.ts";
+import { isRemovedIn, removedFor } from "./reclaimable.ts";
+import { rewrite } from "./rewrite.ts";
+
+export interface RewriterDeps extends LogParts {
+  readonly options: ResolvedLogOptions;
+  readonly repairLock: RepairLock;
+  readonly space: SpaceGuard;
+  /** Makes everything durable that was written. */
+  readonly sync: () => Promise<void>;
+}
+
+export interface RewriteJob {
+  readonly lane: Lane;
+  readonly rate: WriteRate;
+  /** The expected size of the new file. */
+  readonly bytes: number;
+  /** The new file replaces the old one even if it is larger. */
+  readonly isErasing: boolean;
+}
+
+/** `passed`: the segment is damaged or no longer on this disk, or would not become smaller. */
+export type RewriteResult = "rewritten" | "passed" | "no-room";
+
+interface Running {
+  readonly bytes: number;
+  readonly stop: AbortController;
+  readonly ended: Promise<unknown>;
+}
+
+/** Replaces the files of sealed segments by ones without removed and erased records. */
+export class Rewriter {
+  readonly #deps: RewriterDeps;
+  /** At most one for each lane. */
+  readonly #running = new Map<Segment, Running>();
+
+  constructor(deps: RewriterDeps) {
+    this.#deps = deps;
+  }
+
+  /** Ends the rewriting of segments that are to be deleted or repaired. */
+  async release(isWanted: (segment: Segment) => boolean): Promise<void> {
+    const wanted = [...this.#running].filter(([segment]) => isWanted(segment));
+    for (const [, { stop }] of wanted) stop.abort(changedMeanwhile());
+    for (const [, { ended }] of wanted) await ended;
+  }
+
+  async rewrite(segment: Segment, job: RewriteJob): Promise<RewriteResult> {
+    const { segments, space } = this.#deps;
+    // Without appends, nothing else notices that space was freed.
+    if (!this.#hasRoomFor(job.bytes)) await space.refresh();
+    // Both would use the same temporary file.
+    while (this.#running.has(segment)) await this.#running.get(segment)?.ended;
+    const isLocal = !segment.isCold && segments.forIndex(segment.firstIndex) === segment;
+    if (job.lane.signal.aborted || !isLocal || segment === segments.active) return "passed";
+    if (!this.#hasRoomFor(job.bytes)) return "no-room";
+    const stop = new AbortController();
+    const pace = this.#paceOf(segment, job, stop.signal);
+    const rewritten = this.#rewrite(segment, pace, job.isErasing).finally(() =>
+      this.#running.delete(segment),
+    );
+    this.#running.set(segment, { bytes: job.bytes, stop, ended: rewritten.catch(() => undefined) });
+    return (await rewritten) ? "rewritten" : "passed";
+  }
+
+  /**
+   * The second file needs room before the first one is deleted, and appends must not be refused for
+   * it.
+   */
+  #hasRoomFor(bytes: number): boolean {
+    const { freeBytes, reserveBytes } = this.#deps.space;
+    let left = freeBytes - bytes;
+    for (const running of this.#running.values()) left -= running.bytes;
+    return left > 0 && (freeBytes < reserveBytes || left >= reserveBytes);
+  }
+
+  #paceOf(segment: Segment, { lane, rate }: RewriteJob, signal: AbortSignal): Pace {
+    const { segments, options } = this.#deps;
+    const sizes = new StepSizes(segments, segment);
+    return {
+      stepBytes: () => sizes.next(),
+      pause: async (readBytes, writtenBytes) => {
+        // The lanes share the limit of the options.
+        const limitMs = (1_000 * readBytes * this.#running.size) / options.reclaimBytesPerSecond;
+        await lane.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
+        signal.throwIfAborted();
+      },
+    };
+  }
+
+  async #rewrite(segment: Segment, pace: Pace, isErasing: boolean): Promise<boolean> {
+    const { options, repairLock, log, segments, space, hold, sync } = this.#deps;
+    const { cuts } = repairLock;
+    const { life, sizeBytes } = segment;
+    const removed = removedFor(this.#deps);
+    const rewritten = await rewrite(options.disk, segment, {
+      // A held segment is rewritten only for its erased records.
+      isRemoved: segment.end.index > hold.firstHeld() ? () => false : isRemovedIn(removed),
+      erasures: removed.topics.erasures,
+      pace,
+    });
+    if (rewritten === undefined) return false;
+    const { file, checked } = rewritten;
+    try {
+      if (checked.sizeBytes >= sizeBytes && !isErasing) return false;
+      // The removals are final only when they are durable.
+      if (!options.fsync) await sync();
+      await repairLock.place(cuts, async () => {
+        if (segment.life !== life || !segments.sealed.includes(segment)) throw changedMeanwhile();
+        await segment.replaceFile(checked, () => file.putInPlace());
+        await segment.writeIndexes(log.control.featureLevel);
+      });
+    } finally {
+      await file.drop();
+    }
+    segments.markIndexesUsed(segment);
+    await space.refresh();
+    const savedBytes = Math.max(0, sizeBytes - segment.sizeBytes);
+    options.observer.count("log_reclaimed_bytes_total", savedBytes);
+    options.observer.log("info", "log.segment-rewritten", {
+      file: segment.path("log"),
+      bytes: segment.sizeBytes,
+      savedBytes,
+    });
+    return true;
+  }
+}
