@@ -40,6 +40,7 @@ export type RowName =
   | "topics-open"
   | "topics-many"
   | "topics-reclaim"
+  | "topics-expiry"
   | "cluster-produce"
   | "cluster-calls"
   | "cluster-catch-up"
@@ -205,6 +206,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "expired records behind a topic that is kept: appends while their space is given back",
     load: () => import("./topics/topics-reclaim.ts"),
     minutesMax: 15,
+  },
+  "topics-expiry": {
+    title:
+      "a busy topic with a retention of 10 s beside permanent records: disk use for five minutes",
+    load: () => import("./topics/topics-expiry.ts"),
+    minutesMax: 12,
   },
   "cluster-produce": {
     title: "three replicas on this machine, against one, and NATS JetStream with three",

@@ -1,3 +1,4 @@
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { openLog } from "../../../src/clients/embedded/open-log.ts";
 import type { EmbeddedLog } from "../../../src/clients/embedded/open-log.ts";
@@ -17,6 +18,8 @@ const EXPIRED = "expired";
 /** Records that are appended at the same time while the log is filled. */
 const LANES = 256;
 const APPENDS_PER_SECOND = 200;
+/** Below this size, only the active segment of a log has expired records. */
+const ROUND_END_BYTES = 0.15 * GB;
 
 /**
  * A topic that is kept for ever, with expired records behind its first one: what appends wait while
@@ -30,8 +33,8 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const readBeforeMs = await readKept(directory);
   const waits = await inPairs(
     pairsOf(context),
-    () => appendsP99(directory, true, seconds),
-    () => appendsP99(directory, false, seconds),
+    () => appendsP99(join(context.directory, "round"), true, seconds),
+    () => appendsP99(join(context.directory, "round"), false, seconds),
   );
   await using log = await openLog(directory, { reclaimBytesPerSecond: 0 });
   await log.engine.reclaim();
@@ -45,7 +48,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
       {
         row: `${APPENDS_PER_SECOND} appends/s while segments are rewritten, p99`,
         unit: "ms",
-        note: `in an embedded log with ${place}, ${seconds} s a round; the limit is the same log at rest`,
+        note: `in an embedded log with 1 GB of expired records of 1,000 B, until it is rewritten, for at most ${seconds} s; the limit is the same log at rest`,
       },
       waits,
       { is: "<=", bound: 1.5 },
@@ -89,21 +92,26 @@ async function fill(directory: string, bytes: number): Promise<number> {
   return sizeBytes;
 }
 
-/** The 99th percentile of the time that an append takes. */
+/** The 99th percentile of the time that an append takes. Rewriting is fast, so each round fills its own log. */
 async function appendsP99(
   directory: string,
   isRewriting: boolean,
   seconds: number,
 ): Promise<number> {
+  await rm(directory, { recursive: true, force: true });
+  await fill(directory, GB);
   await using log = await openLog(directory, isRewriting ? {} : { reclaimBytesPerSecond: 0 });
   if (isRewriting) await untilRewriting(log);
   const topic = log.topic(EXPIRED);
   const ms: number[] = [];
   const appended: Promise<void>[] = [];
-  await paced(APPENDS_PER_SECOND, seconds, () => {
+  const rewritten = new AbortController();
+  const append = (): void => {
+    if (isRewriting && log.engine.sizeBytes < ROUND_END_BYTES) rewritten.abort();
     const startMs = performance.now();
     appended.push(topic.append([RECORD]).then(() => void ms.push(performance.now() - startMs)));
-  });
+  };
+  await paced(APPENDS_PER_SECOND, seconds, append, rewritten.signal);
   await Promise.all(appended);
   return percentile(ms, 0.99);
 }
