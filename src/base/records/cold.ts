@@ -30,6 +30,10 @@ export class ColdRead extends ProglogError {
   }
 }
 
+/** For each message that advises a tiered server to give up its disk. Servers evict at different times. */
+export const LAST_COPY_ADVICE =
+  "First run proglog archive verify: while the archive is damaged, keep the data of this disk, which may have the last copy";
+
 /** Whether a reader should fetch and try again. `fetches` counts its fetches since its last progress. */
 export function needsFetch(error: unknown, fetches: number): error is ColdRead {
   return error instanceof ColdRead && fetches < fetchesPerReadMax;

@@ -27,7 +27,8 @@ const REMEDIES = {
   schema_changes: "Let the client register fewer schemas at once.",
   partitions: "Delete topics that are not used.",
   erasures: "Run fewer erasures of one topic at once.",
-  erased_ranges: "Delete old records, or shorten the retention.",
+  erased_ranges:
+    "Erase fewer and wider ranges. A range is forgotten only when retention has deleted all older records, cold ones too.",
   producers: "Let the client reuse its producers, or give them names.",
   producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
   transactional_ids: "Let the client keep its transactional ids when it restarts.",

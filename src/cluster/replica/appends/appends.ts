@@ -485,7 +485,7 @@ export class Appends {
     if (freeBytes >= this.#log.space.reserveBytes) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
-      `the disk of another replica is nearly full (${freeBytes} bytes free); free disk space there or delete old records`,
+      `the disk of another replica is nearly full (${freeBytes} bytes free); free disk space there. The status of that server has the cause`,
       { notAppended: true, details: { free_bytes: String(freeBytes) } },
     );
   }

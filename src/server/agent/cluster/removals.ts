@@ -1,4 +1,4 @@
-import { Deferred, membersOf, ProglogError, sleep } from "#base";
+import { Deferred, LAST_COPY_ADVICE, membersOf, ProglogError, sleep } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { Hello, HelloAnswer, Refused } from "#cluster/transport";
@@ -122,9 +122,11 @@ export class Removals {
   #reportOwnRemoval(reason: string): void {
     if (this.#isReported) return;
     this.#isReported = true;
+    const { limitBytes, coldSegments } = this.#deps.replica.tiering;
+    const before = limitBytes > 0 || coldSegments > 0 ? `. ${LAST_COPY_ADVICE}` : "";
     const text =
       `${reason}, and cannot rejoin with this data: ` +
-      "to add it as a new server, empty its data directory";
+      `to add it as a new server, empty its data directory${before}`;
     this.#deps.onRemoved(new ProglogError("REMOVED", text));
   }
 }

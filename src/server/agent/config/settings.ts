@@ -413,7 +413,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionTotalBytes: retention(
     "size",
     "delete the oldest records of all topics when the log is larger than this, whatever their own " +
-      "retention is. The leader's value applies, so give all servers the same",
+      "retention is; with local-bytes, it counts and deletes cold records too. The leader's value applies, so give all servers the same",
   ),
   scrubBytesPerSecond: size(
     "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",

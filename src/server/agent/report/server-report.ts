@@ -60,6 +60,7 @@ export class ServerReport {
     return warningsOf(own, {
       config,
       readiness,
+      ofLeader: this.#leader.of(own),
       space: log.space,
       readings: this.#readings,
       reached: this.#deps.reached(),

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { hearing } from "../../../../test/support/heard.ts";
 import { ProglogError, reportLimit } from "#base";
-import type { ArchiveStatus, ClusterMember, ClusterStatus, Observer } from "#base";
+import type { ArchiveStatus, ClusterMember, ClusterStatus, Observer, Tiering } from "#base";
 import { completeConfig } from "../config/config.ts";
 import * as limits from "../limits.ts";
 import { startObservation } from "../observation.ts";
@@ -155,6 +155,61 @@ describe("warnings", () => {
       said({ archive: { ...failing, state: "archiving" } }),
       /^critical archive-damaged/,
     );
+  });
+
+  describe("of a tiered server", () => {
+    const counts = { lostSegments: 0, fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchMs: 0 };
+    const tiered = (localGiB: number, changes: Partial<Tiering> = {}, archive = ARCHIVE) => {
+      const sizes = { limitBytes: 8 * GiB, localBytes: localGiB * GiB, coldBytes: 900 * GiB };
+      const tiering = { ...counts, ...sizes, ...changes };
+      return { ...HEALTHY, storage: { ...STORAGE, tiering }, archive };
+    };
+    const DOWN = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
+    const FOLLOWS = { answeredBy: "b", archive: { ...ARCHIVE, state: "standby" } } as const;
+    const adviceOf = (code: string, status: ClusterStatus, facts: ServerFacts): string =>
+      warningsOf(status, facts).find((each) => each.code === code)?.advice ?? "";
+
+    test("name the cause of a full disk, and never a retention", () => {
+      const cases: readonly (readonly [ClusterStatus, ClusterStatus | undefined, RegExp])[] = [
+        [tiered(20, {}, DOWN), undefined, /make its store work again/],
+        [tiered(9, {}, { ...DOWN, state: "stopped" }), undefined, /make its store work again/],
+        [tiered(7), undefined, /too small for its local-bytes/],
+        [tiered(7, { coldBytes: 0 }), undefined, /too small for its local-bytes/],
+        [tiered(20, { limitBytes: 0 }), undefined, /downloads all its cold records/],
+        [{ ...tiered(9), ...FOLLOWS }, tiered(9, {}, DOWN), /make its store work again/],
+        [{ ...tiered(20), ...FOLLOWS }, undefined, /the leader's status/],
+        [{ ...tiered(20), ...FOLLOWS }, HEALTHY, /the leader has no archive/],
+        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes as the leader has/],
+        [{ ...HEALTHY, archive: ARCHIVE }, undefined, /only in the archive with --local-bytes/],
+      ];
+      for (const [code, freeBytes] of [
+        ["disk-full", 0],
+        ["disk-low", GiB],
+      ] as const) {
+        const facts = { ...server().facts, space: { freeBytes, reserveBytes: GiB / 8 } };
+        for (const [status, ofLeader, expected] of cases) {
+          const advice = adviceOf(code, status, { ...facts, ofLeader });
+          assert.match(advice, expected);
+          assert.doesNotMatch(advice, /retention|fewer records/);
+        }
+        assert.match(adviceOf(code, HEALTHY, facts), /--retention-total-bytes/);
+      }
+    });
+
+    test("protect the last copy", () => {
+      const { observer, facts } = server();
+      observer.count("log_scrub_damaged_ranges_total", 1);
+      observer.gauge("consumer_state_damaged", 1);
+      const damaged = tiered(7, { lostSegments: 1 }, { ...ARCHIVE, problem: "a pack is missing" });
+      for (const code of ["damage", "cold-records-lost", "archive-damaged"])
+        assert.match(adviceOf(code, damaged, facts), /may have the last copy/, code);
+      assert.match(adviceOf("consumer-state-damaged", damaged, facts), /transfer-leader.*--force/);
+      const stopped = tiered(7, {}, { ...DOWN, state: "stopped" });
+      assert.match(adviceOf("archive-stopped", stopped, facts), /keep the location/);
+      const limited = { ...HEALTHY, storage: { ...STORAGE, retentionTotalBytes: GiB } };
+      assert.match([...differencesOf(tiered(7), limited)][0]?.advice ?? "", /counts cold records/);
+      assert.doesNotMatch(adviceOf("damage", HEALTHY, facts), /archive/);
+    });
   });
 
   const gauges: readonly (readonly [string, Record<string, string>, number, number, RegExp])[] = [

@@ -3,13 +3,15 @@
  * as far as one server can see them without a history. Messages name their server, because followers
  * pass on those of the leader.
  */
-import { CONSUMERS_TOPIC, remedyFor } from "#base";
+import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { AgentConfig } from "../config/settings.ts";
 import * as limits from "../limits.ts";
 import type { Readiness } from "../status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
+import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
+import type { Views } from "./tiering-advice.ts";
 
 /** What a server knows besides its answer to `GetStatus`. */
 export interface ServerFacts {
@@ -18,6 +20,8 @@ export interface ServerFacts {
     "fsync" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
   >;
   readonly readiness: Readiness;
+  /** On a follower: a recent answer of the leader to `GetStatus`, if there is one. */
+  readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   readonly reached: readonly ReachedLimit[];
@@ -28,6 +32,8 @@ export interface ServerFacts {
 type Warnings = Generator<StatusWarning, void>;
 
 const DAY_MS = 86_400_000;
+const KEEP_DISKS =
+  "Until then, empty or replace no server's disk, because it may have the last copy.";
 
 /** The files that a server loads again, by the beginning of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
@@ -39,15 +45,17 @@ const RELOADED: Readonly<Record<string, string>> = {
 
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
   const name = status.answeredBy;
+  const leads = status.leader === name;
+  const views = { own: status, leader: leads ? status : facts.ofLeader };
   return [
     ...ofMembers(status, facts),
-    ...ofDisk(status, facts),
-    ...ofTiering(status),
+    ...ofDisk(status, facts, views),
+    ...ofTiering(status, views),
     ...ofSpeed(name, facts),
     ...ofLimits(name, facts),
     ...ofFiles(name, facts),
     ...ofOrigins(name, facts),
-    ...(status.leader === name ? [...ofArchive(status, facts), ...ofClients(facts)] : []),
+    ...(leads ? [...ofArchive(status, facts, views), ...ofClients(facts, views)] : []),
   ];
 }
 
@@ -59,7 +67,9 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
     yield warning(
       "retention-differs",
       `${both} differ in retention-total-bytes, so another leader may delete more records.`,
-      "Give all servers the same value.",
+      isTiered({ own, leader })
+        ? "Give all servers the same value. It counts cold records too, so a value that fits a disk deletes them."
+        : "Give all servers the same value.",
     );
   }
   if ((own.archive === undefined) !== (leader.archive === undefined)) {
@@ -105,10 +115,11 @@ function* ofMembers(status: ClusterStatus, { readiness }: ServerFacts): Warnings
   }
 }
 
-function* ofDisk({ answeredBy: name, damaged }: ClusterStatus, facts: ServerFacts): Warnings {
+function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warnings {
+  const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
   const free = `The disk of ${name} has ${size(freeBytes)} free.`;
-  const makeRoom = "Enlarge the disk, or keep fewer records with --retention-total-bytes.";
+  const makeRoom = roomAdvice(views);
   if (freeBytes < reserveBytes) {
     yield critical(
       "disk-full",
@@ -131,10 +142,11 @@ function* ofDisk({ answeredBy: name, damaged }: ClusterStatus, facts: ServerFact
   }
   const ranges = facts.readings.sum("log_scrub_damaged_ranges_total");
   if (ranges > 0) {
+    const before = isTiered(views) ? ` ${LAST_COPY_ADVICE}.` : "";
     yield critical(
       "damage",
       `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.`,
-      "The disk returns other bytes than were written: replace it. proglog log verify shows where.",
+      `The disk returns other bytes than were written: replace it. proglog log verify shows where.${before}`,
     );
   }
   if (facts.config.fsync === "relaxed") {
@@ -146,20 +158,20 @@ function* ofDisk({ answeredBy: name, damaged }: ClusterStatus, facts: ServerFact
   }
 }
 
-function* ofTiering({ answeredBy: name, storage }: ClusterStatus): Warnings {
+function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {
   const { limitBytes = 0, localBytes = 0, lostSegments = 0 } = storage?.tiering ?? {};
   if (lostSegments > 0) {
     yield critical(
       "cold-records-lost",
       `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
-      "proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket.",
+      `proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket. ${KEEP_DISKS}`,
     );
   }
-  if (limitBytes > 0 && localBytes > limits.localBytesExcessRatio * limitBytes) {
+  if (isAboveLimit(views.own)) {
     yield warning(
       "above-local-bytes",
       `${name} has ${size(localBytes)} of the log on its disk, although local-bytes is ${size(limitBytes)}.`,
-      "Only archived segments leave the disk. If this stays, check the archive.",
+      evictionAdvice(views),
     );
   }
 }
@@ -235,15 +247,18 @@ function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
   );
 }
 
-function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnings {
+function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: Views): Warnings {
   if (archive === undefined) return;
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
+  const keepDisks = isTiered(views) ? ` ${KEEP_DISKS}` : "";
   if (state === "stopped") {
     yield critical(
       "archive-stopped",
       `The archive has a problem that retries do not solve${reason}`,
-      "Correct the cause. Until then, new records may have no copy outside of the cluster.",
+      isTiered(views)
+        ? "Correct the cause, but keep the location and its objects: they are the only copy of the older records. Until then, no segment leaves the disks."
+        : "Correct the cause. Until then, new records may have no copy outside of the cluster.",
     );
   } else if (state === "retrying") {
     yield warning(
@@ -255,7 +270,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnin
     yield critical(
       "archive-damaged",
       `The archive is damaged${reason}`,
-      "Look for an intact copy in an earlier version of the bucket.",
+      `Look for an intact copy in an earlier version of the bucket.${keepDisks}`,
     );
   } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
     yield warning(
@@ -267,7 +282,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnin
 }
 
 /** Only the leader has these gauges. */
-function* ofClients({ readings }: ServerFacts): Warnings {
+function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
     if (value < limits.tableNearlyFullRatio) continue;
     const table = labels["table"] ?? "";
@@ -294,10 +309,13 @@ function* ofClients({ readings }: ServerFacts): Warnings {
     );
   }
   if (readings.sum("consumer_state_damaged") > 0) {
+    const first = isTiered(views)
+      ? "A server that joined after the loss of a pack lacks state that the older ones have: first make one of those the leader with proglog cluster transfer-leader. "
+      : "";
     yield critical(
       "consumer-state-damaged",
       `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire.`,
+      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");

@@ -1,6 +1,6 @@
 /** The files that stand for cold segments: their list, and their indexes. */
 import { join } from "node:path";
-import { assert, concatBytes, ProglogError, TOPICS_LEVEL } from "#base";
+import { assert, concatBytes, LAST_COPY_ADVICE, ProglogError, TOPICS_LEVEL } from "#base";
 import {
   directoryError,
   durably,
@@ -56,7 +56,10 @@ async function readColdList({ disk, directory }: Place): Promise<ColdList> {
   } finally {
     await file.close();
   }
-  throw damagedFile(path, "is damaged: replace this server, or restore it from the archive");
+  throw damagedFile(
+    path,
+    `is damaged: replace this server, or restore it from the archive. ${LAST_COPY_ADVICE}`,
+  );
 }
 
 function unlessUnreadable(error: unknown): undefined {

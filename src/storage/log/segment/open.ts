@@ -1,6 +1,6 @@
 /** Opens the segments that recovery has found: sealed ones by their sizes, the active one by its closing state or a scan. */
 
-import { assert, type ProglogError, TOPICS_LEVEL } from "#base";
+import { assert, LAST_COPY_ADVICE, type ProglogError, TOPICS_LEVEL } from "#base";
 import type { Configuration } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
@@ -261,7 +261,8 @@ async function sideFromSegmentBefore(
   if (before === undefined || control === undefined) return undefined;
   if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {
     const what = "and the .side file after it are both damaged: replace this server";
-    throw damagedFile(before.path("log"), what);
+    const isTiered = chain.some(({ cold }) => cold !== undefined);
+    throw damagedFile(before.path("log"), isTiered ? `${what}. ${LAST_COPY_ADVICE}` : what);
   }
   return {
     ...(chain[chain.length - 1] as ChainLink).head,

@@ -1,0 +1,62 @@
+/**
+ * The advice that differs with tiering. The archive then has the only copy of the oldest records, which take almost no
+ * room on a disk. So the usual remedies, less retention and a new disk, can lose records without solving anything.
+ */
+import type { ClusterStatus } from "#base";
+import * as limits from "../limits.ts";
+
+type Seen = Pick<ClusterStatus, "storage" | "archive">;
+
+/** A server's own status, and that of its leader if it is known. Only the leader knows the state of the archive. */
+export interface Views {
+  readonly own: Seen;
+  readonly leader: Seen | undefined;
+}
+
+const KEEP_HISTORY =
+  "Deleting the oldest records frees almost no space, because they are only in the archive.";
+
+export function isTiered({ own, leader }: Views): boolean {
+  return (own.storage?.tiering ?? leader?.storage?.tiering) !== undefined;
+}
+
+/** The advice for a full disk. */
+export function roomAdvice(views: Views): string {
+  const { tiering } = views.own.storage ?? {};
+  if (tiering === undefined) {
+    if (isTiered(views)) return "Give it --local-bytes as the leader has, or enlarge the disk.";
+    // Any other server may have cold segments, which the leader's total retention would delete.
+    return views.own.archive === undefined
+      ? "Enlarge the disk, or keep fewer records with --retention-total-bytes."
+      : "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
+  }
+  if (tiering.limitBytes === 0) {
+    return "With local-bytes 0, the server downloads all its cold records from the archive. Enlarge the disk, or set --local-bytes again.";
+  }
+  const advice =
+    hasFailingArchive(views) || isAboveLimit(views.own)
+      ? `${evictionAdvice(views)} Until then, only a larger disk helps.`
+      : "The disk is too small for its local-bytes. Lower --local-bytes to about half of the disk, or enlarge the disk. Segments leave it only while the archive works.";
+  const isHistoryCold = tiering.coldBytes > 0;
+  return isHistoryCold ? `${advice} ${KEEP_HISTORY}` : advice;
+}
+
+export function isAboveLimit({ storage }: Seen): boolean {
+  const { limitBytes = 0, localBytes = 0 } = storage?.tiering ?? {};
+  return limitBytes > 0 && localBytes > limits.localBytesExcessRatio * limitBytes;
+}
+
+/** The advice for a server whose segments stay on its disk. */
+export function evictionAdvice(views: Views): string {
+  const rule = "Only archived segments leave the disk";
+  if (hasFailingArchive(views))
+    return `${rule}, and the leader cannot write to the archive: make its store work again.`;
+  if (views.leader !== undefined && views.leader.archive === undefined)
+    return `${rule}, and the leader has no archive: give it the same --archive as this server.`;
+  return `${rule}. Check the archive in the leader's status, and look for log.tiering-failed in this server's log.`;
+}
+
+function hasFailingArchive({ leader }: Views): boolean {
+  const state = leader?.archive?.state;
+  return state === "retrying" || state === "stopped";
+}
