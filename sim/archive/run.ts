@@ -203,10 +203,11 @@ export class ArchiveRun {
       this.archivers.find(({ hasCaughtUp }) => hasCaughtUp);
     await this.#until("A9", () => repairs.undone(leader(), ["lost", "shortened"]));
     if ((await repairs.undone(leader(), HARM_KINDS)) !== undefined) {
-      // The next leader must continue the scrub. A round is due within seconds here, not within a week.
+      // The next leader must continue the scrub. It finds a flipped bit in its next round at the latest.
       leader()?.claimAgain();
       const scrubMs = SCRUB_MS * archive.bucket.direct.objects.size;
-      await this.#until("A9", () => repairs.undone(leader(), HARM_KINDS), SETTLE_MS + scrubMs);
+      const roundMs = Math.max(SETTLE_MS, stage.mixture.limits.scrubRoundMs ?? 0);
+      await this.#until("A9", () => repairs.undone(leader(), HARM_KINDS), roundMs + scrubMs);
     }
     await repairs.putBack();
     if (archive.harms.length > 0)

@@ -256,7 +256,8 @@ export function harmedTail(): Promise<readonly Violation[]> {
 
 /** Under one leader, the store harms three packs in three ways, and loses the newest tail object. */
 export function harmedPacks(): Promise<readonly Violation[]> {
-  const limits = { ...CALM.limits, checkIntervalMs: 1_000, scrubRoundMs: 20_000 };
+  // The next round of the scrub is too late for the missing pack, so only the comparison finds that in time.
+  const limits = { ...CALM.limits, checkIntervalMs: 1_000, scrubRoundMs: 150_000 };
   return playScript({ ...SMALL_SEGMENTS, scrubBytesPerSecond: 4e6, limits }, async (script) => {
     const { play, owner, repairs, stage } = script;
     const { direct } = stage.archive.bucket;
