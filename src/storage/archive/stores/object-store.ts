@@ -1,3 +1,5 @@
+import { ProglogError } from "#base";
+
 /**
  * The place of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
  *
@@ -31,6 +33,14 @@ export interface ObjectStore {
   list(prefix: string, options?: ListOptions): AsyncIterable<ListedObject>;
   /** A missing object is no error. */
   delete(keys: readonly string[], options?: CallOptions): Promise<void>;
+}
+
+/**
+ * Whether the store has moved an object to a storage class that cannot be read at once. Its content is not
+ * lost, and only an operator can make it readable, so the code is `CONFIGURATION`. The detail `key` names it.
+ */
+export function isFrozen(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && error.details["frozen"] === "true";
 }
 
 export interface CallOptions {

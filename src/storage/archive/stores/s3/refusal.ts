@@ -16,6 +16,7 @@ const RENEW_KEYS =
   "variables need a restart";
 const CHECK_ENCRYPTION = "Check --archive-encryption and --archive-kms-key";
 const CHECK_ADDRESS = "Check the endpoint and the region";
+const FROZEN = "InvalidObjectState";
 
 /** The codes that reject the credentials themselves. */
 const KEY_ADVICE: Readonly<Record<string, string>> = {
@@ -36,17 +37,34 @@ const ADVICE: Readonly<Record<string, string>> = {
     "s3:PutObject and s3:DeleteObject. If the bucket's policy demands encryption, set --archive-encryption",
   RequestTimeTooSkewed: "Set the clock of this machine",
   NotImplemented: "The store must support If-Match and If-None-Match on PUT",
-  InvalidObjectState: "Move the objects back to a storage class that can be read at once",
+  [FROZEN]:
+    "The store has frozen this object in an offline storage class, and its content is not lost. Restore it in the " +
+    "store, copy it to a class that can be read at once, and change the rule that has moved it",
 };
 
-/** Codes below status 500 after which the same request can succeed. */
+/**
+ * The codes that AWS's SDKs retry as throttling, whatever the status is: most come with 400, and one with 403.
+ * The lists of JavaScript v3 and Go v2 are equal, and include those of Java and botocore.
+ */
+const THROTTLING: ReadonlySet<string> = new Set([
+  ...["SlowDown", "Throttling", "ThrottlingException", "ThrottledException"],
+  ...["RequestThrottled", "RequestThrottledException", "EC2ThrottledException"],
+  ...["TooManyRequestsException", "RequestLimitExceeded", "LimitExceededException"],
+  ...["BandwidthLimitExceeded", "ProvisionedThroughputExceededException"],
+  ...["PriorRequestNotComplete", "TransactionInProgressException"],
+]);
+
+/** Further codes below status 500 after which the same request can succeed. */
 const PASSING: ReadonlySet<string> = new Set([
-  ...["RequestTimeout", "IncompleteBody", "BadDigest", "InternalError", "SlowDown"],
+  ...["RequestTimeout", "IncompleteBody", "BadDigest", "InternalError"],
+  ...["RequestTimeoutException", "InternalFailure", "TooManyRequests"],
   ...["ConditionalRequestConflict", "OperationAborted", "ServiceUnavailable"],
 ]);
-const PASSING_STATUSES: ReadonlySet<number> = new Set([307, 408, 409, 429]);
+const PASSING_STATUSES: ReadonlySet<number> = new Set([307, 408, 409]);
 
 function codeOf({ status, code }: Refusal): ErrorCode {
+  // S3 passes the throttling of its key service on as `KMS.ThrottlingException`.
+  if (status === 429 || THROTTLING.has(code.replace(/^KMS\./, ""))) return "UNAVAILABLE";
   if (status === 507 || /Quota|StorageFull/.test(code)) return "RESOURCE_EXHAUSTED";
   if (status === 501) return "CONFIGURATION";
   const passes = status >= 500 || PASSING_STATUSES.has(status) || PASSING.has(code);
@@ -65,8 +83,8 @@ function adviceFor({ code, message }: Refusal): string {
   return (Object.hasOwn(ADVICE, code) ? ADVICE[code] : undefined) ?? CHECK_ADDRESS;
 }
 
-/** `action` is such as "reading s3://bucket/head". */
-export function refusalError(action: string, refusal: Refusal): ProglogError {
+/** `action` is such as "reading s3://bucket/head". `key` is that of the object that was read. */
+export function refusalError(action: string, refusal: Refusal, key = ""): ProglogError {
   const { status, code, message } = refusal;
   const errorCode = codeOf(refusal);
   const advice =
@@ -78,5 +96,6 @@ export function refusalError(action: string, refusal: Refusal): ProglogError {
   return new ProglogError(
     errorCode,
     `${action} failed with ${answer}${quoted}${typeof advice === "string" ? `. ${advice}` : ""}`,
+    code === FROZEN ? { details: { frozen: "true", key } } : {},
   );
 }

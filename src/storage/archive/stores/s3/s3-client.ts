@@ -96,12 +96,8 @@ export class S3Client {
       if (answer.status >= 200 && answer.status < 300) {
         return this.#confirmed(answer, encryption[ENCRYPTION_HEADER]);
       }
-      const error = await readXml(answer);
-      const refusal = this.refusalOf(
-        answer.status,
-        error?.name === "Error" ? error : undefined,
-        credentials,
-      );
+      const error = errorIn(await readXml(answer));
+      const refusal = this.refusalOf(answer.status, error, credentials);
       if (corrections === CORRECTIONS_MAX) return refusal;
       if (refusal.code === "RequestTimeTooSkewed") {
         if (!this.#correctTime(answer)) return refusal;
@@ -183,6 +179,12 @@ export class S3Client {
     this.#address = { ...this.#address, region };
     return true;
   }
+}
+
+/** S3 sends an `Error`. Gateways that follow AWS's other services wrap it in an `ErrorResponse`. */
+function errorIn(root: XmlElement | undefined): XmlElement | undefined {
+  const elements = root?.name === "ErrorResponse" ? root.children : [root];
+  return elements.find((element) => element?.name === "Error");
 }
 
 export function isRefusal(result: Answer | Refusal): result is Refusal {

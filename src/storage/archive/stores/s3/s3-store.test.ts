@@ -215,6 +215,49 @@ describe("the S3 client", () => {
     }
   });
 
+  test("throttling passes with every status, for every kind of request", async (t) => {
+    const { s3, store } = await setUp(t);
+    const codes =
+      "Throttling ThrottlingException ThrottledException RequestThrottledException TooManyRequestsException " +
+      "ProvisionedThroughputExceededException TransactionInProgressException RequestLimitExceeded " +
+      "BandwidthLimitExceeded LimitExceededException RequestThrottled SlowDown PriorRequestNotComplete " +
+      "EC2ThrottledException RequestTimeoutException KMS.ThrottlingException";
+    const error = "<Error><Code>Throttling</Code></Error>";
+    const writes = [
+      () => store.put("packs/a", text("a")),
+      () => store.swap("head", BYTE, undefined),
+      () => store.delete(["packs/a"]),
+      () => keysIn(store, "packs/"),
+    ];
+    for (const answer of [
+      ...codes.split(" ").map((code) => refuse(400, code)),
+      refuse(403, "RequestThrottled"),
+      refuse(429, "QuotaExceeded"),
+      reply(400, `<ErrorResponse>${error}</ErrorResponse>`),
+      ...[429, 503, 509].map((status) => reply(status)),
+    ]) {
+      s3.replyWith(answer);
+      for (const call of [...writes, () => store.get("packs/a")])
+        await assert.rejects(call, UNAVAILABLE);
+    }
+    s3.replyWith(refuse(200, "Throttling"));
+    for (const call of writes) await assert.rejects(call, UNAVAILABLE);
+    s3.replyWith(reply(200, `<DeleteResult>${error}</DeleteResult>`));
+    await assert.rejects(store.delete(["packs/a"]), UNAVAILABLE);
+    s3.replyWith(refuse(400, "Throttling"));
+    await assert.rejects(store.put("packs/a", bodyOf(LONG)), UNAVAILABLE);
+  });
+
+  test("a frozen object is neither missing nor a problem of the credentials", async (t) => {
+    const { s3, store } = await setUp(t);
+    s3.replyWith(refuse(403, "InvalidObjectState"));
+    await assert.rejects(store.get("packs/a"), {
+      code: "CONFIGURATION",
+      message: /shop\/packs\/a .* has frozen this object .* is not lost/,
+      details: { frozen: "true", key: "packs/a" },
+    });
+  });
+
   test("a 404 that is not NoSuchKey does not look like a missing object", async (t) => {
     const { s3, store } = await setUp(t);
     s3.replyWith(reply(404, "<html>Not found</html>"));

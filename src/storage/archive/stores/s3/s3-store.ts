@@ -48,7 +48,7 @@ export class S3Store implements ObjectStore {
     if (isRefusal(answer)) {
       // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
       if (answer.code === "NoSuchKey") return undefined;
-      throw refusalError(action, answer);
+      throw refusalError(action, answer, key);
     }
     const [, first = "0", total = answer.status === 200 ? answer.headers["content-length"] : ""] =
       /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers["content-range"] ?? "") ?? [];
