@@ -251,7 +251,7 @@ function isSame(a: PartitionId, b: PartitionId): boolean {
   return a.topicId === b.topicId && a.partition === b.partition;
 }
 
-async function recordsIn(batch: Uint8Array): Promise<[number, string | null][]> {
+export async function recordsIn(batch: Uint8Array): Promise<[number, string | null][]> {
   const records: [number, string | null][] = [];
   for (const cursor = await openBatch(batch); cursor.next();) {
     const { offset, value } = cursor.record();

@@ -12,6 +12,7 @@ import {
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
+import { lossLines } from "../archive/losses.ts";
 import { moment, wholeNumber } from "../client-options.ts";
 import { notice } from "../output/notice.ts";
 import { sizeInWords } from "../output/words.ts";
@@ -25,6 +26,7 @@ interface RestoreOptions extends StoreChoice {
   readonly takeOver?: boolean;
   readonly force?: boolean;
   readonly allowLostErasures?: boolean;
+  readonly allowLostPacks?: boolean;
 }
 
 export function define(command: Command, run: Run): void {
@@ -58,11 +60,13 @@ export function define(command: Command, run: Run): void {
       "--force",
       "take over also an archive that has the only copy of its cluster's older records",
     )
-    .addOption(
-      new Option(
-        "--allow-lost-erasures",
-        "restore a target before a lost part of the archive; records that this part erased come back",
-      ).conflicts("takeOver"),
+    .option(
+      "--allow-lost-erasures",
+      "restore a target before a lost part of the archive; records that this part erased come back",
+    )
+    .option(
+      "--allow-lost-packs",
+      "with --take-over: continue behind missing, damaged or frozen packs, and print the offsets of their records",
     )
     .addHelpText(
       "after",
@@ -93,6 +97,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
       takeOver,
       force: options.force,
       allowLostErasures: options.allowLostErasures,
+      allowLostPacks: options.allowLostPacks,
       signal,
       observer: terminal.observer(json),
       onStart: ({ totalBytes, neededBytes, freeBytes, reserveBytes }) => {
@@ -109,14 +114,15 @@ async function restore(context: Context, location: string, options: RestoreOptio
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
     }),
   );
-  const { clusterId } = restored;
+  const { clusterId, losses } = restored;
   if (json) {
-    out.json({ dataDir, ...pointJson(restored), clusterId, tookOver: takeOver });
+    out.json({ dataDir, ...pointJson(restored), clusterId, tookOver: takeOver, ...losses });
     return;
   }
   const archive = takeOver ? ` --archive ${locationWords(location, options)}` : "";
+  for (const line of losses === undefined ? [] : lossLines(losses)) out.line(line);
   out.line(
-    `restored everything up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
+    `restored everything${losses === undefined ? "" : " else"} up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
   );
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
   if (restored.coldBytes !== undefined)

@@ -8,7 +8,7 @@ import type { ClusterLog, ReplicaTiming } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import { Archiving, storeOf } from "./archive/archiving.ts";
-import { checkNewCluster, prepareJoin } from "./archive/join.ts";
+import { checkNewCluster, hasUnreadablePacks, prepareJoin } from "./archive/join.ts";
 import { backupsOf } from "./archive/pack-source.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
@@ -148,7 +148,8 @@ async function prepareDirectory(
   const restores = mayFill && config.archiveRestore;
   if (restores) await restoreForStart(config, { store, ...options });
   const tiers = mayFill && !restores && config.localBytes > 0;
-  const joins = tiers && startsAs(config).waitsIfNew;
+  const waits = mayFill && !restores && startsAs(config).waitsIfNew;
+  const joins = waits && (tiers || (await hasUnreadablePacks({ store, ...options })));
   if (tiers && !joins && state === "none") await checkNewCluster({ store, ...options });
   const isPrepared =
     joins && (await prepareJoin(config, { store, ...options }, state === "incomplete"));

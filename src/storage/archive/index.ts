@@ -5,7 +5,7 @@
  * objects never change, except `head`, which is replaced by compare-and-swap.
  */
 export * as limits from "./limits.ts";
-export type { ObjectStore, StoredObject } from "./stores/object-store.ts";
+export { isFrozen, type ObjectStore, type StoredObject } from "./stores/object-store.ts";
 export { commandText, s3Words, shellWord } from "./stores/advice.ts";
 export { checkConditions } from "./stores/conditions.ts";
 export { openStore, storeKind } from "./stores/open-store.ts";
@@ -41,9 +41,13 @@ export {
   type RestorePlan,
   type RestoreTarget,
 } from "./restore/plan.ts";
-export type { Progress } from "./restore/reading.ts";
+export { type Progress, readView } from "./restore/reading.ts";
 export { abortOpenTransactions, appendLaterErasures } from "./restore/later-erasures.ts";
 export { checkPacksListed, verifyArchive } from "./restore/verify.ts";
-export { restoreLog } from "./restore/restore.ts";
+export { type LossReport, restoreBehindLosses } from "./restore/behind-losses.ts";
+export type { LostRange } from "./restore/lost-ranges.ts";
+export { lacksLastPack, listLastPack } from "./restore/left-out.ts";
+export { Survey } from "./restore/survey.ts";
+export { type ColdRestore, restoreLog } from "./restore/restore.ts";
 export { fillForJoin, planJoin } from "./tiering/cold-start.ts";
 export { ColdPacks } from "./tiering/cold-packs.ts";

@@ -42,6 +42,7 @@ export {
   cursorOfMarker,
   decodeSide,
   encodeSide,
+  markerAt,
   markerOf,
   type PrefixMarker,
   type Side,
@@ -70,7 +71,7 @@ export {
 } from "./format/compaction-entry.ts";
 export type { Control, SideState } from "./format/control-entries.ts";
 export { withoutRemoved } from "./format/emptied-entries.ts";
-export { erasedRangesMax } from "./limits.ts";
+export { erasedRangesMax, lostOffsetsPerEntry } from "./limits.ts";
 export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
 export { eraseRecords, isErasable, type OffsetRange } from "./format/erased-batch.ts";
 export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";

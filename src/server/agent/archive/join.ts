@@ -1,10 +1,12 @@
 /** A new server of a cluster with tiering takes the history from the archive, as cold segments. */
-import { commandText, fillForJoin, peekHead, planJoin } from "#storage/archive";
+import { commandText, fillForJoin, isFrozen, peekHead, planJoin } from "#storage/archive";
 import type { HeadSummary } from "#storage/archive";
-import { hasCode, keepAlive, misconfigured, ProglogError } from "#base";
+import { hasCode, keepAlive, misconfigured, ProglogError, systemClock } from "#base";
 import { ProducerTable } from "#cluster/replica";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { DataLogSettings } from "../data-log.ts";
+import * as limits from "../limits.ts";
+import { failureWithin } from "./failure-within.ts";
 import { accessTo, create } from "./restore.ts";
 import type { StartOptions } from "./restore.ts";
 
@@ -34,7 +36,7 @@ export async function prepareJoin(
       observer.log("info", "archive.join-prepared", { cluster_id: owner, index: log.lastIndex });
     });
   } catch (error) {
-    if (!hasCode(error, "DATA_LOSS")) throw error;
+    if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
     const reason = `${error.message}. This server can join only if the leader has these entries`;
     observer.log("warn", "archive.failed", { task: "restore", code: error.code, reason });
     await create(settings, opening, () => Promise.resolve());
@@ -42,6 +44,22 @@ export async function prepareJoin(
     release();
   }
   return true;
+}
+
+/**
+ * Whether a new server without `local-bytes` must begin with cold segments too, because its leader cannot send the
+ * entries of lost or frozen packs. Such a server otherwise needs no store, so this does not wait long for one.
+ */
+export async function hasUnreadablePacks({ store, observer }: StartOptions): Promise<boolean> {
+  let hasLosses = false;
+  const failure = await failureWithin(systemClock, limits.archiveAdmissionMsMax, async (signal) => {
+    if ((await peekHead({ store, signal }))?.isOnlyCopy !== true) return;
+    hasLosses = (await planJoin({ store, signal }))?.hasLosses === true;
+  }).finally(keepAlive());
+  if (failure === undefined) return hasLosses;
+  const reason = `the server joins without having read ${store.location}: ${failure.message}`;
+  observer.log("warn", "archive.failed", { task: "head", code: failure.code, reason });
+  return false;
 }
 
 /** Throws `CONFIGURATION` if a new cluster would start beside the only copy of another one's records. */

@@ -10,15 +10,22 @@ import {
   Downloads,
   firstUploadUnfinished,
   isIncomplete,
+  lacksLastPack,
+  listLastPack,
   NO_OWNER,
   planRestore,
+  readView,
+  restoreBehindLosses,
   restoreLog,
+  Survey,
   takeOver,
   takeOverForStart,
 } from "#storage/archive";
 import type {
+  ColdRestore,
   CommandOptions,
   Head,
+  LossReport,
   ObjectStore,
   Progress,
   RestorePlan,
@@ -36,7 +43,7 @@ import {
 } from "#base";
 import type { Observer } from "#base";
 import type { Disk } from "#storage/log";
-import { recoverAlone } from "#cluster/replica";
+import { ProducerTable, recoverAlone } from "#cluster/replica";
 import { defaultNodeName } from "../config/settings.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
@@ -57,6 +64,8 @@ export interface RestoreDirectoryOptions {
   readonly force?: boolean | undefined;
   /** Accepts a target before a lost part of the archive, although that part may have erased records. */
   readonly allowLostErasures?: boolean | undefined;
+  /** With `takeOver`: continues behind missing, damaged and frozen packs. It reads all packs to find them. */
+  readonly allowLostPacks?: boolean | undefined;
   readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
   readonly onProgress?: ((progress: Progress) => void) | undefined;
   readonly observer?: Observer | undefined;
@@ -73,6 +82,8 @@ export interface RestoredDirectory {
   readonly sizeBytes: number;
   /** The part of it that is only in the archive; absent if there is none. */
   readonly coldBytes?: number;
+  /** Absent unless the restore has passed packs. */
+  readonly losses?: LossReport;
 }
 
 /**
@@ -83,22 +94,30 @@ export async function restoreDataDirectory(
   options: RestoreDirectoryOptions,
 ): Promise<RestoredDirectory> {
   const { store, dataDir, target = END, allowLostErasures, onProgress, observer } = options;
+  const { allowLostPacks = false } = options;
   const access = accessTo(options);
   if (options.takeOver === true && target.kind !== "end") {
     const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
     throw invalid(text);
   }
+  await checkAllowances(options, access);
   // First, so that a wrong location or time changes neither the directory nor the owner.
-  const checked = await planRestore({ ...access, target, allowLostErasures });
+  const checked = await planRestore({ ...access, target, allowLostErasures, allowLostPacks });
   if (target.kind === "end") warnIfUnfinished(checked, observer);
   if (options.takeOver === true && isBackup(checked.view.head)) {
     const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
     throw invalid(text);
   }
   // A take-over stops the former owner, which may be the only one that can repair the archive.
+  const survey = allowLostPacks ? new Survey(access) : undefined;
   if (options.takeOver === true) {
-    checkTakeOver(store, checked.view.head, options.force);
-    await checkPacksListed({ ...access, view: checked.view }, checked.firstIndex);
+    const { view } = checked;
+    checkTakeOver(store, view.head, options.force);
+    if (survey === undefined) {
+      await checkPacksListed({ ...access, view }, checked.firstIndex);
+      // This reads the last pack, which every restore needs whole.
+      await configurationAtEnd({ ...access, view });
+    } else await survey.lossesOf(checked, onProgress);
   }
   return create(offlineSettings(dataDir), { offline: true, observer }, async (data) => {
     const { clusterId } = data.directory.meta;
@@ -106,24 +125,64 @@ export async function restoreDataDirectory(
     if (options.takeOver === true) {
       // The former owner may have added entries until this moment.
       const view = await takeOver({ ...access, owner: clusterId, isForced: options.force });
-      plan = await planRestore({ ...access, view, target });
+      plan = await planRestore({ ...access, view, target, allowLostPacks });
     }
-    const { index, appendedAt } = await restoreLog({
+    const { index, appendedAt } = plan;
+    const result = (): RestoredDirectory => {
+      const { coldBytes } = data.log.tiering.status;
+      const sizes = { sizeBytes: data.log.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
+      return { clusterId, index, appendedAt, ...sizes };
+    };
+    const found = await survey?.lossesOf(plan);
+    if (found !== undefined) {
+      await data.directory.setColdArchive(String(plan.view.head.archiveId));
+      const losses = await restoreBehindLosses({
+        ...access,
+        plan,
+        log: data.log,
+        losses: found,
+        source: packSourceOf(data, () => Promise.resolve()),
+        makeOnlyVoter: () => makeOnlyVoter(data),
+      });
+      return { ...result(), losses };
+    }
+    await restoreLog({
       ...access,
       plan,
       log: data.log,
       continuesArchive: options.takeOver === true,
-      leavesCold: options.takeOver === true && (await bindIfOnlyCopy(data, plan)),
+      leavesCold:
+        options.takeOver === true ? await bindIfOnlyCopy(data, plan, observer) : undefined,
       onStart: options.onStart,
       onProgress,
     });
     await makeOnlyVoter(data);
     const nowMs = systemClock.now();
     await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
-    const { coldBytes } = data.log.tiering.status;
-    const sizes = { sizeBytes: data.log.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
-    return { clusterId, index, appendedAt, ...sizes };
+    return result();
   });
+}
+
+/** Rejects allowances that do not fit together, and applies the one for a last pack that a rebuild has left out. */
+async function checkAllowances(
+  options: RestoreDirectoryOptions,
+  access: CommandOptions,
+): Promise<void> {
+  const { takeOver = false, allowLostPacks = false, allowLostErasures = false } = options;
+  if (allowLostPacks && !takeOver) {
+    throw invalid(
+      "--allow-lost-packs needs --take-over, because the restored server keeps the place of the lost records in that archive",
+    );
+  }
+  if (!takeOver || !allowLostErasures) return;
+  if (!allowLostPacks)
+    throw invalid(
+      "--allow-lost-erasures cannot be used with --take-over, except with --allow-lost-packs",
+    );
+  const view = await readView(access);
+  if (view === undefined || !lacksLastPack(view)) return;
+  checkTakeOver(options.store, view.head, options.force);
+  await listLastPack(access);
 }
 
 export interface StartOptions {
@@ -170,7 +229,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       ...access,
       plan,
       log: data.log,
-      leavesCold: await bindIfOnlyCopy(data, plan),
+      leavesCold: await bindIfOnlyCopy(data, plan, observer),
       onStart: ({ totalBytes: bytes, neededBytes, freeBytes }) => {
         const sizes = { bytes, needed_bytes: neededBytes, free_bytes: freeBytes };
         observer.log("info", "archive.restoring", { index: plan.index, ...sizes });
@@ -180,10 +239,21 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
   }).finally(release);
 }
 
-/** Returns whether the log may have cold segments. */
-async function bindIfOnlyCopy({ directory }: DataLog, { view }: RestorePlan): Promise<boolean> {
-  if (view.head.isOnlyCopy) await directory.setColdArchive(String(view.head.archiveId));
-  return view.head.isOnlyCopy;
+/** Undefined if the log may have no cold segments. */
+async function bindIfOnlyCopy(
+  { directory }: DataLog,
+  { view }: RestorePlan,
+  observer: Observer | undefined,
+): Promise<ColdRestore | undefined> {
+  if (!view.head.isOnlyCopy) return undefined;
+  await directory.setColdArchive(String(view.head.archiveId));
+  return {
+    newState: () => new ProducerTable(),
+    onFrozen: ({ code, message }) => {
+      const reason = `${message}. The restore continues, and reads of its records fail until then`;
+      observer?.log("warn", "archive.failed", { task: "restore", code, reason });
+    },
+  };
 }
 
 /**

@@ -155,6 +155,9 @@ describe("warnings", () => {
       said({ archive: { ...failing, state: "archiving" } }),
       /^critical archive-damaged/,
     );
+    const problem = "packs/1 in the archive s3://a is frozen: InvalidObjectState";
+    for (const state of ["archiving", "stopped"] as const)
+      assert.match(said({ archive: { ...failing, state, problem } }), /^critical archive-frozen/);
   });
 
   describe("of a tiered server", () => {

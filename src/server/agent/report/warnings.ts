@@ -252,7 +252,14 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
   const { state, lagMs, problem } = archive;
   const reason = problem === null ? "." : `: ${problem.replace(/\.?$/, ".")}`;
   const keepDisks = isTiered(views) ? ` ${KEEP_DISKS}` : "";
-  if (state === "stopped") {
+  // The status has only the text of the problem. This is the form in which the leader reports its findings.
+  if (/^packs\/\S+ in the archive .* is frozen[,:]/.test(problem ?? "")) {
+    yield critical(
+      "archive-frozen",
+      `The store has frozen a part of the archive${reason}`,
+      "Until then, reads and restores that need it fail. Do not delete it.",
+    );
+  } else if (state === "stopped") {
     yield critical(
       "archive-stopped",
       `The archive has a problem that retries do not solve${reason}`,

@@ -1,8 +1,11 @@
 /** Adds to the error about a damaged object what can still be restored. */
 import { hasCode, ProglogError } from "#base";
+import { NO_OWNER } from "../catalog/head.ts";
 import { keyOf } from "../packs/row.ts";
 import { commandText } from "../stores/advice.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import { Chain } from "./chain.ts";
+import { lacksLastPack } from "./left-out.ts";
 import type { Reading } from "./reading.ts";
 
 export interface ArchivePoint {
@@ -44,14 +47,38 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
   return link && { index: link.lastIndex, appendedAt: link.row.after.appendedAt };
 }
 
-/** Runs work on a reading. Its `DATA_LOSS` then names the last target before the damage. */
+/** The sentence with the command that passes unreadable packs; empty if it cannot be used for this archive. */
+export function passingAdvice({ view, store }: Reading): string {
+  const { kind, owner, isOnlyCopy } = view.head;
+  // A rebuilt `head` has only a guess of its kind.
+  if (kind === "backup" && owner !== NO_OWNER) return "";
+  if (view.damage !== undefined && !lacksLastPack(view)) return "";
+  const risk = view.damage === undefined ? "" : ` ${FLAG}`;
+  const flags = `--data-dir DIRECTORY --take-over${isOnlyCopy ? " --force" : ""} --allow-lost-packs${risk}`;
+  return `If its cluster has ended for good, restore the records of all other packs with ${commandText("restore", store, flags)}`;
+}
+
+/** The same for the object that an error names. Nothing can replace the state in a frozen last pack. */
+function adviceToPass(reading: Reading, error: unknown): string {
+  if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
+  if (error === reading.view.damage) return passingAdvice(reading);
+  const { key } = error.details;
+  const packs = reading.view.packs.slice(0, isFrozen(error) ? -1 : undefined);
+  const isNeeded = packs.some((row) => keyOf(row) === key) && !isEndSpared(reading, key);
+  return isNeeded ? passingAdvice(reading) : "";
+}
+
+/** Runs work on a reading. Its `DATA_LOSS` then names the last target before the damage, and the way behind it. */
 export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
     const point = lastPointBefore(reading, error);
-    if (point === undefined) throw error;
-    const { message, details } = error as ProglogError;
+    const passing = adviceToPass(reading, error);
+    if (point === undefined && passing === "") throw error;
+    const { code, message, details } = error as ProglogError;
+    if (point === undefined)
+      throw new ProglogError(code, `${message}. ${passing}`, { details, cause: error });
     const isRisky = reading.view.damage !== undefined;
     const flags = `--data-dir DIRECTORY --to-index ${point.index}${isRisky ? ` ${FLAG}` : ""}`;
     const command = commandText("restore", reading.store, flags);
@@ -62,7 +89,7 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
       ? " A restore of the end does not need this object."
       : "";
     const isContinuous = reading.view.head.kind === "continuous";
-    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEW_PLACE}` : ""}`;
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEW_PLACE}` : ""}`;
     throw new ProglogError("DATA_LOSS", text, { details, cause: error });
   }
 }

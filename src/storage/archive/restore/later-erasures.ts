@@ -126,7 +126,7 @@ export async function abortOpenTransactions(log: Log, nowMs: number): Promise<vo
   await log.sync();
 }
 
-function appendTo(log: Log, nowMs: number, type: EntryType, payload: Uint8Array): void {
+export function appendTo(log: Log, nowMs: number, type: EntryType, payload: Uint8Array): void {
   log.append({
     index: log.lastIndex + 1,
     term: log.hardState.term,

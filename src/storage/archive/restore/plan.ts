@@ -4,7 +4,14 @@ import type { Configuration } from "#base";
 import { isIncomplete, isUnfinished } from "../catalog/head.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import type { Chain, Link } from "./chain.ts";
-import { erasuresUnknown, lastPointBefore, pointText, timeText, withAdvice } from "./damage.ts";
+import {
+  erasuresUnknown,
+  lastPointBefore,
+  passingAdvice,
+  pointText,
+  timeText,
+  withAdvice,
+} from "./damage.ts";
 import type { ArchivePoint } from "./damage.ts";
 import { Downloads } from "./downloads.ts";
 import { Reading, readView, sizeOf } from "./reading.ts";
@@ -39,6 +46,8 @@ export interface PlanOptions extends ReadOptions {
   readonly target: RestoreTarget;
   /** Accepts a target before a lost part of the tail, whose erasures the restore cannot apply. */
   readonly allowLostErasures?: boolean | undefined;
+  /** Accepts a gap before the target. Only `restoreBehindLosses` can use such a plan. */
+  readonly allowLostPacks?: boolean | undefined;
 }
 
 /**
@@ -49,7 +58,7 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
   const { target, allowLostErasures = false } = options;
   const reading = await Reading.open({ ...options, store: Downloads.of(options) });
   const planFor = (target: RestoreTarget): Promise<RestorePlan> =>
-    reading.run(() => planIn(reading, target));
+    reading.run(() => planIn(reading, target, options.allowLostPacks));
   const plan = await withAdvice(reading, () =>
     planFor(target).catch((error: unknown) => {
       // The search for the time of an object's last entry reads the next object.
@@ -63,7 +72,11 @@ export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
   throw erasuresUnknown(damage, lastPointBefore(reading, damage) ?? plan);
 }
 
-async function planIn(reading: Reading, target: RestoreTarget): Promise<RestorePlan> {
+async function planIn(
+  reading: Reading,
+  target: RestoreTarget,
+  allowsGap = false,
+): Promise<RestorePlan> {
   const { view, chain } = reading;
   const { location } = reading.store;
   const end = chain.links.at(-1)?.lastIndex;
@@ -88,13 +101,16 @@ async function planIn(reading: Reading, target: RestoreTarget): Promise<RestoreP
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
-  if (logStart < link.runStart)
-    throw await rejected("the log had older records then, which the archive does not have");
-  if (!chain.isExact(link, index, logStart))
+  if (logStart < link.runStart && !allowsGap) {
+    const passing = target.kind === "end" ? passingAdvice(reading) : "";
+    const why = "the log had older records then, which the archive does not have";
+    throw await rejected(passing === "" ? why : `${why}. ${passing}`);
+  }
+  if (!chain.isExact(link, index, Math.max(logStart, link.runStart)))
     throw await rejected("the log had records then that were deleted later, and are not archived");
-  const first = chain.links.findLastIndex(
-    ({ row, firstIndex }) => row.kind === "pack" && firstIndex <= Math.min(logStart, index),
-  );
+  const isEarlyEnough = ({ row, firstIndex }: Link): boolean =>
+    row.kind === "pack" && firstIndex <= Math.min(logStart, index);
+  const first = Math.max(0, chain.links.findLastIndex(isEarlyEnough));
   return {
     view,
     index,

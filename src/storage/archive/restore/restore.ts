@@ -9,14 +9,15 @@ import {
   shareBelow,
   withoutRemoved,
 } from "#storage/log";
-import type { Frames, Log, PrefixMarker, Removed } from "#storage/log";
+import type { Frames, Log, PrefixMarker, Removed, SideState } from "#storage/log";
 import type { ArchiveView } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { removedIn } from "../packs/cleanup.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
-import { resetCold } from "../tiering/cold-start.ts";
+import { isFrozen } from "../stores/object-store.ts";
+import { resetCold, sideBefore } from "../tiering/cold-start.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
 import type { ArchivePoint } from "./damage.ts";
@@ -35,10 +36,17 @@ export interface RestoreOptions extends ReadOptions {
    */
   readonly continuesArchive?: boolean | undefined;
   /** Makes cold segments of all packs but the last. Only for the owner of an archive that is an only copy. */
-  readonly leavesCold?: boolean | undefined;
+  readonly leavesCold?: ColdRestore | undefined;
   /** Called before the first entry is written. */
   readonly onStart?: ((sizes: RestoreSizes) => void) | undefined;
   readonly onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+export interface ColdRestore {
+  /** Creates an empty state of the component above the log. */
+  readonly newState: () => SideState;
+  /** Called for each frozen pack. Its records can be read once the store has it online again. */
+  readonly onFrozen: (error: ProglogError) => void;
 }
 
 export interface RestoreSizes {
@@ -63,7 +71,7 @@ interface LeftOut {
  * that were erased later are erased too, and records that are removed at the target are left out.
  */
 export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
-  const { log, plan, continuesArchive = true } = options;
+  const { log, plan, leavesCold, continuesArchive = true } = options;
   assert(log.lastIndex === 0, "only a new log is restored");
   const reading = new Reading(options, plan.view);
   const links = reading.chain.links.filter(
@@ -74,7 +82,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
   const wholeFromIndex = continuesArchive ? plan.view.head.packsEnd : Infinity;
   const rows = links.map(({ row }) => row);
   const coldCount =
-    options.leavesCold === true ? rows.findLastIndex(({ kind }) => kind === "pack") : 0;
+    leavesCold === undefined ? 0 : rows.findLastIndex(({ kind }) => kind === "pack");
   const cold = rows.splice(0, coldCount);
   const indexBytes = cold.reduce((sum, row) => sum - row.sectionBytes.log, sizeOf(cold));
   const first = rows[0] as Row;
@@ -90,7 +98,18 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
     reserveBytes,
   });
   try {
-    if (coldCount > 0) await withAdvice(reading, () => resetCold(reading, log, [...cold, first]));
+    if (leavesCold !== undefined && coldCount > 0) {
+      const { newState, onFrozen } = leavesCold;
+      const passes = (error: unknown): "frozen" => {
+        if (!isFrozen(error)) throw error;
+        onFrozen(error);
+        return "frozen";
+      };
+      await withAdvice(reading, async () => {
+        const marker = await sideBefore(reading, first);
+        await resetCold(reading, { log, packs: cold, marker, newState, passes });
+      });
+    }
     const leftOut = { isRemoved: isRemovedIn(removed), wholeFromIndex };
     await new Restore({ ...options, plan: rest }, reading, leftOut).run();
   } catch (error) {
@@ -99,6 +118,13 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause: error });
   }
   return { index: plan.index, appendedAt: plan.appendedAt };
+}
+
+/** Appends the entries from the end of a log up to the target, with their removed records. */
+export function appendRest(options: RestoreOptions, reading: Reading): Promise<void> {
+  const plan = { ...options.plan, firstIndex: options.log.lastIndex + 1 };
+  const leftOut = { isRemoved: () => false, wholeFromIndex: 0 };
+  return new Restore({ ...options, plan }, reading, leftOut).run();
 }
 
 class Restore {

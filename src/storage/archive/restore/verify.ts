@@ -6,6 +6,7 @@ import { keyOf, objectBytes, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { damagedObject, readObject, readRow } from "../packs/stored.ts";
 import type { ReadableStore } from "../packs/stored.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
 import { Downloads } from "./downloads.ts";
@@ -67,20 +68,26 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
 
 /**
  * Throws `DATA_LOSS` if a pack with entries from this index on is missing or has another size. A plan and a
- * description trust `head`, and this costs only a listing. It does not find changed bytes.
+ * description trust `head`, and this costs only a listing. It finds changed bytes only in the packs that
+ * `head` lists as lost, and no frozen pack.
  */
 export async function checkPacksListed(options: ReadOptions, fromIndex = 0): Promise<void> {
   const reading = await Reading.open(options);
   const { store, signal } = reading;
   const check = async (): Promise<void> => {
+    const lost = new Set(reading.view.head.lostPacks);
     const sizes = new Map<string, number>();
     for await (const { key, sizeBytes } of store.list(PACK_PREFIX, { signal }))
       sizes.set(key, sizeBytes);
     for (const row of reading.view.packs) {
       const pack = objectOf(row);
-      // A listing can lag, so the object itself decides.
-      if (row.after.index > fromIndex && sizes.get(pack.key) !== pack.sizeBytes)
-        await readRow(reading, pack);
+      if (row.after.index <= fromIndex) continue;
+      // A listing can lag, and a pack can have been put back, so the object itself decides.
+      if (sizes.get(pack.key) !== pack.sizeBytes) await readRow(reading, pack);
+      if (!lost.has(row.before.index)) continue;
+      await readObject(reading, row, { frames: () => undefined }).catch((error: unknown) => {
+        if (!isFrozen(error)) throw error;
+      });
     }
   };
   await withAdvice(reading, () => reading.run(check));

@@ -15,6 +15,7 @@ import { isSameCursor, keyOf, objectOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import { ListedPacks } from "./listed-packs.ts";
 import { PackIndexes } from "./pack-indexes.ts";
 
@@ -68,7 +69,8 @@ export class ColdPacks implements ColdSource {
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
     } catch (error) {
       // Otherwise each further segment would wait for its own failure.
-      if (worldsError(error).code !== "DATA_LOSS") this.#forEvictions = undefined;
+      if (worldsError(error).code !== "DATA_LOSS" && !isFrozen(error))
+        this.#forEvictions = undefined;
       return false;
     }
     this.#coveringId = String(listed.head.archiveId);
@@ -145,6 +147,7 @@ export class ColdPacks implements ColdSource {
         }
       } catch (caught) {
         const error = worldsError(caught);
+        if (isFrozen(caught) && row !== undefined) throw frozenAt(caught, row, next);
         const mayBeReplaced =
           error.code === "DATA_LOSS" || (error.code === "UNAVAILABLE" && error.retryable);
         if (!mayBeReplaced || failures.length === limits.rereadsMax) throw unavailable(error);
@@ -206,6 +209,13 @@ function lossOf(cause: ProglogError, row: Row, fromIndex: number, toIndex: numbe
   const end = row.before.index > fromIndex ? row.before.index : packEnd;
   const details = { from_index: String(fromIndex), to_index: String(end - 1) };
   return new ProglogError("DATA_LOSS", cause.message, { cause, details });
+}
+
+/** The log asks the other replicas for these entries, but its readers must not skip them. */
+function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): ProglogError {
+  const range = { from_index: String(fromIndex), to_index: String(after.index - 1) };
+  const details = { ...range, frozen: "true" };
+  return new ProglogError("UNAVAILABLE", unavailable(cause).message, { cause, details });
 }
 
 /** Without the details of its cause, which can tell clients not to retry. */

@@ -1,15 +1,25 @@
 /** Fills a new log without downloading its history. */
-import { Indexes } from "#storage/log";
-import type { ColdPack, Log, LostPack, PrefixMarker, SideState } from "#storage/log";
+import { hasCode } from "#base";
+import { cursorOfMarker, Indexes, markerAt } from "#storage/log";
+import type {
+  ColdPack,
+  Cursor,
+  Log,
+  LostPack,
+  PrefixMarker,
+  ReplayedState,
+  SideState,
+} from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import { inParallel, withListing } from "../catalog/view.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
-import { stateAfter, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { stateAfter } from "../packs/cleanup.ts";
 import { keyOf, type Row } from "../packs/row.ts";
 import { damagedObject, readIndexes, readSide } from "../packs/stored.ts";
 import { overtaken, Reading } from "../restore/reading.ts";
 import type { ReadOptions } from "../restore/reading.ts";
+import { isFrozen } from "../stores/object-store.ts";
 
 /** A rewrite keeps the entries of a pack, and changes its name and its indexes. */
 function current<T>(
@@ -42,18 +52,141 @@ async function* inGroups<T>(
     yield* await inParallel(left.splice(0, limits.catalogReadsMax), read);
 }
 
+/** Why a pack gives no cold segment. A lost one is missing or damaged. */
+export type Unreadable = "lost" | "frozen";
+
+/** For `catch`: other errors are thrown again. */
+export function whyUnreadable(error: unknown): Unreadable {
+  if (isFrozen(error)) return "frozen";
+  if (hasCode(error, "DATA_LOSS")) return "lost";
+  throw error;
+}
+
+export interface ColdHistory {
+  /** It must be new. */
+  readonly log: Log;
+  /** In order. The entries in a gap between them are lost. */
+  readonly packs: readonly Row[];
+  /** Whether those between the log start and the first pack are lost too. */
+  readonly lacksFirst?: boolean | undefined;
+  /** The state after them. */
+  readonly marker: PrefixMarker;
+  /** Creates an empty state of the component above the log. */
+  readonly newState: () => SideState;
+  /** The packs that are known to be unreadable, by their first index. */
+  readonly known?: ReadonlyMap<number, Unreadable> | undefined;
+  /** Throws the errors of packs that must not be passed. */
+  readonly passes: (error: unknown) => Unreadable;
+  readonly onPassed?: ((passed: Passed) => void) | undefined;
+}
+
+/** The entries between two readable packs, with the states before and after them. */
+export interface Passed extends Omit<LostPack, "sizeBytes"> {
+  readonly stretches: readonly Stretch[];
+}
+
+/** Consecutive entries that are unreadable for the same reason. */
+export interface Stretch {
+  readonly why: Unreadable;
+  readonly start: Cursor;
+  readonly end: Cursor;
+  /** None for a gap. */
+  readonly rows: readonly Row[];
+}
+
+/** Lost and frozen entries stay apart, because readers skip all records of a segment that has lost some. */
+function stretchesOf(
+  start: Cursor,
+  unread: readonly { readonly row: Row; readonly why: Unreadable }[],
+  end: Cursor,
+): Stretch[] {
+  const stretches: (Omit<Stretch, "end" | "rows"> & { end: Cursor; rows: Row[] })[] = [];
+  const extend = (why: Unreadable, to: Cursor, rows: Row[]): void => {
+    const last = stretches.at(-1);
+    const from = last?.end ?? start;
+    if (to.index <= from.index) return;
+    if (last?.why === why) {
+      last.end = to;
+      last.rows.push(...rows);
+    } else stretches.push({ why, start: from, end: to, rows });
+  };
+  for (const { row, why } of unread) {
+    extend("lost", row.before, []);
+    extend(why, row.after, [row]);
+  }
+  extend("lost", end, []);
+  return stretches;
+}
+
+/** The state after a pack, by a replay of its entries. */
+export async function sideAfter(
+  reading: Reading,
+  row: Row,
+  above: SideState,
+): Promise<PrefixMarker> {
+  const replay = (access: Reading, listed: Row): Promise<ReplayedState> =>
+    stateAfter(access, [listed], listed.after.index - 1, above);
+  return (await current(reading, row, replay)).marker();
+}
+
+/** The state before a pack. */
+export function sideBefore(reading: Reading, row: Row): Promise<PrefixMarker> {
+  return current(reading, row, readSide);
+}
+
 /**
- * Makes a cold segment of each of these consecutive packs but the last, from its state and its indexes.
- * The log then continues with the first entry of the last pack.
+ * Makes a cold segment of each pack, from its state and its indexes. The entries between two readable packs
+ * become a segment without indexes, which the log fetches whole once the archive or other replicas have them.
  */
-export async function resetCold(reading: Reading, log: Log, packs: readonly Row[]): Promise<void> {
-  const segments = inGroups(packs.slice(0, -1), (row) => current(reading, row, coldPackOf));
-  await log.resetCold(segments, await current(reading, packs.at(-1) as Row, readSide));
+export async function resetCold(reading: Reading, history: ColdHistory): Promise<void> {
+  const { log, packs, marker, newState, known, passes, onPassed, lacksFirst = false } = history;
+  const { index, offset } = marker.logStart;
+  const first = packs[0]?.before ?? cursorOfMarker(marker);
+  // Nothing has the term and the time before a first pack that a rebuild has left out.
+  const beginning = lacksFirst ? { index, offset, term: 0, appendedAt: 0 } : first;
+  const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
+  let former: Row | undefined;
+  const sideOf = async ({ start, rows: [row] }: Stretch): Promise<PrefixMarker | undefined> => {
+    if (start.index === 1) return log.prefixMarker();
+    if (former?.after.index === start.index) return sideAfter(reading, former, newState());
+    return row?.before.index === start.index ? sideBefore(reading, row) : undefined;
+  };
+  async function* standIns(next: PrefixMarker): AsyncGenerator<LostPack> {
+    const from = former?.after ?? beginning;
+    const stretches = stretchesOf(from, unread.splice(0), cursorOfMarker(next));
+    for (const stretch of stretches) {
+      const { start, end, rows } = stretch;
+      const side = await sideOf(stretch).catch((error: unknown) => void whyUnreadable(error));
+      const sizeBytes = rows.reduce((sum, row) => sum + row.sectionBytes.log, 1);
+      if (stretch === stretches[0]) onPassed?.({ start, side, next, stretches });
+      yield { start, side, next: markerAt(end, next, end.index - 1, next.state), sizeBytes };
+    }
+  }
+  const read = async (row: Row) => {
+    const pack =
+      known?.get(row.before.index) ?? (await current(reading, row, coldPackOf).catch(passes));
+    return { row, pack };
+  };
+  async function* segments(): AsyncGenerator<ColdPack | LostPack> {
+    for await (const { row, pack } of inGroups(packs, read)) {
+      if (typeof pack === "string") {
+        unread.push({ row, why: pack });
+        continue;
+      }
+      yield* standIns(pack.side);
+      yield pack;
+      former = row;
+    }
+    yield* standIns(marker);
+  }
+  await log.resetCold(segments(), marker);
 }
 
 export interface JoinPlan {
   readonly view: ArchiveView;
   readonly packs: readonly Row[];
+  /** Whether the archive is known to lack some of their entries, which the leader may then be unable to send. */
+  readonly hasLosses: boolean;
 }
 
 /**
@@ -73,11 +206,22 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
   const last = new Reading(options, view).chain.links.findLast(
     ({ firstIndex }) => firstIndex <= head.verifiedEnd && !head.lostPacks.includes(firstIndex),
   );
-  if (last === undefined || (view.packs[0] as Row).before.index > last.logStartBefore)
-    return undefined;
+  if (last === undefined) return undefined;
+  const isLeftOut = lacksFirstPack(view);
+  if ((view.packs[0] as Row).before.index > last.logStartBefore && !isLeftOut) return undefined;
   const first = view.packs.findLastIndex(({ before }) => before.index <= last.logStartBefore);
-  const packs = view.packs.slice(first, view.packs.indexOf(last.row) + 1);
-  return packs.length > 1 ? { view, packs } : undefined;
+  const packs = view.packs.slice(Math.max(0, first), view.packs.indexOf(last.row) + 1);
+  const hasGap = packs.some(
+    ({ before }, at) => before.index > (packs[at - 1]?.after ?? before).index,
+  );
+  const hasLosses = isLeftOut || hasGap || head.lostPacks.length > 0;
+  return packs.length > 1 || isLeftOut ? { view, packs, hasLosses } : undefined;
+}
+
+/** Whether a rebuild has left it out. A first upload may only lack the entry that moves the log start. */
+function lacksFirstPack({ head, packs }: ArchiveView): boolean {
+  const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
+  return !head.isFirstUpload && first.before.index > last.logStartAfter;
 }
 
 export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
@@ -86,42 +230,20 @@ export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
   readonly newState: () => SideState;
 }
 
-/**
- * The log must be new. It then is that of a follower which is a little behind. The entries between two
- * readable packs become one lost segment, which the log copies from the other replicas if they have it.
- */
+/** The log must be new. It then is that of a follower which is a little behind. */
 export async function fillForJoin(options: JoinOptions): Promise<void> {
-  const { log, view, packs, newState } = options;
+  const { log, view, newState } = options;
   const reading = new Reading(options, view);
-  const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
-  const marker = await current(reading, last, readSide);
-  const sideAfter = async (access: Reading, row: Row): Promise<PrefixMarker> =>
-    (await stateAfter(access, [row], row.after.index - 1, newState())).marker();
-  const lostBetween = async (former: Row | undefined, next: PrefixMarker): Promise<LostPack[]> => {
-    const start = former?.after ?? first.before;
-    if (start.index === next.firstIndex) return [];
-    const side =
-      start.index === 1
-        ? await log.prefixMarker()
-        : await current(reading, former ?? first, former ? sideAfter : readSide).catch(
-            undefinedIfDamaged,
-          );
-    const sizeBytes = packs
-      .filter(({ before }) => before.index >= start.index && before.index < next.firstIndex)
-      .reduce((sum, row) => sum + row.sectionBytes.log, 1);
-    return [{ start, side, next, sizeBytes }];
-  };
-  const read = async (row: Row) => {
-    return { row, pack: await current(reading, row, coldPackOf).catch(undefinedIfDamaged) };
-  };
-  async function* segments(): AsyncGenerator<ColdPack | LostPack> {
-    let former: Row | undefined;
-    for await (const { row, pack } of inGroups(packs.slice(0, -1), read)) {
-      if (pack === undefined) continue;
-      yield* [...(await lostBetween(former, pack.side)), pack];
-      former = row;
-    }
-    yield* await lostBetween(former, marker);
+  const packs = [...options.packs];
+  let marker: PrefixMarker | undefined;
+  // The leader usually has its newest entries on its disk, so it can send those of an unreadable last pack.
+  while (marker === undefined) {
+    marker = await sideBefore(reading, packs.pop() as Row).catch((error: unknown) => {
+      whyUnreadable(error);
+      if (packs.length < 2) throw error;
+      return undefined;
+    });
   }
-  await log.resetCold(segments(), marker);
+  const lacksFirst = lacksFirstPack(view);
+  await resetCold(reading, { log, packs, marker, newState, lacksFirst, passes: whyUnreadable });
 }

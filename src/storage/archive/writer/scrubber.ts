@@ -9,7 +9,7 @@ import { inParallel } from "../catalog/view.ts";
 import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
-import type { ListedObject } from "../stores/object-store.ts";
+import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import { isLasting } from "./cleaner.ts";
 import * as limits from "./limits.ts";
 import { ScrubSchedule } from "./scrub-schedule.ts";
@@ -22,6 +22,7 @@ export interface Needed extends ListedObject, Scheduled {
   readonly page?: Page;
 }
 
+/** It can also be frozen by the store. */
 export interface Loss extends Needed {
   readonly error: ProglogError;
 }
@@ -89,6 +90,9 @@ export class Scrubber {
     const suspects = unlisted.filter(({ key }) => !this.#losses.has(key));
     await this.#examine(suspects, (object) => this.#readEnd(object));
     await this.readBack([...this.#unlisted].filter((key) => !keys.has(key)));
+    // A listing does not show that the store has brought an object online again.
+    const frozen = this.losses.filter(({ error }) => isFrozen(error));
+    await this.#examine(frozen, (object) => this.#readEnd(object));
     this.#unlisted = new Set([...keys].filter((key) => this.#losses.has(key)));
   }
 
@@ -166,7 +170,10 @@ export class Scrubber {
           this.#losses.delete(object.key);
           return [];
         } catch (error) {
-          if (!hasCode(error, "DATA_LOSS")) throw error;
+          if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
+          // A frozen object that turns out to be lost can be repaired.
+          if (isFrozen(this.#losses.get(object.key)?.error))
+            this.#losses.set(object.key, { ...object, error });
           return [{ ...object, error }];
         }
       });

@@ -14,6 +14,7 @@ import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { isMissingObject } from "../packs/stored.ts";
 import { Reading } from "../restore/reading.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import type { WriterLimits } from "./limits.ts";
 import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
@@ -425,7 +426,8 @@ export class Session {
   }
 
   #repairs(): Repair[] {
-    const lost = new Set(this.losses.map(({ key }) => key));
+    // A repair deletes the pack that it replaces, and a frozen one can have more than the log.
+    const lost = new Set(this.losses.flatMap(({ key, error }) => (isFrozen(error) ? [] : key)));
     const { source, reliance } = this.#options;
     return repairsOf(this.#catalog.packs, lost, source).filter(
       ({ fromIndex, end }) => reliance?.isCold(fromIndex, end.index - 1) !== true,
@@ -518,9 +520,19 @@ function damageOf(
   lasting: readonly Loss[],
 ): ProglogError {
   const { location } = ports.store;
-  const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all) as [Loss, ...Loss[]];
-  const others = more.length > 0 ? `, and ${more.length} more objects are lost` : "";
-  const what = `${key} in the archive ${location} is ${isMissingObject(error) ? "missing" : "damaged"}${others}`;
+  const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all).toSorted(
+    (a, b) => Number(isFrozen(a.error)) - Number(isFrozen(b.error)),
+  ) as [Loss, ...Loss[]];
+  const frozenCount = more.filter((loss) => isFrozen(loss.error)).length;
+  const others = Object.entries({ lost: more.length - frozenCount, frozen: frozenCount })
+    .map(([state, count]) => (count > 0 ? `, and ${count} more objects are ${state}` : ""))
+    .join("");
+  const state = isMissingObject(error) ? "missing" : "damaged";
+  const what = `${key} in the archive ${location} is ${isFrozen(error) ? "frozen" : state}${others}`;
+  if (isFrozen(error) && lasting.length > 0) {
+    const text = `${what}: ${error.message}. New records are still archived. The leader notices a restored object within ten minutes`;
+    return new ProglogError(error.code, text, { details: error.details });
+  }
   if (lasting.length === 0 || row === undefined)
     return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();

@@ -4,7 +4,7 @@ import { frameBytes } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { EntryMemory } from "./entry-memory.ts";
-import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
+import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
 /** About the memory of an entry besides its payload, and of a chunk besides its entries. */
 const ENTRY_MEMORY_BYTES = 200;
@@ -291,7 +291,10 @@ export class Fetcher {
         this.#chunks = this.#chunks.filter((each) => each !== chunk);
         if (this.lostEnd(chunk.from) !== undefined) return;
         // Clients must not learn the location of the archive. The server's log has the reason.
-        const message = "the records are only in the archive, which cannot be read now: try again";
+        const message =
+          frozenRangeOf(error) === undefined
+            ? "the records are only in the archive, which cannot be read now: try again"
+            : "the records are only in the archive, whose store has frozen their pack (InvalidObjectState). They are not lost: try again when an operator has restored the pack";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
       chunk.to = last.index + 1;

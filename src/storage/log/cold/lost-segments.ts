@@ -5,7 +5,7 @@ import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
-import { type ColdSource, type IndexRange, lostRangeOf } from "./source.ts";
+import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
 /** Consecutive entries from the disk of another replica, and the name of its server. */
 export interface ReplicaEntries {
@@ -56,7 +56,10 @@ export class LostSegments {
     return [...this.#find().keys()].some((segment) => !this.#lacked.has(segment));
   }
 
-  /** Like `source.read`. Readers skip the entries of a `DATA_LOSS`, so it has only those that no replica has either. */
+  /**
+   * Like `source.read`. Readers skip the entries of a `DATA_LOSS`, so it has only those that no replica has either.
+   * The replicas are asked for frozen entries too, and their error stays `UNAVAILABLE`.
+   */
   async read(
     source: ColdSource,
     ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
@@ -67,10 +70,16 @@ export class LostSegments {
         await source.read(next, toIndex, take, signal);
         return;
       } catch (error) {
-        const lost = lostRangeOf(error);
+        const frozen = frozenRangeOf(error);
+        const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
-        if (lost.from < lackedEnd)
+        if (lost.from < lackedEnd) {
+          // The fetcher remembers only losses, so a new replica would try to copy this segment for ever.
+          const segment = frozen && this.#deps.segments.forIndex(frozen.from);
+          if (segment !== undefined)
+            this.#lacked.set(segment, { atMs: this.#deps.clock.monotonic(), server: undefined });
           throw endingAt(error as ProglogError, Math.min(lost.to, lackedEnd));
+        }
         if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to))
           this.#missing?.push(lost);
         const to = Math.min(lost.to, toIndex + 1);
@@ -175,5 +184,5 @@ export class LostSegments {
 
 function endingAt(loss: ProglogError, endIndex: number): ProglogError {
   const details = { ...loss.details, to_index: String(endIndex - 1) };
-  return new ProglogError("DATA_LOSS", loss.message, { cause: loss, details });
+  return new ProglogError(loss.code, loss.message, { cause: loss, details });
 }

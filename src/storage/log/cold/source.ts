@@ -1,5 +1,5 @@
 /** What a log needs of the archive that has the entries of its cold segments. */
-import { type Entry, hasCode } from "#base";
+import { type Entry, hasCode, type ProglogError } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
@@ -12,7 +12,8 @@ export interface ColdSource {
   /**
    * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
    * records that entries up to `needs` have removed. Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
-   * the last lost entry in the details `from_index` and `to_index`.
+   * the last lost entry in the details `from_index` and `to_index`. An `UNAVAILABLE` has them too,
+   * and the detail `frozen`, if the store keeps the entries offline.
    */
   read(
     fromIndex: number,
@@ -36,8 +37,16 @@ export interface IndexRange {
 
 /** The entries that an error of `ColdSource.read` names as lost. */
 export function lostRangeOf(error: unknown): IndexRange | undefined {
-  if (!hasCode(error, "DATA_LOSS")) return undefined;
-  const [from, to] = [Number(error.details["from_index"]), Number(error.details["to_index"]) + 1];
+  return hasCode(error, "DATA_LOSS") ? rangeIn(error) : undefined;
+}
+
+/** The entries that it names as frozen. */
+export function frozenRangeOf(error: unknown): IndexRange | undefined {
+  return hasCode(error, "UNAVAILABLE") && "frozen" in error.details ? rangeIn(error) : undefined;
+}
+
+function rangeIn({ details }: ProglogError): IndexRange | undefined {
+  const [from, to] = [Number(details["from_index"]), Number(details["to_index"]) + 1];
   return from < to ? { from, to } : undefined;
 }
 

@@ -183,6 +183,11 @@ export class BatchFinder {
       found.end();
       return;
     }
+    if (segment.cold?.indexBytes === 0) {
+      // Without indexes, only the next state shows that a frozen segment need not stop this read.
+      const after = await this.#segments.after(segment)?.topicsBefore();
+      if (endsBy(after?.find(id), found.next)) return;
+    }
     const kept = await cold.keptWith(segment, id);
     if (kept !== undefined) {
       await readSegment(kept, id, found);

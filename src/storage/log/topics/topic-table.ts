@@ -453,8 +453,12 @@ export class TopicTable implements SideState {
           putU64(bytes, row + ROW.nextOffset, next);
         }
       }
-      return;
-    }
+    } else this.skipTo(ends);
+  }
+
+  /** Raises the next offsets of partitions. */
+  skipTo(ends: readonly LostEnd[]): void {
+    const { bytes } = this.#rows;
     for (const end of ends) {
       const row = this.#rowOf(end);
       if (row === undefined || end.nextOffset <= getU64(bytes, row + ROW.nextOffset)) continue;

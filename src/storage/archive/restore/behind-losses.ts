@@ -1,0 +1,133 @@
+/**
+ * Restores an archive that has lost packs. No entry can stand for lost ones, so the log gets cold segments, as in a
+ * join. It therefore needs this archive from then on, and must own it.
+ */
+import { ENTRY_TYPE, systemClock } from "#base";
+import { encodeTopicChange, ReplayedState } from "#storage/log";
+import type { PrefixMarker, SideState } from "#storage/log";
+import { commandPorts } from "../catalog/catalog.ts";
+import { claim } from "../catalog/claim.ts";
+import { markOnlyCopy } from "../catalog/only-copy.ts";
+import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { keyOf } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import type { PackSource } from "../packs/source.ts";
+import { resetCold, sideBefore, whyUnreadable } from "../tiering/cold-start.ts";
+import { PackRun } from "../writer/pack-run.ts";
+import { guessState } from "./guessed-state.ts";
+import type { Guess } from "./guessed-state.ts";
+import { appendTo } from "./later-erasures.ts";
+import { lostRangesOf } from "./lost-ranges.ts";
+import type { LostRange, Unread } from "./lost-ranges.ts";
+import { Reading } from "./reading.ts";
+import { appendRest } from "./restore.ts";
+import type { RestoreOptions } from "./restore.ts";
+import { entriesOf, lastWithState } from "./survey.ts";
+import type { Losses } from "./survey.ts";
+
+export interface BehindLossesOptions extends RestoreOptions {
+  readonly losses: Losses;
+  /** The restored log as the source of its archive, which its cluster has taken over. */
+  readonly source: PackSource;
+  /** Called after the last entry. It gives the log a term of its own, and ends its open transactions. */
+  readonly makeOnlyVoter: () => Promise<void>;
+}
+
+export interface LossReport {
+  /** The keys of the missing or damaged packs, and of the frozen ones. A pack that a rebuild has left out has none. */
+  readonly lostPacks: readonly string[];
+  readonly frozenPacks: readonly string[];
+  readonly ranges: readonly LostRange[];
+  /**
+   * Only if entries of the last pack are lost, and with them its changes of topics. `renamedTopics` have the later
+   * records of topics that it has created.
+   */
+  readonly guessed?: { readonly renamedTopics: readonly string[] };
+}
+
+export async function restoreBehindLosses(options: BehindLossesOptions): Promise<LossReport> {
+  const { log, plan, losses, source } = options;
+  const { packs, faults } = losses;
+  const newState = (): SideState => source.newState();
+  const reading = new Reading(options, plan.view);
+  const last = packs.at(-1) as Row;
+  const { marker, guess } = faults.has(last)
+    ? await stateAfterPacks(reading, options)
+    : { marker: await sideBefore(reading, last) };
+  const unread: Unread[] = [];
+  await resetCold(reading, {
+    log,
+    marker,
+    newState,
+    packs: faults.has(last) ? packs : packs.slice(0, -1),
+    lacksFirst: plan.firstIndex > plan.logStart,
+    known: new Map([...faults].map(([row, { why }]) => [row.before.index, why])),
+    passes: whyUnreadable,
+    onPassed: ({ start, stretches, side, next }) => {
+      const rows = stretches.flatMap((stretch) => stretch.rows);
+      const intactCount = rows
+        .filter((row) => faults.get(row)?.hasEntries === true)
+        .reduce((count, { before, after }) => count + after.index - before.index, 0);
+      // The log needs only the entries to fetch the segment whole.
+      if (intactCount === next.firstIndex - start.index) return;
+      const kind = stretches.some(({ why }) => why === "lost") ? "lost" : "frozen";
+      unread.push({ kind, start, side, next });
+    },
+  });
+  await appendRest(options, reading);
+  await options.makeOnlyVoter();
+  for (const topicId of guess?.copies ?? []) {
+    if (log.topics.withId(topicId) === undefined) continue;
+    const deletion = encodeTopicChange({ kind: "delete", topicId });
+    appendTo(log, systemClock.now(), ENTRY_TYPE.topic, deletion);
+  }
+  await log.sync();
+  log.setCommitIndex(log.lastIndex);
+  await listLosses(options);
+  const keysOf = (why: string): string[] =>
+    packs.filter((row) => faults.get(row)?.why === why).map(keyOf);
+  return {
+    lostPacks: keysOf("lost"),
+    frozenPacks: keysOf("frozen"),
+    ranges: unread.flatMap((each) => lostRangesOf(log, each)),
+    ...(guess && { guessed: { renamedTopics: guess.renamed } }),
+  };
+}
+
+/** Replays as far as entries are intact, and guesses the rest. */
+async function stateAfterPacks(
+  reading: Reading,
+  { log, losses, source }: BehindLossesOptions,
+): Promise<{ readonly marker: PrefixMarker; readonly guess?: Guess }> {
+  const first = lastWithState(losses);
+  const side = first === undefined ? await log.prefixMarker() : await sideBefore(reading, first);
+  const state = new ReplayedState(side as PrefixMarker, source.newState());
+  const replay = async (row: Row): Promise<void> => {
+    for await (const entries of entriesOf(reading, row, state.cursor.index))
+      for (const entry of entries) state.apply(entry);
+  };
+  for (const row of losses.packs) {
+    if (row.before.index === state.cursor.index)
+      await reading.run(() => replay(row)).catch(undefinedIfDamaged);
+  }
+  if (state.cursor.index === losses.packs.at(-1)?.after.index) return { marker: state.marker() };
+  const guess = await guessState(reading, state, losses.packs);
+  return { marker: guess.marker, guess };
+}
+
+/**
+ * Prepares the archive for new servers, which cannot get lost entries from their leader. They join from an only
+ * copy, and need a pack after the last lost one. That pack also stores a guessed state, for later restores.
+ */
+async function listLosses(options: BehindLossesOptions): Promise<void> {
+  const { losses, source, log, clock = systemClock } = options;
+  const request = { kind: "continuous", owner: source.clusterId, allowsGap: false } as const;
+  const { catalog } = await claim(commandPorts(options), { ...request, isReserved: true });
+  if (!catalog.head.isOnlyCopy) await markOnlyCopy(catalog);
+  const lostPacks = [...losses.faults.keys()].map(({ before }) => before.index);
+  const verifiedEnd = (losses.packs.at(-1) as Row).after.index;
+  await catalog.update(() => ({ verifiedEnd, lostPacks }));
+  const ignored = { onUploaded: () => undefined, onListed: () => undefined };
+  const run = { catalog, source, clock, uploadsMax: 1, listAfterMs: Infinity, ...ignored };
+  await PackRun.with(run, (packs) => packs.copy(verifiedEnd, log.lastIndex));
+}

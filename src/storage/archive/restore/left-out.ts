@@ -1,0 +1,42 @@
+/** A rebuild without the last pack leaves a gap before the tail, and nothing can continue such an archive. */
+import { commandPorts } from "../catalog/catalog.ts";
+import { claim } from "../catalog/claim.ts";
+import { NO_OWNER } from "../catalog/head.ts";
+import type { ArchiveView } from "../catalog/view.ts";
+import { SHA256_BYTES } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { readRow } from "../packs/stored.ts";
+import type { ReadOptions } from "./reading.ts";
+
+/** Whether this is such an archive. One with an owner gets the entries from that cluster's log instead. */
+export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
+  const isGap = damage !== undefined && damage.details["key"] === undefined;
+  return head.owner === NO_OWNER && tail.length === 0 && isGap;
+}
+
+/** Lists a pack that does not exist for the gap, so that it is a missing pack like any other. */
+export async function listLastPack(options: ReadOptions): Promise<void> {
+  const ports = commandPorts(options);
+  const request = { kind: "continuous", owner: NO_OWNER, allowsGap: false } as const;
+  const { catalog, chain } = await claim(ports, request);
+  const [last, next] = [catalog.packs.at(-1), chain.objects[0]];
+  if (last === undefined || next === undefined || next.firstIndex <= last.after.index) return;
+  const { before: after, featureLevel } = await ports.retry(() => readRow(ports, next));
+  const row: Row = {
+    ...last,
+    epoch: catalog.head.epoch,
+    serial: 0,
+    before: last.after,
+    after,
+    logStartBefore: last.logStartAfter,
+    featureLevel,
+    needs: 0,
+    erasureCount: 0,
+    // The sizes are unknown. These say that it may have had batches of topics.
+    batchBytes: 1,
+    defaultBytes: 0,
+    sectionBytes: { side: 1, log: 1, index: 1, time: 1, parts: 0, copies: 0 },
+    sha256: new Uint8Array(SHA256_BYTES),
+  };
+  await catalog.update(({ packs }) => ({ packs: [...packs, row] }));
+}

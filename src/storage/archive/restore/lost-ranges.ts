@@ -1,0 +1,75 @@
+/** Says in offsets what unreadable entries had. */
+import { DEFAULT_TOPIC, isInternalTopic } from "#base";
+import { ReplayedState } from "#storage/log";
+import type { Cursor, Log, Partition, PrefixMarker, TopicTable } from "#storage/log";
+
+/** The records of a partition from `from` up to but not including `to`. */
+export interface LostRange {
+  readonly topic: string;
+  readonly partition: number;
+  readonly from: number;
+  readonly to: number;
+  /**
+   * - `lost`: reads fail with `DATA_LOSS`.
+   * - `undecided`: the same, but only for the records of transactions whose end may be lost.
+   * - `frozen`: reads fail with `UNAVAILABLE` until the store has the pack online again.
+   */
+  readonly kind: "lost" | "undecided" | "frozen";
+  /** Whether the topic has the state of groups, schemas or delayed records. */
+  readonly isInternal: boolean;
+}
+
+/** The entries between two readable packs. */
+export interface Unread {
+  readonly kind: "lost" | "frozen";
+  readonly start: Cursor;
+  /** The states before and after them. The first one can be lost too. */
+  readonly side: PrefixMarker | undefined;
+  readonly next: PrefixMarker;
+}
+
+/** Without the records that the restored log has removed since. */
+export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): LostRange[] {
+  const before = side && new ReplayedState(side).topics;
+  const after = new ReplayedState(next).topics;
+  const ofDefault = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
+  const ranges: LostRange[] = [
+    { ...ofDefault, from: Math.max(start.offset, log.lowestOffset), to: next.nextOffset },
+  ];
+  for (const topic of log.topics.sorted) {
+    for (const own of topic.partitions) {
+      const { partition } = own;
+      const place = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
+      // The copy has the offsets that compaction has passed, in the entries of its round.
+      for (const source of own.copy === undefined ? [own] : [own.copy, own]) {
+        const lowest = source.ownLowestOffset;
+        const from = Math.max(before?.partition(source)?.nextOffset ?? 0, lowest);
+        const to = after.partition(source)?.nextOffset ?? 0;
+        if (from >= to) continue;
+        const open = kind === "lost" ? openRangeOf(before, source) : undefined;
+        if (open !== undefined)
+          ranges.push({
+            ...place,
+            kind: "undecided",
+            from: Math.max(open.from, lowest),
+            to: open.to,
+          });
+        ranges.push({ ...place, kind, from, to });
+      }
+    }
+  }
+  return ranges.filter(({ from, to }) => from < to);
+}
+
+/** The offsets from the first to the last record that open transactions have in a partition. */
+function openRangeOf(
+  topics: TopicTable | undefined,
+  partition: Partition,
+): { readonly from: number; readonly to: number } | undefined {
+  const from = topics?.transactions.firstOpenOffset(partition);
+  if (topics === undefined || from === undefined) return undefined;
+  let to = from;
+  for (const { open } of topics.transactions.open)
+    to = Math.max(to, open?.partitions.get(partition)?.endOffset ?? 0);
+  return { from, to };
+}

@@ -1,0 +1,124 @@
+/** Finds out which packs a restore cannot use. */
+import { ProglogError } from "#base";
+import { commandPorts } from "../catalog/catalog.ts";
+import { inParallel } from "../catalog/view.ts";
+import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { keyOf, objectBytes } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { entriesAt, isMissingObject, readObject, readSide } from "../packs/stored.ts";
+import type { ReadAccess } from "../packs/stored.ts";
+import { type Unreadable, whyUnreadable } from "../tiering/cold-start.ts";
+import type { RestorePlan } from "./plan.ts";
+import { sizeOf } from "./reading.ts";
+import type { Progress, ReadOptions } from "./reading.ts";
+
+/** What is wrong with a pack, and which of its parts are intact all the same. */
+export interface Fault {
+  readonly why: Unreadable;
+  readonly error: ProglogError;
+  readonly hasSide: boolean;
+  readonly hasEntries: boolean;
+}
+
+export interface Losses {
+  /** Those from the log start on, and earlier ones if none of these has its state. */
+  readonly packs: readonly Row[];
+  readonly faults: ReadonlyMap<Row, Fault>;
+}
+
+/** Reads every byte of the packs, each once: only that finds all damage, and so all lost records. */
+export class Survey {
+  readonly #options: ReadOptions;
+  /** By key; undefined for an intact pack. Packs never change. */
+  readonly #faults = new Map<string, Fault | undefined>();
+
+  constructor(options: ReadOptions) {
+    this.#options = options;
+  }
+
+  /** Undefined if the plan needs no pack that is unreadable or left out. Throws if no state can be derived. */
+  async lossesOf(
+    plan: RestorePlan,
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Losses | undefined> {
+    const packs = plan.view.packs.filter(({ before }) => before.index >= plan.firstIndex);
+    await this.#read(packs, onProgress);
+    // The archive can keep packs before the log start, from which the state can be replayed.
+    for (const row of plan.view.packs.slice(0, -packs.length).reverse()) {
+      if (packs.some((each) => this.#faults.get(keyOf(each))?.hasSide !== false)) break;
+      packs.unshift(row);
+      await this.#read([row]);
+    }
+    const faults = new Map<Row, Fault>();
+    let hasGap = plan.firstIndex > plan.logStart;
+    for (const [at, row] of packs.entries()) {
+      const fault = this.#faults.get(keyOf(row));
+      if (fault !== undefined) faults.set(row, fault);
+      hasGap ||= at > 0 && packs[at - 1]?.after.index !== row.before.index;
+    }
+    if (faults.size === 0 && !hasGap) return undefined;
+    lastWithState({ packs, faults });
+    return { packs, faults };
+  }
+
+  async #read(packs: readonly Row[], onProgress?: (progress: Progress) => void): Promise<void> {
+    const ports = commandPorts(this.#options);
+    const unread = packs.filter((row) => !this.#faults.has(keyOf(row)));
+    const totalBytes = sizeOf(unread);
+    let doneBytes = 0;
+    await inParallel(unread, async (row) => {
+      const read = (): Promise<Fault | undefined> => ports.retry(() => faultOf(ports, row));
+      // The first download may have been spoilt on its way.
+      this.#faults.set(keyOf(row), (await read()) && (await read()));
+      doneBytes += objectBytes(row);
+      onProgress?.({ doneBytes, totalBytes, index: row.after.index - 1 });
+    });
+  }
+}
+
+/**
+ * The last pack that has the state before its entries; undefined if the replay must begin with an empty log.
+ * A frozen pack after it is an error: a guessed state would give up records that are not lost.
+ */
+export function lastWithState({ packs, faults }: Losses): Row | undefined {
+  for (const row of packs.toReversed()) {
+    const fault = faults.get(row);
+    if (fault === undefined || fault.hasSide) return row;
+    if (fault.why === "frozen") throw fault.error;
+  }
+  const first = packs[0] as Row;
+  if (first.before.index === 1) return undefined;
+  const { message, details } = (faults.get(first) as Fault).error;
+  const text = `${message}. No later pack is intact, and nothing can be restored without one`;
+  throw new ProglogError("DATA_LOSS", text, { details });
+}
+
+async function faultOf(access: ReadAccess, row: Row): Promise<Fault | undefined> {
+  try {
+    await readObject(access, row, { frames: () => undefined });
+    return undefined;
+  } catch (error) {
+    const why = whyUnreadable(error);
+    const hasParts = why === "lost" && !isMissingObject(error);
+    const succeeds = async (read: typeof readEach): Promise<boolean> =>
+      hasParts && (await read(access, row).then(() => true, undefinedIfDamaged)) === true;
+    const [hasSide, hasEntries] = [await succeeds(readSide), await succeeds(readEach)];
+    return { why, error: error as ProglogError, hasSide, hasEntries };
+  }
+}
+
+async function readEach(access: ReadAccess, row: Row): Promise<unknown> {
+  let count = 0;
+  for await (const entries of entriesOf(access, row)) count += entries.length;
+  return count;
+}
+
+/** The entries of an object from an index on, also if its other sections are damaged. */
+export function entriesOf(
+  access: ReadAccess,
+  row: Row,
+  fromIndex: number = row.before.index,
+): ReturnType<typeof entriesAt> {
+  const place = { from: 0, to: row.sectionBytes.log };
+  return entriesAt(access, row, place, { fromIndex, toIndex: row.after.index - 1 });
+}

@@ -1,0 +1,157 @@
+/** Servers that are restored behind lost packs, and servers beside packs that the store has frozen. */
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { z } from "zod";
+import { connect } from "../../src/clients/node/index.ts";
+import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
+import { refusalError } from "../../src/storage/archive/stores/s3/refusal.ts";
+import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
+import { runCli, succeeds } from "../support/server.ts";
+import { until } from "../support/until.ts";
+
+const PLAIN = { segmentBytes: 16_384, fsync: "relaxed" } as const;
+const TIERED = { ...PLAIN, localBytes: 131_072 } as const;
+const COUNT = 40;
+
+/** A stopped server with `COUNT` orders. One pack has a schema and a delayed record. */
+async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
+  const servers = new ArchivedServers(t);
+  const agent = await servers.start("first", { ...settings, nodeName: "first" });
+  await using client = connect(agent.rpcAddress);
+  await client.createTopic("orders");
+  for (let at = 0; at < COUNT; at++) {
+    await client.topic("orders").produce({ value: `order ${at};`.padEnd(6_000, ".") });
+    if (at !== 5) continue;
+    await client.registerSchema("orders", z.object({ marked: z.number() }));
+    await client.topic("orders").produce({ value: "later" }, { delayMs: 3_600_000 });
+  }
+  const packs = (): string[] => readdirSync(join(servers.archive, "packs")).sort();
+  const packWith = (text: string): string | undefined =>
+    packs().find((name) => readFileSync(join(servers.archive, "packs", name)).includes(text));
+  await until(() => packWith(`order ${COUNT - 4};`) !== undefined);
+  await until(() => settings.localBytes === undefined || agent.replica.tiering.coldBytes > 100_000);
+  await untilArchived(agent);
+  await agent.close();
+  const joinTo = async (leader: Agent, name: string, own = settings): Promise<Agent> => {
+    const voters = leader.replica.status.configuration.voters.length;
+    const seeds = { startJoinAddrs: [leader.gossipAddress] };
+    const joined = await servers.start(name, { ...own, ...seeds, nodeName: name });
+    await until(() => joined.replica.status.configuration.voters.length > voters);
+    return joined;
+  };
+  return { servers, packs, packWith, joinTo };
+}
+
+/** "ok" or the error's code, for each order. */
+async function readsOn({ rpcAddress }: Agent): Promise<string[]> {
+  const results: string[] = [];
+  for (let at = 0; at < COUNT; at++) {
+    const url = `http://${rpcAddress}/v1/records?topic=orders&from=${at}&limit=1`;
+    const text = await (await fetch(url)).text();
+    results.push(
+      text.includes(`order ${at};`) ? "ok" : (/DATA_LOSS|frozen/.exec(text)?.[0] ?? text),
+    );
+  }
+  return results;
+}
+
+for (const [name, settings, which] of [
+  ["a middle pack, with tiering", TIERED, "marked"],
+  ["the first pack, without tiering", PLAIN, "order 0;"],
+  ["the last pack, without tiering", PLAIN, undefined],
+] as const) {
+  test(`a server that is restored without ${name} appends, archives and is joined`, async (t) => {
+    const { servers, packs, packWith, joinTo } = await setUp(t, settings);
+    const pack = (which === undefined ? packs().at(-1) : packWith(which)) ?? assert.fail();
+    const path = join(servers.archive, "packs", pack);
+    const content = readFileSync(path);
+    const expected = Array.from({ length: COUNT }, (_, at) =>
+      content.includes(`order ${at};`) ? "DATA_LOSS" : "ok",
+    );
+    renameSync(path, servers.path("pack"));
+    await assert.rejects(
+      servers.start("empty", { ...settings, archiveRestore: true }),
+      /--allow-lost-packs/,
+    );
+    const flags = ["--take-over", "--force", "--allow-lost-packs"];
+    const printed = await succeeds([
+      "restore",
+      servers.archive,
+      "--data-dir",
+      servers.path("new"),
+      ...flags,
+    ]);
+    const [from, to] = [expected.indexOf("DATA_LOSS"), expected.lastIndexOf("DATA_LOSS")];
+    if (from >= 0)
+      assert.match(
+        printed,
+        new RegExp(
+          `^topic orders, partition 0: offsets ${from} to ${to < COUNT - 1 ? to : "\\d+"} are lost`,
+          "m",
+        ),
+      );
+    const leader = await servers.start("new", { ...settings, nodeName: "new" });
+    const second = await joinTo(leader, "second");
+    await append(leader, "new");
+    await untilArchived(leader);
+    for (const agent of [leader, second]) assert.deepEqual(await readsOn(agent), expected);
+    await until(() => leader.archiveStatus()?.problem?.includes(pack) === true);
+    assert.equal(leader.archiveStatus()?.state, "archiving");
+
+    const advised = [...printed.matchAll(/"proglog (topic delete .*)"/g)];
+    assert.equal(advised.length, which === "marked" ? 3 : 0, printed);
+    for (const [, words = ""] of advised)
+      await succeeds(words.split(" "), { PROGLOG_ADDRESS: leader.rpcAddress });
+    await using client = connect(leader.rpcAddress);
+    await client.registerSchema("payments", z.object({ cents: z.number() }));
+    await client.topic("orders").produce({ value: "later" }, { delayMs: 3_600_000 });
+
+    await Promise.all([leader.close(), second.close()]);
+    renameSync(servers.path("pack"), path);
+    const [again] = await Promise.all([
+      servers.start("new", settings),
+      servers.start("second", { ...settings, startJoinAddrs: [] }),
+    ]);
+    await until(async () => (await readsOn(again)).every((result) => result === "ok"));
+  });
+}
+
+test("a frozen pack is named, stays, and blocks no new server", async (t) => {
+  const { servers, packWith, joinTo } = await setUp(t, TIERED);
+  const key = `packs/${packWith("order 2;") ?? ""}`;
+  const content = readFileSync(join(servers.archive, key));
+  const expected = Array.from({ length: COUNT }, (_, at) =>
+    content.includes(`order ${at};`) ? "frozen" : "ok",
+  );
+  const get = Reflect.get(DirectoryStore.prototype, "get");
+  const refusal = { status: 403, code: "InvalidObjectState", message: "" };
+  const freezing = t.mock.method(
+    DirectoryStore.prototype,
+    "get",
+    function (this: DirectoryStore, ...args: Parameters<typeof get>) {
+      return args[0] === key
+        ? Promise.reject(refusalError("reading", refusal, key))
+        : get.apply(this, args);
+    },
+  );
+  const leader = await servers.start("first", TIERED);
+  const second = await joinTo(leader, "second");
+  for (const agent of [leader, second]) assert.deepEqual(await readsOn(agent), expected);
+  await until(() => leader.archiveStatus()?.problem?.includes(`${key} in the archive`) === true);
+  const { stdout } = await runCli(["cluster", "status", "--json"], {
+    env: { PROGLOG_ADDRESS: leader.rpcAddress },
+  });
+  assert.match(stdout, /archive-frozen/);
+  assert.doesNotMatch(stdout, /credentials|archive-damaged/);
+  const third = await joinTo(leader, "third", PLAIN);
+  assert.deepEqual(await readsOn(third), expected);
+  const { evictions } = leader.replica.tiering;
+  await append(leader, ...Array<string>(40).fill(".".repeat(6_000)));
+  await until(() => leader.replica.tiering.evictions > evictions + 8);
+  freezing.mock.restore();
+  for (const agent of [leader, second])
+    await until(async () => (await readsOn(agent)).every((result) => result === "ok"));
+});
