@@ -216,7 +216,7 @@ export function checkRoomForErasures(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
     "erased_ranges",
-    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}: delete old records first`,
+    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}: erase fewer and wider ranges, or wait until retention has deleted all records before earlier erasures`,
   );
 }
 
