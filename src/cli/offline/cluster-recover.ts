@@ -15,6 +15,8 @@ const WARNING = [
   "First stop all other servers. If several of them still have their data, recover the one with the",
   "highest last term, and of those the highest last index: proglog log verify shows both. Afterwards",
   "empty the data directories of the others, and start them again with --start-join-addrs.",
+  "With local-bytes, keep their data until proglog archive verify passes: they may have the last copy",
+  "of a lost pack.",
   "A continuous archive may have more records than this server. If proglog archive status LOCATION",
   "ends after the last index of this log, do not recover: run proglog restore LOCATION --data-dir",
   "NEW-DIRECTORY --take-over --force, and keep this directory.",

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, renameSync, statSync } from "node:fs";
+import { cpSync, readdirSync, rmSync, renameSync, statSync } from "node:fs";
 import { test } from "node:test";
 import {
   append,
@@ -59,6 +59,19 @@ test("a server with cold segments", async (t) => {
     await assert.rejects(servers.start("first", { archive: "" }), refusal(/former --archive/));
     const archive = servers.path("other-archive");
     await assert.rejects(servers.start("first", { archive }), refusal(/has the archive \d+/));
+  });
+
+  await t.test("is not told to empty an archive that has lost its head", async () => {
+    const archive = copyOfArchive("headless-archive");
+    for (const name of readdirSync(archive))
+      if (name.startsWith("head")) rmSync(`${archive}/${name}`);
+    cpSync(servers.path("first"), servers.path("headless"), { recursive: true });
+    await using server = await servers.start("headless", { ...TIERED, archive });
+    await until(() => server.archiveStatus()?.state === "stopped");
+    assert.match(
+      server.archiveStatus()?.problem ?? "",
+      /delete nothing there, and run .*--rebuild"$/,
+    );
   });
 
   await t.test("is not replaced by a new cluster on an empty disk", async () => {

@@ -21,7 +21,13 @@ import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
 import { asTail, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
-import { beforeLeaving, checkReliance, checkTakeOver, stepsIfBehind } from "./only-copy.ts";
+import {
+  beforeLeaving,
+  checkReliance,
+  checkTakeOver,
+  readOnlyCopyId,
+  stepsIfBehind,
+} from "./only-copy.ts";
 import type { Reliance } from "./only-copy.ts";
 import { isOwnerRunning, reservedArchive } from "./presence.ts";
 import type { TailChain } from "./tail.ts";
@@ -88,7 +94,7 @@ export function inspectForClaim(ports: CatalogPorts, request: ClaimRequest): Pro
     } catch (error) {
       const isHeadless = error instanceof ProglogError && error.details["reason"] === "headless";
       if (!isHeadless || log === undefined || beginsAnew === undefined) throw error;
-      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.former);
+      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.former, request.reliance);
       return { usedEpoch, commitIndex: await compare(ports, request, {}) };
     }
   });
@@ -346,7 +352,11 @@ async function epochOfRemains(
   { store, signal }: CatalogPorts,
   log: ComparedLog,
   former: FormerArchive | undefined,
+  reliance: Reliance | undefined,
 ): Promise<number> {
+  // A leader without cold segments can have followers with some.
+  const isOnlyCopy =
+    (reliance?.archiveId ?? (await readOnlyCopyId({ store, signal }))) !== undefined;
   const refusal = (what: string, advice: string): ProglogError =>
     new ProglogError("DATA_LOSS", `${store.location} has ${what}, but no ${HEAD_KEY}. ${advice}`, {
       details: { key: HEAD_KEY, reason: "headless" },
@@ -361,7 +371,10 @@ async function epochOfRemains(
     if (name === undefined) continue;
     if (key.startsWith(PACK_PREFIX) && (name.epoch !== former?.head.epoch || listed.has(key))) {
       const rebuild = rebuildSteps(store, { hasHead: false });
-      throw refusal("packs", `To keep them, ${rebuild}. To begin anew, delete all objects there`);
+      const advice = isOnlyCopy
+        ? `They are the only copy of the older records, so delete nothing there, and ${rebuild}`
+        : `To keep them, ${rebuild}. To begin anew, delete all objects there`;
+      throw refusal("packs", advice);
     }
     epoch = Math.max(epoch, name.epoch);
     if (key > (newest?.key ?? "")) newest = tail ?? newest;
@@ -373,6 +386,8 @@ async function epochOfRemains(
   if (cursor !== undefined && isSameCursor(cursor, after)) return epoch;
   throw refusal(
     "tail objects that this log lacks",
-    "They cannot be restored without packs. Delete them, or use another location",
+    isOnlyCopy
+      ? "Its packs were the only copy of the older records: put all objects back, or set --archive to their location"
+      : "They cannot be restored without packs. Delete them, or use another location",
   );
 }

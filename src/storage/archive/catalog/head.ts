@@ -150,7 +150,7 @@ export function encodeHead(head: Head): Uint8Array {
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten, or use a new archive`,
+    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten${head.isOnlyCopy ? "" : ", or use a new archive"}`,
   );
 }
 

@@ -57,7 +57,10 @@ export async function repair(
   const { store, signal } = catalog.ports;
   const cursor = await source.cursorAt(end.index);
   if (cursor !== undefined && !isSameCursor(cursor, end)) {
-    const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. Use another location`;
+    const advice = catalog.head.isOnlyCopy
+      ? "Keep this location, which has the only copy of the older records, and put the object back from a copy"
+      : "Use another location";
+    const message = `${store.location} cannot be repaired at ${key}, because this log has another entry ${end.index - 1}. ${advice}`;
     throw misconfigured(message);
   }
   const erased = await source.erasuresFrom(fromIndex, signal);

@@ -163,7 +163,7 @@ export class S3Store implements ObjectStore {
     if (versionId !== "null") {
       this.#warn(
         `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
-          "records. Add a lifecycle rule that expires noncurrent versions. Suspending versioning does not delete them",
+          "records. Add a lifecycle rule that expires noncurrent versions, after as many days as you need to notice a lost object. Suspending versioning does not delete them",
       );
     }
     return etag;
