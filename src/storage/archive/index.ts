@@ -29,7 +29,7 @@ export { ArchiveWriter } from "./writer/archive-writer.ts";
 export { type BackupSummary, runBackup, runOneTimeBackup } from "./writer/backup.ts";
 export type { WriterLimits } from "./writer/limits.ts";
 export { pageKey } from "./catalog/keys.ts";
-export { readArchivedBatches } from "./restore/archived-batches.ts";
+export { ArchivedBatches, type BatchSearch } from "./restore/archived-batches.ts";
 export { type ArchivePoint, pointText } from "./restore/damage.ts";
 export { Downloads } from "./restore/downloads.ts";
 export { archiveEntrySource } from "./restore/entry-source.ts";

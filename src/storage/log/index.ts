@@ -119,6 +119,7 @@ export type { ConfigurationAt } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
 export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
+export { PartsFile } from "./segment/parts-index.ts";
 export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
 export { TopicRows } from "./segment/side-search.ts";
 export { CommittedTopics } from "./topics/committed-topics.ts";

@@ -1,4 +1,4 @@
-import { readArchivedBatches } from "#storage/archive";
+import { ArchivedBatches } from "#storage/archive";
 import type { ObjectStore } from "#storage/archive";
 import { ProglogError } from "#base";
 import type { ArchiveStatus } from "#base";
@@ -11,7 +11,8 @@ export function archiveSearchOf(
   { directory }: DataLog,
   status: () => ArchiveStatus | undefined,
 ): ArchiveSearch {
-  return async ({ ranges, ...options }, take) => {
+  const batches = new ArchivedBatches({ store });
+  return async (search) => {
     const { state, archivedIndex = 0, problem } = status() ?? {};
     // In an archive that has diverged, the same offsets have other records.
     if (state === "stopped" || archivedIndex === 0)
@@ -19,6 +20,6 @@ export function archiveSearchOf(
         "UNAVAILABLE",
         problem ?? "this server has not claimed the archive yet",
       );
-    await readArchivedBatches({ store, owner: directory.meta.clusterId, ...options }, ranges, take);
+    await batches.search(directory.meta.clusterId, search);
   };
 }

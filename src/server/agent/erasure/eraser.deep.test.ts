@@ -15,6 +15,7 @@ import { ClusterClient, connect } from "#clients/node";
 import { Log } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../cluster/replica/testing/compacted.ts";
+import { IndexedPack } from "../../../storage/archive/packs/indexed-pack.ts";
 import { restoreDataDirectory } from "../archive/restore.ts";
 import type { Agent } from "../index.ts";
 
@@ -211,6 +212,49 @@ test("dead letters of a deleted topic that only the archive has are erased", asy
     removedRecords: 1,
     incomplete: [],
   });
+});
+
+test("an erasure finds errors that only the archive has, and reads the rest of the consumers' state once", async (t) => {
+  const servers = new ArchivedServers(t);
+  const settings = { ...SMALL, segmentBytes: 200_000, scrubBytesPerSecond: 0 };
+  let agent = await servers.start("a", settings);
+  await using client = connect(agent.rpcAddress);
+  const once = { attempts: 2, follow: false, onError: () => undefined };
+  const backoff = { delayMsMin: 1, delayMsMax: 1 };
+  const people = client.topic(topic, { create: true });
+  for (const key of ["eve", KEY]) await people.produce({ key, value: `${key} lives here` });
+  await people.consumer("mail", { ...once, backoff }).run((record) => assert.fail(record.text()));
+  const clicks = client.topic("clicks", { create: true });
+  for (let round = 0; round < 20; round++) {
+    await clicks.produce({ value: randomBytes(100_000) });
+    await clicks.consumer("counts", once).run(() => undefined);
+  }
+  await client.deleteTopic("clicks");
+  // This erasure deletes the errors from the state, so that only the archive has those of the other key.
+  await using operator = new ClusterClient(agent.rpcAddress, { log: topic });
+  await operator.ask("EraseKey", { key: "eve" });
+  for (const value of [FILLER.repeat(23), FILLER]) await client.produce({ value });
+  await untilArchived(agent);
+  await reclaim(agent);
+  agent = await servers.start("a", settings);
+  await untilArchived(agent);
+
+  const reads = t.mock.method(IndexedPack.prototype, "readRanges");
+  const packsRead = (): number =>
+    reads.mock.calls.filter((call) => call.arguments[0].length > 0).length;
+  await using second = new ClusterClient(agent.rpcAddress, { log: topic });
+  await second.ask("EraseKey", { key: "no such key" });
+  assert.ok(packsRead() > 5);
+  reads.mock.resetCalls();
+  const erased = await eraseKey(agent);
+  assert.deepEqual(erased, { records: 1, deadLetters: 1, removedRecords: 0, incomplete: [] });
+  assert.ok(packsRead() <= 4, `${packsRead()} packs`);
+  await untilArchived(agent);
+  await agent.close();
+  const heard = hearing();
+  await servers.start("a", settings, heard);
+  await heard.told("archive.erased");
+  assert.deepEqual(filesWith(servers.archive, MARKER), []);
 });
 
 test("the same command completes an erasure that has failed in its middle", async (t) => {

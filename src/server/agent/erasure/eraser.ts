@@ -23,7 +23,7 @@ import {
 import type { Clock, TopicPartition } from "#base";
 import { isUnreadable } from "#storage/compression";
 import type { Consumers } from "#groups/consumers/driver";
-import { findPartition, isErasable } from "#storage/log";
+import { Erasures, findPartition, isErasable, topicWithId } from "#storage/log";
 import type { Erasure, OffsetRange, Partition } from "#storage/log";
 import type { ControlResponse } from "#protocols/methods";
 import { failureOf } from "#server/service";
@@ -38,7 +38,7 @@ import { appendTombstones, Tombstones } from "./tombstones.ts";
 
 export type ErasedConsumers = Pick<Consumers, "rewrite" | "settle">;
 
-export interface EraserDeps extends Omit<SearchDeps, "signal"> {
+export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
   /** Whether topics can have different administrators, who must leave ranges of erased records to each other. */
   readonly hasShares: boolean;
@@ -63,7 +63,7 @@ export class Eraser {
   readonly #errorSearches = new Map<string, ErrorSearch>();
 
   constructor(deps: EraserDeps) {
-    this.#deps = { ...deps, signal: this.#closing.signal };
+    this.#deps = { ...deps, signal: this.#closing.signal, errorless: new Erasures() };
     deps.calls.handle("findRemoved", (payload) => this.#track(Search.answer(this.#deps, payload)));
   }
 
@@ -351,9 +351,12 @@ export class Eraser {
     archiveFromIndex: number | undefined,
   ): Promise<string[]> {
     const { replica, consumers } = this.#deps;
-    if (replica.topicTable.erasures.count === 0) return [];
     const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
     const sourceIds = this.#soughtFor(topic, topicId, new Uint8Array()).topicIds;
+    // Only the errors of erased records are sought.
+    const mayHaveErrors = ({ topicId: id }: Erasure): boolean =>
+      sourceIds.includes(id) || topicWithId(replica.topicTable, id) === undefined;
+    if (!replica.topicTable.erasures.all.some(mayHaveErrors)) return [];
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);

@@ -15,6 +15,8 @@ export const waitingErasuresMax = 1_000;
 export const problemsShownMax = 20;
 /** Each search for further dead letters follows one that found some: letters can have letters. */
 export const letterSearchesMax = 8;
+/** The ranges without errors that a server remembers of the state of consumers. Later ones are read again. */
+export const errorlessRangesMax = 50_000;
 /** The keys of the records that one erasure by offset names in a compacted topic. */
 export const erasedKeysBytesMax: number = 64 * MiB;
 /** The keys in one batch of tombstones, unless a single one is larger. */

@@ -5,25 +5,20 @@
  */
 import { CONSUMERS_LEVEL, isCompressed, limitError, membersOf, ProglogError } from "#base";
 import type { ConfigurationMember, Observer } from "#base";
+import type { BatchSearch } from "#storage/archive";
 import { isUnreadable } from "#storage/compression";
 import { eraseRecords, Erasures, isErasable, offsetsOf, topicWithId } from "#storage/log";
 import type { Erasure, Log, OffsetRange, PartitionId, StoredBatch } from "#storage/log";
+import { placeOfError } from "#groups/consumers/driver";
 import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import { Batches } from "./batches.ts";
 import * as limits from "./limits.ts";
-import { testsOf } from "./sought.ts";
+import { mayHaveLetters, testsOf } from "./sought.ts";
 import type { Sought } from "./sought.ts";
 
-/** See `readArchivedBatches`. */
-export type ArchiveSearch = (
-  wanted: {
-    readonly ranges: readonly Erasure[] | undefined;
-    readonly fromIndex: number;
-    readonly signal: AbortSignal;
-  },
-  take: (batch: StoredBatch) => Promise<void>,
-) => Promise<void>;
+/** See `ArchivedBatches`. */
+export type ArchiveSearch = (search: BatchSearch) => Promise<void>;
 
 export interface SearchDeps {
   readonly replica: Replica;
@@ -31,6 +26,11 @@ export interface SearchDeps {
   readonly calls: PeerCalls;
   /** Undefined without a continuous archive. */
   readonly archive: ArchiveSearch | undefined;
+  /**
+   * The batches in the archive's state of consumers that have no error. The state lies between the records of
+   * all topics, so a server reads these only once.
+   */
+  readonly errorless: Erasures;
   readonly observer: Observer;
   /** Aborted with a `ProglogError` when the server stops. */
   readonly signal: AbortSignal;
@@ -57,6 +57,8 @@ export class Search {
   readonly #readTo = new Map<PartitionId, number>();
   /** The removed offsets whose original batches this disk has. */
   readonly #seen = new Erasures();
+  /** The offsets that this server could not read. The archive may have them intact. */
+  readonly #unread: Erasure[] = [];
 
   #hasAll = false;
 
@@ -88,7 +90,11 @@ export class Search {
     const { replica } = this.#deps;
     for (const id of this.#partitionsOf(topicIds)) {
       const { topicId, partition } = id;
-      const onUnreadable = (error: ProglogError): void => this.#noteUnreadable(id, error);
+      const onUnreadable = (error: ProglogError): void => {
+        const { from_offset: from = 0, to_offset: to } = error.details;
+        this.#unread.push({ topicId, partition, from: Number(from), to: Number(to) });
+        this.#noteUnreadable(id, error);
+      };
       try {
         const records = replica.partitions.recordsOf(id);
         const range = { from: this.#readTo.get(id) ?? 0, to: records.highWatermark };
@@ -130,7 +136,9 @@ export class Search {
     );
     const searches = others.map((member) => this.#searchServer(member));
     if (archiveFromIndex !== undefined)
-      searches.push(this.#searchArchive(seeksLetters ? undefined : ranges, archiveFromIndex));
+      searches.push(
+        this.#searchArchive(ranges.concat(this.#unread), seeksLetters, archiveFromIndex),
+      );
     for (const outcome of await Promise.allSettled(searches))
       if (outcome.status === "rejected") throw outcome.reason;
   }
@@ -172,10 +180,28 @@ export class Search {
     for (const problem of answer.problems) this.#note(problem);
   }
 
-  async #searchArchive(ranges: readonly Erasure[] | undefined, fromIndex: number): Promise<void> {
-    const { archive, signal, observer } = this.#deps;
+  async #searchArchive(
+    all: readonly Erasure[],
+    seeksLetters: boolean,
+    fromIndex: number,
+  ): Promise<void> {
+    const { archive, errorless, replica, signal, observer } = this.#deps;
+    const ranges =
+      this.#sought.kind === "errors" ? all.flatMap((range) => without(range, errorless)) : all;
+    const wantsDeleted = seeksLetters ? mayHaveLetters.bind(undefined, this.#sought) : undefined;
+    const take = async (batch: StoredBatch): Promise<void> => {
+      await this.#take(batch);
+      await this.#noteErrorless(batch);
+    };
     try {
-      await archive?.({ ranges, fromIndex, signal }, (batch) => this.#take(batch));
+      await archive?.({
+        ranges,
+        wantsDeleted,
+        topics: replica.topicTable,
+        fromIndex,
+        signal,
+        take,
+      });
     } catch (error) {
       if (!(error instanceof ProglogError) || this.#isFull) throw error;
       if (this.#hasAll) return;
@@ -186,6 +212,23 @@ export class Search {
         "The archive was not searched for deleted and compacted records: see archive.failed in the leader's log.",
       );
     }
+  }
+
+  async #noteErrorless({ topicId, partition, batch, isCopy }: StoredBatch): Promise<void> {
+    const { errorless } = this.#deps;
+    const { kind, topicIds } = this.#sought;
+    if (kind !== "errors" || !topicIds.includes(topicId) || isCopy || !isErasable(batch)) return;
+    if (errorless.count >= limits.errorlessRangesMax) return;
+    let errors = 0;
+    try {
+      await this.#batches.visit(batch, (record) => {
+        if (placeOfError(record.key()) !== undefined) errors += 1;
+      });
+    } catch (error) {
+      if (isUnreadable(error)) return;
+      throw error;
+    }
+    if (errors === 0) errorless.add({ topicId, partition, ...offsetsOf(batch), index: 0 });
   }
 
   /** Records from the offset `readableFrom` on count as readable. */

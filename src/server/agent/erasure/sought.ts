@@ -1,5 +1,5 @@
 /** Which records an erasure looks for. Servers send each other a `Sought` as JSON. */
-import { sourcesOf } from "#base";
+import { limits, sourcesOf } from "#base";
 import type { RecordCursor } from "#base";
 import { keyOfPending, originOfLetter, placeOfError } from "#groups/consumers/driver";
 import type { RecordPlace } from "#groups/consumers/driver";
@@ -24,6 +24,12 @@ export type Sought =
       readonly topicIds: readonly number[];
       readonly sourceIds: readonly number[];
     };
+
+/** Whether a derived topic with this name can have sought letters. A name of the largest length can be shortened. */
+export function mayHaveLetters(sought: Sought, name: string): boolean {
+  if (sought.kind !== "key") return false;
+  return name.length === limits.topicNameCharsMax || name.startsWith(`${sought.names[0]}.`);
+}
 
 /** Whether the present record of a cursor is sought. */
 export type RecordTest = (record: RecordCursor) => boolean;

@@ -5,7 +5,7 @@
  */
 import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
-import { divide, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { erasuresBefore, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { objectOf, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
@@ -105,5 +105,5 @@ export async function erasuresInKept(
   const later = packs.filter(({ before }) => before.index > first);
   // It can reach across listed packs into a gap.
   const next = later.findLast(({ before }, at) => before.index !== later[at - 1]?.after.index);
-  return next === undefined ? sought : (await divide(ports, next, sought)).earlier;
+  return next === undefined ? sought : erasuresBefore(ports, next, sought);
 }

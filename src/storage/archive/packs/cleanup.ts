@@ -2,6 +2,7 @@
 import { assert, DEFAULT_TOPIC_ID, hasCode } from "#base";
 import type { Entry } from "#base";
 import {
+  comparePartitions,
   encodeFrames,
   entryWithoutErased,
   Erasures,
@@ -14,8 +15,10 @@ import {
   topicsIn,
   withoutRemoved,
 } from "#storage/log";
-import type { Frames, KnownErasure, PrefixMarker, Removed, SideState } from "#storage/log";
+import type { Erasure, Frames, KnownErasure, PrefixMarker, Removed, SideState } from "#storage/log";
+import { inParallel } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import type { Row } from "./row.ts";
@@ -51,6 +54,9 @@ export async function stateAfter(
   return state;
 }
 
+/** A round of the cleaner rewrites many packs with the same list, which can have thousands of erasures. */
+const tables = new WeakMap<readonly KnownErasure[], Erasures>();
+
 export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
   const table = new Erasures();
   for (const erasure of erasures) table.add(erasure);
@@ -66,68 +72,115 @@ export async function packsWithErased(
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
 ): Promise<Map<Row, readonly KnownErasure[]>> {
-  const originals = await packsWithOriginals(access, packs, erasures);
+  const originals = await originalsIn(access, packs, erasures);
+  const inPartitions = byPartition(erasures);
+  const copied = await inParallel(packs, (row) => erasuresInCopies(access, row, inPartitions));
   const found = new Map<Row, readonly KnownErasure[]>();
-  for (const row of packs) {
-    const copied = await erasuresInCopies(access, row, erasures);
-    const all = new Set([...(originals.get(row) ?? []), ...copied]);
+  for (const [at, row] of packs.entries()) {
+    const own = originals.get(row)?.map(({ erasure }) => erasure) ?? [];
+    const all = new Set([...own, ...(copied[at] ?? [])]);
     if (all.size > 0) found.set(row, [...all]);
   }
   return found;
+}
+
+/** The erasures of one partition, with the range and the last index of them all. */
+interface PartitionErasures extends KnownErasure {
+  readonly all: readonly KnownErasure[];
+}
+
+function byPartition(erasures: readonly KnownErasure[]): PartitionErasures[] {
+  const groups: KnownErasure[][] = [];
+  for (const erasure of erasures.toSorted(comparePartitions)) {
+    const last = groups.at(-1);
+    if (last?.[0] !== undefined && comparePartitions(last[0], erasure) === 0) last.push(erasure);
+    else groups.push([erasure]);
+  }
+  return groups.map((all) => {
+    const whole = all.reduce((a, b) => ({
+      ...a,
+      from: Math.min(a.from, b.from),
+      to: Math.max(a.to, b.to),
+      index: Math.max(a.index, b.index),
+    }));
+    return { ...whole, all };
+  });
 }
 
 /** The erasures whose records compaction may have copied into a pack. */
 async function erasuresInCopies(
   access: ReadAccess,
   row: Row,
-  erasures: readonly KnownErasure[],
+  inPartitions: readonly PartitionErasures[],
 ): Promise<readonly KnownErasure[]> {
   if (row.sectionBytes.copies === 0) return [];
   // Copies after an erasure do not get its content.
-  const sought = erasures.filter(
-    ({ topicId, index }) =>
-      topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index,
-  );
-  if (sought.length === 0) return [];
-  const copied = await readCopiedRanges(access, row).catch(undefinedIfDamaged);
-  if (copied === undefined) return sought;
-  return sought.filter((erasure) => copied.overlaps(erasure, erasure));
+  const isSought = ({ topicId, index }: KnownErasure): boolean =>
+    topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index;
+  if (!inPartitions.some(isSought)) return [];
+  const copied = await readCopiedRanges(access, row).catch(undefinedIfUnreadable);
+  const isCopied = (erasure: KnownErasure): boolean =>
+    isSought(erasure) && copied?.overlaps(erasure, erasure) !== false;
+  return inPartitions.filter(isCopied).flatMap(({ all }) => all.filter(isCopied));
 }
 
-/** One binary search for all erasures, over the offsets before each pack. */
-async function packsWithOriginals(
+/** The offsets of an erasure that some packs can have. */
+export interface ErasurePart extends Erasure {
+  readonly erasure: KnownErasure;
+}
+
+/**
+ * One binary search for all erasures, over the offsets before each pack. Each step narrows their ranges, so
+ * a pack between two that have records of a range is found only if it has some too.
+ */
+export async function originalsIn(
   access: ReadAccess,
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
-): Promise<Map<Row, readonly KnownErasure[]>> {
-  const found = new Map<Row, readonly KnownErasure[]>();
-  const search = async (from: number, to: number, all: readonly KnownErasure[]): Promise<void> => {
-    const first = packs[from];
-    if (first === undefined) return;
-    // An erasure is after its records.
-    const sought = all.filter(({ index }) => index > first.before.index);
-    if (sought.length === 0) return;
-    if (to - from === 1) {
-      found.set(first, sought);
-      return;
-    }
-    const middle = (from + to) >>> 1;
-    const { earlier, later } = await divide(access, packs[middle] as Row, sought);
-    await search(from, middle, earlier);
-    await search(middle, to, later);
-  };
-  await search(0, packs.length, erasures);
+): Promise<Map<Row, readonly ErasurePart[]>> {
+  const found = new Map<Row, readonly ErasurePart[]>();
+  const whole = erasures.map((erasure): ErasurePart => ({ ...erasure, erasure }));
+  for (let spans = [{ from: 0, to: packs.length, parts: whole }]; spans.length > 0;) {
+    const halves = await inParallel(spans, async ({ from, to, parts }) => {
+      const first = packs[from];
+      if (first === undefined) return [];
+      // An erasure is after its records.
+      const sought = parts.filter(({ erasure }) => erasure.index > first.before.index);
+      if (sought.length === 0) return [];
+      if (to - from === 1) {
+        found.set(first, sought);
+        return [];
+      }
+      const middle = (from + to) >>> 1;
+      const { earlier, later } = await divide(access, packs[middle] as Row, sought);
+      return [
+        { from, to: middle, parts: earlier },
+        { from: middle, to, parts: later },
+      ];
+    });
+    spans = halves.flat();
+  }
   return found;
 }
 
-/** The erasures that can have records before a pack, and those that can have some from it on. */
-export async function divide(
+/** The erasures that can have records before a pack. */
+export async function erasuresBefore(
   access: ReadAccess,
   row: Row,
   erasures: readonly KnownErasure[],
-): Promise<{ readonly earlier: KnownErasure[]; readonly later: KnownErasure[] }> {
-  const earlier: KnownErasure[] = [];
-  const later: KnownErasure[] = [];
+): Promise<KnownErasure[]> {
+  const whole = erasures.map((erasure) => ({ ...erasure, erasure }));
+  return (await divide(access, row, whole)).earlier.map(({ erasure }) => erasure);
+}
+
+/** The offsets that can be before a pack, and those that can be in it or later. */
+async function divide(
+  access: ReadAccess,
+  row: Row,
+  parts: readonly ErasurePart[],
+): Promise<{ readonly earlier: ErasurePart[]; readonly later: ErasurePart[] }> {
+  const earlier: ErasurePart[] = [];
+  const later: ErasurePart[] = [];
   let topics: Promise<TopicRows | undefined> | undefined;
   const offsetOf = async (erasure: KnownErasure): Promise<number | undefined> => {
     if (erasure.topicId === DEFAULT_TOPIC_ID) return row.before.offset;
@@ -136,20 +189,33 @@ export async function divide(
     topics ??= reliableTopicsBefore(access, row);
     return (await topics)?.find(erasure)?.nextOffset;
   };
-  for (const erasure of erasures) {
-    const offset = await offsetOf(erasure);
-    if (offset === undefined || erasure.from < offset) earlier.push(erasure);
-    if (offset === undefined || erasure.to > offset) later.push(erasure);
+  for (const part of parts) {
+    const offset = await offsetOf(part.erasure);
+    if (offset === undefined) for (const half of [earlier, later]) half.push(part);
+    else if (part.to <= offset) earlier.push(part);
+    else if (part.from >= offset) later.push(part);
+    else {
+      earlier.push({ ...part, to: offset });
+      later.push({ ...part, from: offset });
+    }
   }
   return { earlier, later };
 }
 
-/** Undefined if they are damaged, or if the server computed them without damaged entries. */
-async function reliableTopicsBefore(access: ReadAccess, row: Row): Promise<TopicRows | undefined> {
-  const side = await readSide(access, row).catch(undefinedIfDamaged);
+/** Undefined if they cannot be read, or if the server computed them without damaged entries. */
+export async function reliableTopicsBefore(
+  access: ReadAccess,
+  row: Row,
+): Promise<TopicRows | undefined> {
+  const side = await readSide(access, row).catch(undefinedIfUnreadable);
   if (side === undefined) return undefined;
   const topics = topicsIn(side.state);
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
+}
+
+/** One such pack must not keep an erasure from the others. */
+function undefinedIfUnreadable(error: unknown): undefined {
+  if (!isFrozen(error)) undefinedIfDamaged(error);
 }
 
 /** For `catch`: damage gives undefined, and other errors are thrown again. */
@@ -215,7 +281,8 @@ export async function rewritePack(
   // In an earlier state, topics that are created in the pack would count as deleted.
   assert((removed?.cursor.index ?? Infinity) >= row.after.index, "the state is after the pack");
   const isRemoved = removed && isRemovedIn(removedIn(removed));
-  const erasures = erasureTable(options.erasures);
+  const erasures = tables.get(options.erasures) ?? erasureTable(options.erasures);
+  tables.set(options.erasures, erasures);
   const chunks: Uint8Array[] = [];
   const found = { needs: row.needs, isChanged: false };
   let builder: PackBuilder | undefined;

@@ -60,7 +60,7 @@ async function open(
   throw damagedObject(store, key, `it has ${object.sizeBytes} bytes instead of ${sizeBytes}`);
 }
 
-async function readRange(
+export async function readRange(
   access: ReadAccess,
   object: ListedObject,
   range: ByteRange,

@@ -1,65 +1,275 @@
 /** The batches of an archive, for an erasure that looks for records which the servers no longer have. */
-import { ENTRY_TYPE, hasCode, misconfigured } from "#base";
-import { DEFAULT_PARTITION, partsIn } from "#storage/log";
-import type { Erasure, Frames, StoredBatch } from "#storage/log";
+import { ENTRY_TYPE, hasCode, isDerivedName, misconfigured } from "#base";
+import type { Entry, ProglogError } from "#base";
+import {
+  decodeCompaction,
+  decodeTopicChange,
+  DEFAULT_PARTITION,
+  partsIn,
+  topicsIn,
+  TopicTable,
+  topicWithId,
+} from "#storage/log";
+import type { Erasure, Erasures, PartitionId, StoredBatch } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CommandOptions } from "../catalog/catalog.ts";
-import { readArchive } from "../catalog/view.ts";
+import { inParallel, readArchive } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
-import { packsWithErased } from "../packs/cleanup.ts";
-import { readObject } from "../packs/stored.ts";
+import { erasureTable, originalsIn, reliableTopicsBefore } from "../packs/cleanup.ts";
+import { IndexedPack } from "../packs/indexed-pack.ts";
+import { keyOf, type Row } from "../packs/row.ts";
+import { damagedObject, readSide } from "../packs/stored.ts";
+import type { ReadAccess } from "../packs/stored.ts";
+import { isFrozen } from "../stores/object-store.ts";
 
 /** The writer replaces and deletes objects meanwhile. After so many failures in a row, an object is lost. */
 const VIEWS_MAX = 3;
+/** The objects, topics and copies that a server remembers between searches. */
+const REMEMBERED_MAX = 500_000;
 
-export interface ArchivedBatchesOptions extends CommandOptions {
-  /** The id of the cluster. In the archive of another one, the same offsets have other records. */
-  readonly owner: string;
+export interface BatchSearch {
+  /** The offsets whose batches are wanted, in originals and in copies. */
+  readonly ranges: readonly Erasure[];
+  /** Whether all batches of a deleted topic with this derived name are wanted too. */
+  readonly wantsDeleted: ((name: string) => boolean) | undefined;
+  /** The present topics. */
+  readonly topics: TopicTable;
   /** Objects that end before this entry are not read. */
   readonly fromIndex: number;
+  readonly signal: AbortSignal;
+  /** It can get a batch twice, unwanted ones too, and several at a time. */
+  readonly take: (batch: StoredBatch) => Promise<void>;
+}
+
+/** A topic or a copy that has batches in an object. */
+interface Content {
+  readonly id: number;
+  /** The partition whose records they are. For a topic in a pack, its first one. */
+  readonly origin: PartitionId;
+  /** That of the origin. A tail object has no state, which would know it. */
+  readonly name?: string | undefined;
+}
+
+/** A search in one view of the archive. */
+interface Pass extends BatchSearch {
+  readonly access: ReadAccess;
+  readonly wanted: Erasures;
 }
 
 /**
- * Passes `take` all batches of the objects that can have records in `ranges`, or of all objects.
- * It can get a batch twice. Rejects with `CONFIGURATION` for another owner, and with the errors of the store.
+ * Reads only the wanted batches of packs. The offsets before each pack show where the originals of a range are.
+ * No state shows all former copies and deleted topics, so the index of each pack is read for them, once.
  */
-export async function readArchivedBatches(
-  options: ArchivedBatchesOptions,
-  ranges: readonly Erasure[] | undefined,
-  take: (batch: StoredBatch) => Promise<void>,
-): Promise<void> {
-  const { owner, signal } = options;
-  const ports = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
-  const { store } = ports;
-  const sought = ranges?.map((range) => ({ ...range, index: Infinity }));
-  const frames = async ({ entries }: Frames): Promise<void> => {
-    for (const entry of entries) {
-      if (entry.type === ENTRY_TYPE.records)
-        await take({ ...DEFAULT_PARTITION, batch: entry.payload, isCopy: false });
-      for (const part of partsIn(entry)) {
-        const { topicId, partition } = part.origin ?? part;
-        await take({ topicId, partition, batch: part.batch, isCopy: part.origin !== undefined });
+export class ArchivedBatches {
+  readonly #options: CommandOptions;
+  /** By key: the copies and the derived topics of a pack, or all partitions of a tail object. Objects never change. */
+  readonly #contents = new Map<string, readonly Content[]>();
+  #remembered = 0;
+
+  constructor(options: CommandOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * `owner` is the id of the cluster: in the archive of another one, the same offsets have other records.
+   * Rejects with `CONFIGURATION` then, and with the errors of the store. If an object is lost or frozen,
+   * the others are searched first.
+   */
+  async search(owner: string, search: BatchSearch): Promise<void> {
+    const { signal } = search;
+    const patience = { giveUpAfterMs: limits.repairRetriesMsMax };
+    const access = commandPorts({ ...patience, ...this.#options, signal });
+    const { store } = access;
+    const wanted = erasureTable(search.ranges.map((range) => ({ ...range, index: Infinity })));
+    /** The entries of the objects that are searched. A rewritten pack has the same ones. */
+    const done = new Set<string>();
+    for (let views = 1; ; views++) {
+      const doneBefore = done.size;
+      try {
+        const view = await readArchive(store, { signal });
+        if (view === undefined) return;
+        if (view.head.owner !== owner)
+          throw misconfigured(`${store.location} belongs to another cluster`);
+        const rows = [...view.packs, ...view.tail];
+        this.#forgetAllBut(rows);
+        await this.#pass({ ...search, access, wanted }, rows, done);
+        return;
+      } catch (error) {
+        if (done.size > doneBefore) views = 1;
+        if (!hasCode(error, "DATA_LOSS") || views >= VIEWS_MAX) throw error;
       }
     }
-  };
-  let nextIndex = options.fromIndex;
-  for (let views = 1; ; views++) {
+  }
+
+  async #pass(pass: Pass, rows: readonly Row[], done: Set<string>): Promise<void> {
+    const entriesOf = ({ before, after }: Row): string => `${before.index}-${after.index}`;
+    const later = rows.filter(({ after }) => after.index > pass.fromIndex);
+    const packs = later.filter(({ kind }) => kind === "pack");
+    const originals = await originalsIn(pass.access, packs, pass.wanted.all);
+    let loss: ProglogError | undefined;
+    await inParallel([...later.entries()], async ([at, row]) => {
+      if (done.has(entriesOf(row))) return;
+      try {
+        if (row.kind === "tail") await this.#searchTail(pass, row);
+        else await this.#searchPack(pass, row, packs[at + 1], originals.get(row) ?? []);
+        done.add(entriesOf(row));
+      } catch (error) {
+        if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
+        loss ??= error;
+      }
+    });
+    if (loss !== undefined) throw loss;
+  }
+
+  async #searchPack(
+    pass: Pass,
+    row: Row,
+    next: Row | undefined,
+    originals: readonly Erasure[],
+  ): Promise<void> {
+    const { access, wanted, wantsDeleted } = pass;
+    const take = (entry: Entry): Promise<void> => takeBatches(pass, entry);
+    const pack = new IndexedPack(access, row);
+    const mayHaveCopies = row.sectionBytes.copies > 0 && wanted.count > 0;
     try {
-      const view = await readArchive(store, { signal });
-      if (view === undefined) return;
-      if (view.head.owner !== owner)
-        throw misconfigured(`${store.location} belongs to another cluster`);
-      const later = view.packs.filter(({ after }) => after.index > nextIndex);
-      const packs = sought ? (await packsWithErased(ports, later, sought)).keys() : later;
-      for (const row of [...packs, ...view.tail]) {
-        if (row.after.index <= nextIndex) continue;
-        await readObject(ports, row, { frames });
-        nextIndex = row.after.index;
-        views = 0;
-      }
-      return;
+      const contents =
+        wantsDeleted === undefined && !mayHaveCopies
+          ? []
+          : (this.#contents.get(keyOf(row)) ??
+            this.#remember(row, await contentsOf(pass, row, pack)));
+      const ranges = contents.flatMap((content) => wantedOf(pass, content));
+      // Without the end of its offsets, a read cannot leave out the entry behind its last batch.
+      const ends = ranges.length > 0 && next ? await reliableTopicsBefore(access, next) : undefined;
+      const ended = ranges.flatMap((range) => {
+        const to = Math.min(range.to, ends?.find(range)?.nextOffset ?? Infinity);
+        return range.from < to ? { ...range, to } : [];
+      });
+      await pack.readRanges([...originals, ...ended], take);
     } catch (error) {
-      if (!hasCode(error, "DATA_LOSS") || views >= VIEWS_MAX) throw error;
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      // The entries can be intact although an index is not.
+      await pack.readAll(take);
     }
+  }
+
+  /** A tail object has no index, so the first search reads it whole. */
+  async #searchTail(pass: Pass, row: Row): Promise<void> {
+    const { access, wanted, wantsDeleted, topics } = pass;
+    const isWanted = ({ origin }: Content): boolean =>
+      wanted.lastIndexIn(origin) > 0 ||
+      (wantsDeleted !== undefined && topicWithId(topics, origin.topicId) === undefined);
+    if (this.#contents.get(keyOf(row))?.some(isWanted) === false) return;
+    const contents = new Map<string, Content>();
+    const take = (batch: StoredBatch): Promise<void> => {
+      const { topicId, partition } = batch;
+      contents.set(`${topicId}/${partition}`, { id: topicId, origin: { topicId, partition } });
+      return pass.take(batch);
+    };
+    await new IndexedPack(access, row).readAll((entry) => takeBatches({ take }, entry));
+    this.#remember(row, [...contents.values()]);
+  }
+
+  #remember(row: Row, contents: readonly Content[]): readonly Content[] {
+    const key = keyOf(row);
+    if (!this.#contents.has(key) && this.#remembered + contents.length < REMEMBERED_MAX) {
+      this.#contents.set(key, contents);
+      this.#remembered += 1 + contents.length;
+    }
+    return contents;
+  }
+
+  #forgetAllBut(rows: readonly Row[]): void {
+    const listed = new Set(rows.map(keyOf));
+    for (const [key, { length }] of this.#contents) {
+      if (listed.has(key)) continue;
+      this.#contents.delete(key);
+      this.#remembered -= 1 + length;
+    }
+  }
+}
+
+/** The wanted offsets of a copy or a derived topic in a pack. */
+function wantedOf(
+  { wanted, wantsDeleted, topics }: Pass,
+  { id, origin, name = "" }: Content,
+): Erasure[] {
+  const all = { from: 0, to: Infinity };
+  const isDeleted = topics.withId(origin.topicId) === undefined;
+  const isWhole = isDeleted && isDerivedName(name) && wantsDeleted?.(name) === true;
+  const copied = id === origin.topicId ? [] : wanted.within(origin, all);
+  return (isWhole ? [all] : copied).map((range) => ({ topicId: id, partition: 0, ...range }));
+}
+
+/**
+ * The copies and the derived topics of a pack. One that no longer exists is in the state before the pack, or
+ * was created in the pack, by the entry whose index is its id.
+ */
+async function contentsOf(
+  { access, topics }: Pass,
+  row: Row,
+  pack: IndexedPack,
+): Promise<Content[]> {
+  const ids = await pack.topicIds();
+  const known = new Map<number, Content>();
+  let former: TopicTable | undefined;
+  const learn = async (all: readonly number[]): Promise<void> => {
+    const created = new Set<number>();
+    for (const id of all) {
+      let content = known.get(id) ?? contentIn(topics, id);
+      if (content === undefined && id < row.before.index) {
+        former ??= await topicsBefore(access, row);
+        content = contentIn(former, id);
+      }
+      if (content !== undefined) known.set(id, content);
+      else if (id >= row.before.index) created.add(id);
+    }
+    await pack.readIndexes([...created], (entry) => {
+      const content = created.has(entry.index) ? createdBy(entry) : undefined;
+      if (content !== undefined) known.set(entry.index, content);
+    });
+  };
+  const contentOf = (id: number): Content => {
+    const content = known.get(id);
+    if (content !== undefined) return content;
+    throw damagedObject(access.store, keyOf(row), `its state lacks the topic ${id}`);
+  };
+  await learn(ids);
+  await learn(ids.map((id) => contentOf(id).origin.topicId));
+  return ids.flatMap((id) => {
+    const { origin } = contentOf(id);
+    const { name = "" } = contentOf(origin.topicId);
+    return id !== origin.topicId || isDerivedName(name) ? { id, origin, name } : [];
+  });
+}
+
+async function topicsBefore(access: ReadAccess, row: Row): Promise<TopicTable> {
+  const table = new TopicTable();
+  table.restore(topicsIn((await readSide(access, row)).state));
+  return table;
+}
+
+function contentIn(table: TopicTable, id: number): Content | undefined {
+  const found = table.copyWithId(id)?.origin ?? table.withId(id)?.partitions[0];
+  if (found === undefined) return undefined;
+  const { topicId, partition, topic } = found;
+  return { id, origin: { topicId, partition }, name: topic.name };
+}
+
+function createdBy({ index: id, type, payload }: Entry): Content | undefined {
+  if (type === ENTRY_TYPE.compaction) {
+    const { topicId, partition } = decodeCompaction(payload);
+    return { id, origin: { topicId, partition } };
+  }
+  const change = type === ENTRY_TYPE.topic ? decodeTopicChange(payload) : undefined;
+  if (change?.kind !== "create") return undefined;
+  return { id, origin: { topicId: id, partition: 0 }, name: change.name };
+}
+
+async function takeBatches({ take }: Pick<BatchSearch, "take">, entry: Entry): Promise<void> {
+  if (entry.type === ENTRY_TYPE.records)
+    await take({ ...DEFAULT_PARTITION, batch: entry.payload, isCopy: false });
+  for (const part of partsIn(entry)) {
+    const { topicId, partition } = part.origin ?? part;
+    await take({ topicId, partition, batch: part.batch, isCopy: part.origin !== undefined });
   }
 }

@@ -8,6 +8,14 @@ import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
+import { isFrozen } from "../stores/object-store.ts";
+
+/**
+ * Rewritten packs up to this size and number share one write of `head`. It has all pending erasures, and each
+ * write also replaces a page, so it can be far larger than a pack.
+ */
+const UNLISTED_BYTES_MAX = 32 * 1024 * 1024;
+const UNLISTED_PACKS_MAX = 256;
 
 export interface CleanerOptions {
   readonly catalog: Catalog;
@@ -175,18 +183,34 @@ export class Cleaner {
     removed: ReplayedState | undefined,
   ): Promise<Map<Row, ProglogError>> {
     const failures = new Map<Row, ProglogError>();
-    for (const row of rows) {
-      await this.#rewrite(row, removed).catch((error: unknown) => {
-        if (!(error instanceof ProglogError)) throw error;
-        if (error.code !== "DATA_LOSS" && error.code !== "UNSUPPORTED_COMPRESSION") throw error;
-        failures.set(row, error);
-      });
+    /** The uploads that `head` does not list yet, by the packs that they replace. */
+    const uploaded = new Map<Row, Row>();
+    let bytes = 0;
+    try {
+      for (const former of rows) {
+        const row = await this.#rewrite(former, removed).catch((error: unknown) => {
+          if (!(error instanceof ProglogError)) throw error;
+          const isOfPack = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
+          if (!isOfPack && !isFrozen(error)) throw error;
+          failures.set(former, error);
+        });
+        if (row === undefined) continue;
+        uploaded.set(former, row);
+        bytes += former.sectionBytes.log;
+        if (bytes < UNLISTED_BYTES_MAX && uploaded.size < UNLISTED_PACKS_MAX) continue;
+        bytes = 0;
+        await this.#list(uploaded);
+      }
+    } finally {
+      // Also after a failure, so that a store which fails often does not undo all progress.
+      await this.#list(uploaded);
     }
     return failures;
   }
 
-  async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<void> {
-    const { catalog, clock, bytesPerSecond, onRewritten } = this.#options;
+  /** Returns the uploaded replacement; undefined if the pack needs none. */
+  async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<Row | undefined> {
+    const { catalog, clock, bytesPerSecond } = this.#options;
     const { ports } = catalog;
     const pause =
       bytesPerSecond === Infinity
@@ -194,19 +218,27 @@ export class Cleaner {
         : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, ports.signal);
     const options = { erasures: catalog.head.erasures, removed, pause };
     const pack = await ports.retry(() => rewritePack(ports, former, options));
-    if (pack === undefined) return;
+    if (pack === undefined) return undefined;
     const row = await catalog.upload(pack);
     const end = this.#ends.get(former);
     if (end !== undefined) this.#ends.set(row, end);
+    return row;
+  }
+
+  /** Replaces packs in the catalog, and empties `uploaded`. */
+  async #list(uploaded: Map<Row, Row>): Promise<void> {
+    const { catalog, onRewritten } = this.#options;
+    if (uploaded.size === 0) return;
+    const replaced = new Map(uploaded);
+    uploaded.clear();
     try {
       await catalog.update(({ packs }) => ({
-        packs: packs.map((each) => (each === former ? row : each)),
+        packs: packs.map((each) => replaced.get(each) ?? each),
       }));
     } finally {
-      catalog.release(row);
-      catalog.release(former);
+      for (const row of [...replaced].flat()) catalog.release(row);
     }
-    onRewritten(row);
+    for (const row of replaced.values()) onRewritten(row);
   }
 }
 

@@ -12,10 +12,7 @@ import { type SizedLog, type SizedSegment, TotalSize } from "./total-size.ts";
 const ALL_COMMITTED = Number.MAX_SAFE_INTEGER;
 
 /** Segments with one entry of the same size each, of which every tenth belongs to `kept`, and the others to `debug`. */
-function fakeLog(
-  count: number,
-  { isCold = false, isDamaged = (_: number): boolean => false } = {},
-) {
+function fakeLog(count: number, { isCold = false, hasDamage = false } = {}) {
   const table = new TopicTable();
   let index = 1;
   const apply = (type: EntryType, payload: Uint8Array): void =>
@@ -45,7 +42,7 @@ function fakeLog(
     apply(ENTRY_TYPE.topicRecords, encodeParts([{ ...id, batch }]));
     const topicsBefore = () => {
       reads.count += 1;
-      return Promise.resolve(isDamaged(at) ? undefined : rows);
+      return Promise.resolve(hasDamage && at % 7 < 3 ? undefined : rows);
     };
     const end = { index, offset: 0 };
     return { firstIndex: head.firstIndex, head, end, sizeBytes, isCold, damage: [], topicsBefore };
@@ -109,7 +106,7 @@ test("removed records count while the disk has no room to rewrite their segments
 });
 
 test("damaged states make no removed record count", async () => {
-  const log = fakeLog(100, { isCold: true, isDamaged: (at) => at % 7 < 3 });
+  const log = fakeLog(100, { isCold: true, hasDamage: true });
   log.deleteDebug();
   assert.equal(await log.firstKept(10), undefined);
   assert.equal(await log.firstKept(9), 1);

@@ -1,0 +1,241 @@
+/** Reads the entries of a few partitions from a pack, through its indexes. Every damage is `DATA_LOSS`. */
+import { DEFAULT_TOPIC_ID, firstIndexWhere, Semaphore } from "#base";
+import type { Entry, ProglogError } from "#base";
+import {
+  comparePartitions,
+  cursorAfter,
+  DEFAULT_PARTITION,
+  Erasures,
+  FrameReader,
+  offsetsOf,
+  PartsFile,
+  partsIn,
+} from "#storage/log";
+import type { Erasure, Frames, OffsetIndex, PartitionId } from "#storage/log";
+import { inParallel } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { keyOf, objectOf, rangeOf } from "./row.ts";
+import type { Row, Section } from "./row.ts";
+import { damagedObject, readObject, readOffsetIndex, readRange } from "./stored.ts";
+import type { ReadAccess } from "./stored.ts";
+
+/** One request for the section `parts`, and the number of them that stay in memory. */
+const BLOCK_BYTES = 32 * 1024;
+const BLOCKS_MAX = 4;
+/** The downloads of entries in this process. Each is in memory until its entries are taken. */
+const DOWNLOADS_MAX = 8;
+
+const downloads = new Semaphore(DOWNLOADS_MAX, { perSubjectMax: DOWNLOADS_MAX });
+
+/** What a download has had so far. */
+interface Seen {
+  nextIndex: number;
+  /** The offset after the last batch of each partition. */
+  readonly ends: Map<string, number>;
+}
+
+/** A row of an index. Its entries begin less than `indexIntervalBytes` behind `position`. */
+interface Place {
+  readonly position: number;
+  readonly isComplete: (seen: Seen) => boolean;
+}
+
+/** Places that one request reads. */
+interface Run {
+  readonly from: number;
+  to: number;
+  readonly places: Place[];
+}
+
+export type TakeEntry = (entry: Entry) => Promise<void> | void;
+
+/** Only the checksums of the indexes and of the entries that it reads are checked. */
+export class IndexedPack {
+  readonly #access: ReadAccess;
+  readonly #row: Row;
+  readonly #blocks = new Map<number, Uint8Array>();
+  readonly #section = {
+    size: (): Promise<number> => Promise.resolve(this.#row.sectionBytes.parts),
+    read: (into: Uint8Array, position: number): Promise<number> => this.#readParts(into, position),
+  };
+  #parts: PartsFile | undefined;
+  #offsets: OffsetIndex | undefined;
+
+  constructor(access: ReadAccess, row: Row) {
+    this.#access = access;
+    this.#row = row;
+  }
+
+  /** The topics and copies whose partition 0 has batches that are not emptied. */
+  async topicIds(): Promise<number[]> {
+    return this.#intact(await (await this.#openParts()).topicIds(this.#section));
+  }
+
+  /** Passes the entries with these indexes, and some around them. */
+  async readIndexes(indexes: readonly number[], take: TakeEntry): Promise<void> {
+    if (indexes.length === 0) return;
+    const offsets = await this.#openOffsets();
+    const places = indexes.map((index) => ({
+      position: offsets.rowForIndex(index)?.position ?? 0,
+      isComplete: ({ nextIndex }: Seen) => nextIndex > index,
+    }));
+    await this.#read(places, take);
+  }
+
+  /** Passes the entries with batches in these ranges, and some around them: in no order, and some twice. */
+  async readRanges(ranges: readonly Erasure[], take: TakeEntry): Promise<void> {
+    const wanted = new Erasures();
+    for (const range of ranges) wanted.add({ ...range, index: 0 });
+    const places: Place[] = [];
+    for (const [at, id] of wanted.all.entries()) {
+      const former = wanted.all[at - 1];
+      if (former !== undefined && comparePartitions(former, id) === 0) continue;
+      const rows = await this.#rowsFrom(id, id.from);
+      const key = partitionKey(id);
+      for (const [number, { offset, position }] of rows.entries()) {
+        const to = rows[number + 1]?.offset ?? Infinity;
+        const end = to > offset ? wanted.within(id, { from: offset, to }).at(-1)?.to : undefined;
+        if (end !== undefined)
+          places.push({ position, isComplete: ({ ends }) => (ends.get(key) ?? 0) >= end });
+      }
+    }
+    await this.#read(places, take);
+  }
+
+  /** Passes all entries, and checks every byte. This needs no index, so it also reads a tail object. */
+  readAll(take: TakeEntry): Promise<void> {
+    const frames = async ({ entries }: Frames): Promise<void> => {
+      for (const entry of entries) await take(entry);
+    };
+    return downloads.run(() => readObject(this.#access, this.#row, { frames }));
+  }
+
+  async #rowsFrom(
+    id: PartitionId,
+    offset: number,
+  ): Promise<readonly { readonly offset: number; readonly position: number }[]> {
+    if (id.topicId !== DEFAULT_TOPIC_ID) {
+      const parts = await this.#openParts();
+      return this.#intact(await parts.rowsFrom(this.#section, id, offset, Infinity));
+    }
+    const offsets = await this.#openOffsets();
+    return Array.from({ length: offsets.rows }, (_, at) => {
+      const { baseOffset = 0, position = 0 } = offsets.row(at) ?? {};
+      return { offset: baseOffset, position };
+    });
+  }
+
+  async #read(places: Place[], take: TakeEntry): Promise<void> {
+    if (places.length === 0) return;
+    const offsets = await this.#openOffsets();
+    const runs: Run[] = [];
+    for (const place of places.sort((a, b) => a.position - b.position)) {
+      const to = this.#firstEnd(offsets, place.position);
+      const last = runs.at(-1);
+      const isNear = last !== undefined && place.position <= last.to + limits.fetchGapBytesMax;
+      if (isNear && to - last.from <= limits.readBytesMax) {
+        last.to = Math.max(last.to, to);
+        last.places.push(place);
+      } else runs.push({ from: place.position, to, places: [place] });
+    }
+    await inParallel(runs, (run) => downloads.run(() => this.#readRun(offsets, run, take)));
+  }
+
+  /**
+   * Where the first request for a place ends. The last entry of a place can be a large one of another
+   * partition, so a large entry is read at once only if it is the first.
+   */
+  #firstEnd(offsets: OffsetIndex, position: number): number {
+    const end = this.#endOf(offsets, position);
+    const at = firstRowFrom(offsets, position);
+    const [own, next] = [offsets.row(at), offsets.row(at + 1)];
+    const isAlone = own?.position === position && next?.index === own.index + 1;
+    const ownEnd = isAlone ? next.position : 0;
+    return Math.max(ownEnd, Math.min(end, position + 2 * limits.indexIntervalBytes));
+  }
+
+  /** The start of a frame behind all entries of a place. */
+  #endOf(offsets: OffsetIndex, position: number): number {
+    const later = offsets.row(firstRowFrom(offsets, position + limits.indexIntervalBytes));
+    return later?.position ?? this.#row.sectionBytes.log;
+  }
+
+  async #readRun(offsets: OffsetIndex, { from, to, places }: Run, take: TakeEntry): Promise<void> {
+    const seen: Seen = { nextIndex: 0, ends: new Map() };
+    const decoder = new FrameReader(undefined, (why) => this.#damaged(why));
+    let decodedTo = from;
+    const download = async (start: number, end: number): Promise<void> => {
+      for (const { bytes, entries } of decoder.take(await this.#bytes("log", start, end))) {
+        decodedTo += bytes.length;
+        for (const entry of entries) {
+          note(seen, entry);
+          await take(entry);
+        }
+      }
+    };
+    await download(from, to);
+    const open = places.findLast(
+      ({ position, isComplete }) =>
+        decodedTo < position + limits.indexIntervalBytes && !isComplete(seen),
+    );
+    if (open === undefined) return;
+    const end = this.#endOf(offsets, open.position);
+    if (end > to) await download(to, end);
+    if (decodedTo < end) throw this.#damaged("its index is wrong");
+  }
+
+  async #openOffsets(): Promise<OffsetIndex> {
+    return (this.#offsets ??= await readOffsetIndex(this.#access, this.#row));
+  }
+
+  async #openParts(): Promise<PartsFile> {
+    const { log } = this.#row.sectionBytes;
+    return (this.#parts ??= this.#intact(await PartsFile.open(this.#section, log)));
+  }
+
+  /** Blocks count from the end of the section, so that the first request has its directory. */
+  async #readParts(into: Uint8Array, position: number): Promise<number> {
+    const size = this.#row.sectionBytes.parts;
+    const end = Math.min(size, position + into.length);
+    for (let at = position; at < end;) {
+      const to = size - Math.floor((size - 1 - at) / BLOCK_BYTES) * BLOCK_BYTES;
+      const from = Math.max(0, to - BLOCK_BYTES);
+      const block = this.#blocks.get(to) ?? (await this.#bytes("parts", from, to));
+      this.#blocks.set(to, block);
+      const [oldest = to] = this.#blocks.keys();
+      if (this.#blocks.size > BLOCKS_MAX) this.#blocks.delete(oldest);
+      into.set(block.subarray(at - from, end - from), at - position);
+      at = to;
+    }
+    return end - position;
+  }
+
+  #bytes(section: Section, from: number, to: number): Promise<Uint8Array> {
+    const start = rangeOf(this.#row, section).from;
+    return readRange(this.#access, objectOf(this.#row), { from: start + from, to: start + to });
+  }
+
+  #intact<T>(read: T | undefined): T {
+    if (read === undefined) throw this.#damaged("its index of partitions is invalid");
+    return read;
+  }
+
+  #damaged(why: string): ProglogError {
+    return damagedObject(this.#access.store, keyOf(this.#row), why);
+  }
+}
+
+function firstRowFrom(offsets: OffsetIndex, position: number): number {
+  return firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.position ?? 0) >= position);
+}
+
+function note(seen: Seen, entry: Entry): void {
+  const { index, offset } = cursorAfter(entry);
+  seen.nextIndex = index;
+  seen.ends.set(partitionKey(DEFAULT_PARTITION), offset);
+  for (const part of partsIn(entry)) seen.ends.set(partitionKey(part), offsetsOf(part.batch).to);
+}
+
+function partitionKey({ topicId, partition }: PartitionId): string {
+  return `${topicId}/${partition}`;
+}
