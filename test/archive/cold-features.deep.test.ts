@@ -228,7 +228,7 @@ for (const isRebuilt of [false, true]) {
         await client.produce({ value: LARGE });
       }
     });
-    const gone = packs().filter((_, at) => [isRebuilt ? 2 : 0, 4, 5, 8].includes(at));
+    const gone = packs().filter((_, at) => [0, 4, 5, 8].includes(at));
     const leader = await restart({}, async () => {
       for (const [at, path] of gone.entries()) renameSync(path, servers.path(`pack-${at}`));
       for (const name of readdirSync(servers.archive))
