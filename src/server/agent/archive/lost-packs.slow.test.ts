@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { archiveTail } from "../../../../test/archive/archives.ts";
 import { Program, recordsIn, Server, valueAt } from "../../../../test/archive/log-program.ts";
-import { orders, ORDERS, viewOf } from "../../../../test/archive/writer-rig.ts";
+import { keysWith, orders, ORDERS, viewOf } from "../../../../test/archive/writer-rig.ts";
 import { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { makeFolder } from "../../../../test/support/program.ts";
 import {
@@ -199,8 +199,10 @@ test("a lost last pack gives no offset twice, and keeps the later records of its
     if (method === "get" && key.startsWith("packs/")) throw new ProglogError("CONFIGURATION", "no");
     return Promise.resolve(carryOut());
   };
+  await archiveTail(store, server, program, [], quiet.topicId);
   await archiveTail(store, server, program, [program.lastIndex], packedIndex);
   store.intercept = undefined;
+  assert.equal(keysWith(store, valueAt(ORDERS, 0)).length, 1);
   const { packs, head } = await viewOf(store);
   const last = packs.at(-1) ?? assert.fail();
   assert.ok(last.before.index <= born.topicId && head.erasures.length === 1);

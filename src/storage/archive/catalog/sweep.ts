@@ -8,7 +8,7 @@ import * as limits from "../limits.ts";
 import { erasuresBefore, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { objectOf, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
-import type { ListedObject } from "../stores/object-store.ts";
+import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
 import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
@@ -75,9 +75,15 @@ async function mayBeLastCopy(
 ): Promise<boolean> {
   const first = firstIndexOfPack(object.key);
   if (first >= head.packsEnd) return true;
-  const row = await readRow(ports, object).catch(undefinedIfDamaged);
+  const logStart = packs.at(-1)?.logStartAfter ?? 0;
+  const row = await readRow(ports, object).catch(frozenOrUndefined);
+  if (row === "frozen") {
+    // Its end is unknown, so it goes only if the retention has passed it.
+    const begin = packs[0]?.before.index ?? Infinity;
+    return first >= begin || begin > logStart;
+  }
   const endIndex = Math.min(row?.after.index ?? Infinity, head.packsEnd);
-  let next = Math.max(first, packs.at(-1)?.logStartAfter ?? 0);
+  let next = Math.max(first, logStart);
   for (const listed of packs) {
     const { before, after } = listed;
     if (after.index <= next) continue;
@@ -89,9 +95,16 @@ async function mayBeLastCopy(
     const reading = isVerified
       ? readRow(ports, objectOf(listed))
       : readObject(ports, listed, { frames: () => undefined });
-    if ((await reading.then(() => true, undefinedIfDamaged)) === undefined) return true;
+    if ((await reading.then(() => true, frozenOrUndefined)) !== true) return true;
   }
   return next < endIndex;
+}
+
+/** For `catch`: a frozen pack must not stop the sweep of the others. */
+function frozenOrUndefined(error: unknown): "frozen" | undefined {
+  if (isFrozen(error)) return "frozen";
+  undefinedIfDamaged(error);
+  return undefined;
 }
 
 /** The erasures that can have records, or copies of them, in an unlisted pack. */

@@ -9,7 +9,7 @@ import {
   Time,
   viewOf,
 } from "../../../../test/archive/writer-rig.ts";
-import { getU32, seededRandom } from "#base";
+import { getU32, ProglogError, seededRandom } from "#base";
 import { takeOver } from "../catalog/claim.ts";
 import { decodeHead } from "../catalog/head.ts";
 import { rebuildHead } from "../catalog/rebuild.ts";
@@ -323,6 +323,33 @@ describe("an archive that is the only copy", () => {
     await rebuildHead({ store });
     const source = (await serverOf(program)).source();
     await assert.rejects(runBackup({ store, source }), { message: /cannot take a backup/ });
+  });
+
+  test("keeps a frozen pack while the log needs it, and sweeps beside it", async (t) => {
+    const { store, program, writer, packs, read, settle, lead, evictAll } = await tiered(t, {
+      retentionMs: 1_000,
+    });
+    evictAll();
+    const key = keyOf(packs[0]);
+    store.intercept = (request, carryOut) => {
+      if (request.method !== "get" || request.key !== key) return Promise.resolve(carryOut());
+      const details = { frozen: "true", key };
+      return Promise.reject(new ProglogError("CONFIGURATION", "frozen", { details }));
+    };
+    program.erase(ORDERS, 0, 1);
+    program.erase(ORDERS, 50, 51);
+    await lead();
+    await assert.rejects(read(1, 60), { code: "UNAVAILABLE", message: /frozen/ });
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 0)), [key]);
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 50)), []);
+    assert.equal(writer.status.state, "archiving");
+    assert.match(writer.status.problem ?? "", /is frozen/);
+    program.removeAll();
+    program.moveLogStart();
+    orders(60, program);
+    await settle();
+    await settle();
+    assert.deepEqual([store.objects.has(key), writer.status.problem], [false, null]);
   });
 
   test("leaves out the entries of expired packs", async (t) => {
