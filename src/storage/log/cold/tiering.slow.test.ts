@@ -440,6 +440,19 @@ test("a copy from other replicas has no erased content, and leaves room for appe
   assert.ok(hasText(disk, "<busy 0>") && !hasText(disk, "<busy 1>"));
 });
 
+test("an erasure renews only the .kept file that has its record", async () => {
+  const { disk, log } = await evicted();
+  const { topicId } = recordsOf(log, GROUPS_TOPIC);
+  put(log, ENTRY_TYPE.removal, encodeRemovals([], [{ topicId, partition: 0, from: 3, to: 4 }]));
+  await commit(log);
+  let renewed = 0;
+  disk.onCall = ({ kind, path }) => {
+    if (kind === "rename" && path.endsWith(".kept.tmp")) renewed += 1;
+  };
+  await settle(log);
+  assert.deepEqual([renewed, hasText(disk, `<${GROUPS_TOPIC} 3>`)], [1, false]);
+});
+
 test("cleanup downloads nothing and finds no damage, and erased content is in no read and no file", async () => {
   const { disk, log, source } = await evicted();
   const erasures = TOPICS.map((topic) => recordsOf(log, topic)).map(
