@@ -99,6 +99,8 @@ export const reclaimWaitMs = 15_000;
 /** Rewrites write at this rate, or faster if all that are due would take longer than this time. */
 export const rewriteBytesPerSecondMin: number = 8 * MiB;
 export const rewriteBacklogMs = 5_000;
+/** Small segments that are rewritten at a time to free their space. */
+export const rewritesMax = 4;
 /** What a rewrite reads in one turn of the event loop: without appends, and at most. */
 export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
 export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };

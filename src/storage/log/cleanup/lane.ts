@@ -25,7 +25,8 @@ export class Lane {
   #callers = 0;
   /** Whether the running pass is that of a caller, which gets its errors. */
   #isForCaller = false;
-  #endPause: (() => void) | undefined;
+  /** Each ends a running pause. */
+  readonly #pauses = new Set<() => void>();
 
   constructor(deps: LaneDeps, pass: () => Promise<number>) {
     this.#deps = deps;
@@ -48,7 +49,7 @@ export class Lane {
   /** Runs a pass without pauses, after `first` if that is given. */
   async run(first?: () => Promise<void>): Promise<void> {
     this.#callers += 1;
-    this.#endPause?.();
+    for (const end of this.#pauses) end();
     try {
       await first?.();
       await this.#inTurn(true);
@@ -60,18 +61,22 @@ export class Lane {
   async close(): Promise<void> {
     this.#stop.abort();
     this.#cancelTimer?.();
-    this.#endPause?.();
+    for (const end of this.#pauses) end();
     await this.#last;
   }
 
   /** Ends early if a caller waits, or if the signal is aborted. */
   async pause(ms: number, signal: AbortSignal = this.signal): Promise<void> {
     if (ms === 0 || this.isHurried || signal.aborted) return;
-    const paused = new Promise<void>((resolve) => (this.#endPause = resolve));
-    const end = this.#endPause as () => void;
-    const cancels = [this.#deps.options.clock.after(ms, end), onAbort(signal, end)];
-    await paused;
-    for (const cancel of cancels) cancel();
+    await new Promise<void>((resolve) => {
+      const end = (): void => {
+        this.#pauses.delete(end);
+        for (const cancel of cancels) cancel();
+        resolve();
+      };
+      const cancels = [this.#deps.options.clock.after(ms, end), onAbort(signal, end)];
+      this.#pauses.add(end);
+    });
   }
 
   /** Runs the part of a pass that concerns one segment. In the background, its failure does not stop the others. */

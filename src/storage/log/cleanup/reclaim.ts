@@ -115,28 +115,45 @@ export class Reclaim {
     this.#reclaimableBytes = found.reduce((sum, { bytes }) => sum + bytes, 0);
     const held = hold.firstHeld();
     const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
-    // Those that need the least room come first, so that a nearly full disk has room for the others.
+    // Those that need the least room and the fewest writes come first.
     due.sort((a, b) => keptBytesOf(a) - keptBytesOf(b));
     const backlogBytes = due.reduce((sum, each) => sum + keptBytesOf(each), 0);
     const rate = new WriteRate(clock, backlogBytes);
-    for (const each of due) {
-      if (lane.signal.aborted) break;
-      if (await lane.attempt(() => this.#freeIn(each, rate)))
-        this.#busyUntilMs = clock.monotonic() + 2 * limits.retentionIntervalMs;
-    }
+    const waiting = due.values();
+    const work = async (): Promise<void> => {
+      for (const each of waiting) {
+        if (lane.signal.aborted) break;
+        if (await lane.attempt(() => this.#freeIn(each, rate)))
+          this.#busyUntilMs = clock.monotonic() + 2 * limits.retentionIntervalMs;
+      }
+    };
+    const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));
+    for (const each of ended) if (each.status === "rejected") throw each.reason;
     const isBusy = clock.monotonic() < this.#busyUntilMs;
     const restMs = due.length > 0 ? 0 : Math.min(searchMs / SEARCH_SHARE_MAX, SEARCH_PAUSE_MS_MAX);
     return Math.max(restMs, isBusy ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs);
   }
 
+  /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
+  #concurrencyOf(due: readonly RemovedSegment[]): number {
+    if (this.#isSpaceShort) return 1;
+    const largestBytes = due.reduce((most, { segment }) => Math.max(most, segment.sizeBytes), 1);
+    return Math.min(limits.rewritesMax, Math.ceil(limits.rewriteStepMax.bytes / largestBytes));
+  }
+
+  get #isSpaceShort(): boolean {
+    const { freeBytes, reserveBytes } = this.#deps.space;
+    return freeBytes < 2 * reserveBytes;
+  }
+
   #isDue({ segment, bytes, isPassing }: RemovedSegment): boolean {
-    const { options, space } = this.#deps;
+    const { options } = this.#deps;
     if (bytes < segment.sizeBytes * limits.reclaimShareMin || segment.damage.length > 0)
       return false;
     if (this.#freeing.isHurried) return true;
     const nowMs = options.clock.monotonic();
     if (nowMs < (this.#retryAtMs.get(segment) ?? -Infinity)) return false;
-    if (!isPassing || space.freeBytes < 2 * space.reserveBytes) return true;
+    if (!isPassing || this.#isSpaceShort) return true;
     const dueAtMs = this.#dueAtMs.get(segment) ?? nowMs + limits.reclaimWaitMs;
     this.#dueAtMs.set(segment, dueAtMs);
     return nowMs >= dueAtMs;

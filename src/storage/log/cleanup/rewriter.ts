@@ -40,7 +40,7 @@ interface Running {
 /** Replaces the files of sealed segments by ones without removed and erased records. */
 export class Rewriter {
   readonly #deps: RewriterDeps;
-  /** At most one for each lane. */
+  /** At most `rewritesMax` that free space, and one that erases. */
   readonly #running = new Map<Segment, Running>();
 
   constructor(deps: RewriterDeps) {
@@ -58,7 +58,7 @@ export class Rewriter {
     const { segments, space } = this.#deps;
     // Without appends, nothing else notices that space was freed.
     if (!this.#hasRoomFor(job.bytes)) await space.refresh();
-    // Both would use the same temporary file.
+    // The two lanes would use the same temporary file.
     while (this.#running.has(segment)) await this.#running.get(segment)?.ended;
     const isLocal = !segment.isCold && segments.forIndex(segment.firstIndex) === segment;
     if (job.lane.signal.aborted || !isLocal || segment === segments.active) return "passed";
@@ -89,7 +89,7 @@ export class Rewriter {
     return {
       stepBytes: () => sizes.next(),
       pause: async (readBytes, writtenBytes) => {
-        // The lanes share the limit of the options.
+        // All rewrites share the limit of the options.
         const limitMs = (1_000 * readBytes * this.#running.size) / options.reclaimBytesPerSecond;
         await lane.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();
