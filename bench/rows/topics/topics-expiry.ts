@@ -39,6 +39,9 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   const laterBytes = peakBytes(settlingSeconds, Infinity);
   const appendedBytes = steady.perSecond * (seconds - settlingSeconds) * RECORD.value.length;
   const mbOf = (records: number): number => (records * RECORD.value.length) / MB;
+  // In a quick run, 5 % are less than one segment, so its growth has no goal.
+  const growth = (named: Parameters<typeof told>[0], percent: number): RowResult =>
+    quick ? told(named, percent) : rated(named, percent, { is: "<", bound: 5 });
   const load = `half the highest rate for ${seconds} s, a retention of ${RETENTION_MS / 1_000} s`;
   return [
     told(
@@ -67,14 +70,13 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
       },
       { is: ">=", bound: 0.98 },
     ),
-    rated(
+    growth(
       {
         row: "growth of the disk use while records expire",
         unit: "%",
         note: `of the bytes that were appended after ${settlingSeconds} s; the peak was ${Math.round(settledBytes / MB)} MB in the ${PEAK_SECONDS} s before, and ${Math.round(laterBytes / MB)} MB afterwards`,
       },
       (100 * (laterBytes - settledBytes)) / appendedBytes,
-      { is: "<", bound: 5 },
     ),
     told(
       {
