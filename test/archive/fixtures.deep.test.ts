@@ -11,7 +11,7 @@ import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
 import { logSource, openStore, runBackup, verifyArchive } from "../../src/storage/archive/index.ts";
 import type { ObjectStore } from "../../src/storage/archive/index.ts";
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
-import { connect } from "../../src/clients/node/index.ts";
+import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { ProducerTable } from "../../src/cluster/replica/index.ts";
 import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
@@ -22,8 +22,11 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
+  TIERED,
 } from "../fixtures/releases.ts";
+import { runCli } from "../support/server.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
+import { until } from "../support/until.ts";
 
 /** The first half of a topic's UUID comes from the cluster id, which a restore changes. */
 function withoutClusterId(state: unknown): unknown {
@@ -113,41 +116,89 @@ test("an archive of version 1 restores whole, and its consumer and producers con
   assert.deepEqual(left.sort(), ["four", "three"]);
 });
 
-const RELEASE = "release-0.3.0";
+for (const release of ["release-0.3.0", "release-0.4.0"]) {
+  for (const source of ["archive", "backup"]) {
+    test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
+      const { killed, restored } = expectedOf(release);
+      const setClock = continueClock(t, killed);
+      const store =
+        source === "archive"
+          ? openStore(copyOf(t, release, "archive"), { env: {} })
+          : await backUp(copyOf(t, release, "killed"));
+      await using server = await startRestored(t, store);
+      assert.deepEqual(await stateOf(server), withoutClusterId(restored));
+      await assertProducers(server, release);
+      await continueFeatures(server, "aborted", killed, setClock);
+    });
+  }
 
-for (const source of ["archive", "backup"]) {
-  test(`the ${source} of release 0.3.0 restores whole, and its open transaction is aborted`, async (t) => {
-    const { killed, restored } = expectedOf(RELEASE);
-    continueClock(t, killed);
-    const store =
-      source === "archive"
-        ? openStore(copyOf(t, RELEASE, "archive"), { env: {} })
-        : await backUp(copyOf(t, RELEASE, "killed"));
-    await using server = await startRestored(t, store);
-    assert.deepEqual(await stateOf(server), withoutClusterId(restored));
-    await assertProducers(server, RELEASE);
-    await continueFeatures(server, "aborted");
-  });
+  for (const end of ["committed", "aborted"] as const) {
+    const way = end === "committed" ? "from its data directory" : "after taking it over";
+    test(`this version continues the archive of ${release} ${way}`, async (t) => {
+      const { killed } = expectedOf(release);
+      const setClock = continueClock(t, killed);
+      const archive = copyOf(t, release, "archive");
+      await using server =
+        end === "committed"
+          ? await start(copyOf(t, release, "killed"), { archive })
+          : await start(join(makeFolder(t), "empty"), { archive, archiveRestore: true });
+      if (end === "committed") await commitOpen(server, killed);
+      await using client = connect(server.rpcAddress);
+      await client.topic("people").produce({ value: "after the upgrade" });
+      await untilArchived(server);
+      assert.equal(server.archiveStatus()?.problem, null);
+
+      await using restored = await startRestored(t, openStore(archive, { env: {} }));
+      assert.deepEqual(await stateOf(restored), await stateOf(server));
+      await continueFeatures(restored, end, killed, setClock);
+    });
+  }
 }
 
-for (const end of ["committed", "aborted"] as const) {
-  const way = end === "committed" ? "from its data directory" : "after taking it over";
-  test(`this version continues the archive of release 0.3.0 ${way}`, async (t) => {
-    const { killed } = expectedOf(RELEASE);
-    continueClock(t, killed);
-    const archive = copyOf(t, RELEASE, "archive");
-    await using server =
-      end === "committed"
-        ? await start(copyOf(t, RELEASE, "killed"), { archive })
-        : await start(join(makeFolder(t), "empty"), { archive, archiveRestore: true });
-    if (end === "committed") await commitOpen(server, killed);
-    await using client = connect(server.rpcAddress);
-    await client.topic("people").produce({ value: "after the upgrade" });
-    await untilArchived(server);
-    assert.equal(server.archiveStatus()?.problem, null);
+const TIERED_RELEASE = "release-0.4.0";
 
-    await using restored = await startRestored(t, openStore(archive, { env: {} }));
-    assert.deepEqual(await stateOf(restored), await stateOf(server));
-    await continueFeatures(restored, end);
-  });
+/** A copy of the archive that is the only copy of most records. */
+function tieredFixture(t: TestContext) {
+  const { tiered = assert.fail(), tieredRestored } = expectedOf(TIERED_RELEASE);
+  const settings = { ...TIERED, archive: copyOf(t, TIERED_RELEASE, "tiered-archive") };
+  const restored = withoutClusterId(tieredRestored);
+  return { tiered, restored, settings, setClock: continueClock(t, tiered) };
 }
+
+test(`the tiered archive of ${TIERED_RELEASE} restores whole`, async (t) => {
+  const { tiered, restored, settings, setClock } = tieredFixture(t);
+  await using server = await startRestored(t, openStore(settings.archive, { env: {} }));
+  assert.deepEqual(await stateOf(server), restored);
+  await continueFeatures(server, "aborted", tiered, setClock);
+});
+
+test(`a take-over of the tiered archive of ${TIERED_RELEASE} leaves its records cold`, async (t) => {
+  const { tiered, restored, settings, setClock } = tieredFixture(t);
+  const dataDir = join(makeFolder(t), "restored");
+  const restore = ["restore", settings.archive, "--take-over", "--force", "--data-dir", dataDir];
+  const { code, stderr } = await runCli(restore);
+  assert.equal(code, 0, stderr);
+  await using server = await start(dataDir, settings);
+  assert.deepEqual(await stateOf(server), restored);
+  assert.ok(server.replica.tiering.fetches > 0);
+  await using client = connect(server.rpcAddress);
+  await client.eraseKey("people", "0");
+  assert.equal((await client.topic("people").read(0)).value, null);
+  await continueFeatures(server, "aborted", tiered, setClock);
+});
+
+test(`a new server joins from the tiered archive of ${TIERED_RELEASE}, and continues as the leader`, async (t) => {
+  const { tiered, settings, setClock } = tieredFixture(t);
+  await using first = await start(copyOf(t, TIERED_RELEASE, "tiered"), settings);
+  const joining = { ...settings, nodeName: "b", startJoinAddrs: [first.gossipAddress] };
+  await using second = await start(join(makeFolder(t), "empty"), joining);
+  await until(() => first.replica.status.configuration.voters.length === 2);
+  await using operator = new ClusterClient(first.rpcAddress);
+  await operator.ask("TransferLeadership", { to: "b" });
+  await until(() => second.replica.isLeading);
+  await second.replica.readBarrier();
+  assert.deepEqual(await stateOf(second), withoutClusterId(tiered.state));
+  assert.ok(second.replica.tiering.fetches > 0);
+  await commitOpen(second, tiered);
+  await continueFeatures(second, "committed", tiered, setClock);
+});

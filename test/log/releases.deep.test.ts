@@ -12,6 +12,7 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
+  TIERED,
 } from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
@@ -46,28 +47,36 @@ async function continueProducers(kafka: KafkaClient, { batches }: StoredFixture)
   }
 }
 
-for (const release of ["release-0.2.0", "release-0.3.0"]) {
-  const expected = expectedOf(release);
-  for (const name of ["clean", "killed"] as const) {
+for (const release of ["release-0.2.0", "release-0.3.0", "release-0.4.0"]) {
+  const fixtures = expectedOf(release);
+  for (const name of ["clean", "killed", "tiered"] as const) {
+    const expected = fixtures[name];
+    if (expected === undefined) continue;
     test(`${release}, ${name}: topics and groups are whole, and clients continue`, async (t) => {
-      continueClock(t, expected[name]);
+      const setClock = continueClock(t, expected);
       const dataDir = copyOf(t, release, name);
       const verified = await runCli(["log", "verify", dataDir]);
       assert.equal(verified.code, 0, verified.stdout + verified.stderr);
 
-      const settings = { dataDir, rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" } as const;
+      const listen = { rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" } as const;
+      const tiering = name === "tiered" && {
+        ...TIERED,
+        archive: copyOf(t, release, "tiered-archive"),
+      };
+      const settings = { dataDir, ...listen, ...tiering };
       await using server = await startAgent(settings);
       const { rpcAddress, kafkaAddress = "" } = server;
-      assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected[name].state);
+      assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected.state);
+      assert.equal(server.replica.tiering.fetches > 0, name === "tiered", "cold records were read");
       await using client = connect(rpcAddress);
       assert.ok((await client.reclaimStatus()).reclaimedBytes > 0, "segments were rewritten");
       using kafka = await KafkaClient.open(kafkaAddress);
-      await continueMembers(kafka, expected[name]);
-      await continueProducers(kafka, expected[name]);
+      await continueMembers(kafka, expected);
+      await continueProducers(kafka, expected);
       assert.equal((await server.commitLog.createProducer("importer")).epoch, 1);
 
-      if (expected[name].open !== undefined) {
-        await commitOpen(server, expected[name]);
+      if (expected.open !== undefined) {
+        await commitOpen(server, expected);
         assert.equal(await offsetOf(kafka, "cashiers", true, "payments"), 3);
       }
 
@@ -76,7 +85,8 @@ for (const release of ["release-0.2.0", "release-0.3.0"]) {
       await server.close();
       await using again = await startAgent(settings);
       assert.deepEqual(await storedState(again.rpcAddress, again.kafkaAddress ?? ""), continued);
-      if (expected[name].open !== undefined) await continueFeatures(again, "committed");
+      if (expected.open !== undefined)
+        await continueFeatures(again, "committed", expected, setClock);
     });
   }
 }

@@ -7,7 +7,10 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { ServerStatus } from "../../src/base/index.ts";
 import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
+import { observeNames } from "./names.ts";
 import { observeMessage, observeOpenApi, observeRoutes } from "./observe.ts";
+
+type Names = Readonly<Record<string, readonly string[]>>;
 
 interface Recording {
   readonly messages: readonly (readonly [message: string, hex: string, seen: unknown])[];
@@ -15,7 +18,7 @@ interface Recording {
   readonly answers: Readonly<Record<string, string>>;
   readonly status: ServerStatus;
   readonly routes: readonly (readonly [request: string, seen: unknown])[];
-  readonly openApi: Readonly<Record<string, readonly string[]>>;
+  readonly openApi: Names;
 }
 
 const { messages, answers, status, routes, openApi } = JSON.parse(
@@ -38,10 +41,18 @@ test("the routes for operators keep their answers to good and bad requests", asy
   );
 });
 
-test("the OpenAPI document keeps its operations, schemas, fields and statuses", () => {
-  const now = observeOpenApi(OPENAPI);
-  const lost = Object.entries(openApi).flatMap(([name, facts]) =>
+function lostOf(before: Names, now: Names): string[] {
+  return Object.entries(before).flatMap(([name, facts]) =>
     facts.filter((fact) => now[name]?.includes(fact) !== true).map((fact) => `${name}: ${fact}`),
   );
-  assert.deepEqual(lost, []);
+}
+
+test("the OpenAPI document keeps its operations, schemas, fields and statuses", () => {
+  assert.deepEqual(lostOf(openApi, observeOpenApi(OPENAPI)), []);
+});
+
+test("the commands, flags, variables, routes and messages of release 0.4.0 remain", async () => {
+  const path = new URL("../fixtures/release-0.4.0/names.json", import.meta.url);
+  const released = JSON.parse(readFileSync(path, "utf8")) as Names;
+  assert.deepEqual(lostOf(released, await observeNames()), []);
 });

@@ -1,6 +1,6 @@
 /** What a server's data directory holds, as its clients see it. Servers of all versions since 0.2.0 can be asked. */
 import assert from "node:assert/strict";
-import { encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
 import type { ProducerStamp } from "../../src/base/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import type { Client } from "../../src/clients/node/index.ts";
@@ -41,6 +41,8 @@ export interface StoredFixture {
   readonly open?: StoredTransaction | undefined;
   /** When its server ended, in milliseconds since 1970. */
   readonly endedAtMs?: number;
+  /** The result of `level5State`, since 0.4.0. */
+  readonly level5?: unknown;
 }
 
 const text = (bytes: Uint8Array | null): string | null =>
@@ -72,12 +74,15 @@ export async function storedState(rpcAddress: string, kafkaAddress: string): Pro
 async function partitionOf(client: Client, name: string, partition: number): Promise<unknown> {
   const topic = client.topic(name, { partition });
   const { lowest, next } = await topic.offsets();
-  const records: unknown[] = [];
+  const records: unknown[][] = [];
   for await (const { offset, timestampMs, key, value, headers } of topic.records()) {
     const plain = headers.map((header) => [header.key, text(header.value)]);
     records.push([offset, timestampMs, text(key), text(value), plain]);
   }
-  return { lowest, next, records };
+  // With delayed records, each new leader appends a record of state that has only its version.
+  let end: unknown = next;
+  while (name === CONSUMERS_TOPIC && records.at(-1)?.[3] === "\x01") end = records.pop()?.[0];
+  return { lowest, next: end, records };
 }
 
 /** The values in the first partition of a topic. */

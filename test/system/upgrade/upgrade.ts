@@ -29,7 +29,10 @@ export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client
  * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
  * `ClusterProcesses.start`, or to `install` for one server of a cluster.
  */
-export function installRelease(folder: string, version: "0.1.0" | "0.2.0" | "0.3.0"): Version {
+export function installRelease(
+  folder: string,
+  version: "0.1.0" | "0.2.0" | "0.3.0" | "0.4.0",
+): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
   const [main, client] = [join(dist, "cli", "main.js"), join(dist, "client", "index.js")];

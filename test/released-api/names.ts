@@ -1,0 +1,42 @@
+/** The names that programs and scripts use. `test/fixtures/make-names.ts` records those of a release. */
+import type { DescMessage } from "@bufbuild/protobuf";
+import { file_cluster_v1_cluster } from "../../src/protocols/api/gen/cluster/v1/cluster_pb.ts";
+import { file_log_v1_log } from "../../src/protocols/api/gen/log/v1/log_pb.ts";
+import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
+import { readDocument } from "../repository/documents.ts";
+import { runCli } from "../support/server.ts";
+import { observeOpenApi } from "./observe.ts";
+
+/** The flags of each command, the variables, the routes with their fields, and the methods and fields of gRPC. */
+export async function observeNames(): Promise<Record<string, string[]>> {
+  const names = observeOpenApi(OPENAPI);
+  const add = (owner: string, name: string): void => void (names[owner] ??= []).push(name);
+
+  const { stdout } = await runCli(["completion", "fish"]);
+  for (const [, command = "", flags = ""] of stdout.matchAll(/= "(.+?)"' ((?:-[als] \S+ ?)+)/g)) {
+    for (const [flag] of flags.matchAll(/-[als] \S+/g)) add(command, flag);
+  }
+
+  // The lists of this page are generated from the code, and `reference.test.ts` keeps them so.
+  const variables = readDocument("docs/reference/configuration.md").match(/PROGLOG_\w+/g);
+  for (const variable of new Set(variables)) add("variables", variable);
+
+  const addFields = ({ typeName, fields, nestedMessages }: DescMessage): void => {
+    for (const { number, name, proto } of fields) {
+      add(typeName, `${number} ${name} ${proto.label} ${proto.typeName || proto.type}`);
+    }
+    nestedMessages.forEach(addFields);
+  };
+  for (const { services, messages, enums } of [file_log_v1_log, file_cluster_v1_cluster]) {
+    for (const { parent, name, methodKind, input, output } of services.flatMap(
+      (each) => each.methods,
+    )) {
+      add(parent.typeName, `${name} ${methodKind} ${input.name} ${output.name}`);
+    }
+    messages.forEach(addFields);
+    for (const { parent, number, name } of enums.flatMap(({ values }) => values)) {
+      add(parent.typeName, `${number} ${name}`);
+    }
+  }
+  return names;
+}
