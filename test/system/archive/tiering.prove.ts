@@ -25,6 +25,7 @@ import { digestBy, READERS } from "../../archive/readers.ts";
 import type { ReaderName, ReadServer } from "../../archive/readers.ts";
 import { until } from "../../support/until.ts";
 import { AgentProcess, proglog } from "../support/agent.ts";
+import { tieringAt } from "../support/archived.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { run as command } from "../support/mounts.ts";
 import { freePort } from "../support/ports.ts";
@@ -71,9 +72,8 @@ function serverOf(cluster: ClusterProcesses, at: number): ReadServer {
   };
 }
 
-async function tieringOf(cluster: ClusterProcesses, at: number): Promise<Tiering> {
-  await using operator = new ClusterClient(`ipv4:${cluster.addresses[at]}`);
-  return (await operator.ask("GetServerStatus", {})).disk.tiering ?? assert.fail();
+function tieringOf(cluster: ClusterProcesses, at: number): Promise<Tiering> {
+  return tieringAt(cluster.addresses[at] ?? "");
 }
 
 async function run(): Promise<Figures> {

@@ -70,14 +70,20 @@ export class FeatureLoad implements AsyncDisposable {
     }
   }
 
-  /** A version restores the archive that the leaders of both have written. */
-  async assertRestored({ main }: Version, archive: string, dataDir: string): Promise<void> {
+  /** A version restores the archive that the leaders of both have written. `check` gets the restored server. */
+  async assertRestored(
+    { main }: Version,
+    archive: string,
+    dataDir: string,
+    check?: (address: string) => Promise<void>,
+  ): Promise<void> {
     await untilArchivedAt(this.#cluster.addresses[await this.#cluster.leader()] ?? "");
     const args = [main, "restore", archive, "--data-dir", dataDir];
     execFileSync(process.execPath, args, { env: cleanEnvironment(), stdio: "pipe" });
     await using server = new AgentProcess({ dataDir, main });
     await using client = connect(await server.ready);
     await this.#compare(client);
+    await check?.(await server.ready);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

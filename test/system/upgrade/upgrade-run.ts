@@ -17,8 +17,10 @@ type Check = (at: number, rest: readonly number[]) => Promise<void>;
 export interface UpgradePlan {
   readonly released: Version;
   readonly upgraded: Version;
+  /** The members of the Kafka group use `group.protocol=consumer`. */
+  readonly isModern?: boolean;
   /** Further work, before each replacement of a server and after the last one. */
-  readonly progress?: () => Promise<void>;
+  readonly progress?: () => Promise<unknown>;
   readonly afterUpgrade?: Check;
   readonly afterReturn?: Check;
 }
@@ -36,13 +38,14 @@ export async function upgradeAndGoBack(
   cluster: ClusterProcesses,
   plan: UpgradePlan,
 ): Promise<void> {
-  const { released, upgraded } = plan;
+  const { released, upgraded, isModern = false } = plan;
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
   await using client = connect(addresses.join(","));
   await startLoad(program, cluster, "orders");
   await using group = await GroupRun.start({ client, servers, name: "billing", partitions: 4 });
-  const members = await Promise.all([group.join("confluent"), group.join("confluent")]);
+  const join = () => group.join("confluent", { isModern });
+  const members = await Promise.all([join(), join()]);
   await group.untilShared(...members);
   const changes = members.map((member) => member.changes);
   await using old = new VersionClient(released, addresses, "old client");
