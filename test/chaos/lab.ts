@@ -159,7 +159,7 @@ export class Lab {
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));
-    if (this.isTiered && !place.isRelease) flags.push("--local-bytes", "128KiB");
+    if (this.isTiered) flags.push("--local-bytes", "128KiB");
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
     const server = new Program({
@@ -201,7 +201,7 @@ export class Lab {
     return how === 0;
   }
 
-  /** Deletes its data. It also gets this version, because an empty server of 0.3.0 answers reads wrongly. */
+  /** Deletes its data. It also gets this version, as a new machine does during an upgrade. */
   wipe(at: number): void {
     this.disks.wipe(at);
     this.place(at).isRelease = false;

@@ -120,7 +120,7 @@ export class Nemesis {
     this.#playing--;
   }
 
-  /** Servers of the release keep readers and replacements waiting, so repairs follow the upgrade. */
+  /** Repairs measure the waits that this version causes, so they follow the upgrade. */
   async #playAlone(fault: Fault, stage: Stage): Promise<void> {
     const { lab, waits, histories, runMs } = this.#options;
     const { journal } = histories;

@@ -32,7 +32,6 @@ export class Controls {
       track: "clients",
       title: "an operator pauses the group of the workers",
       run: async (stage) => {
-        if (!stage.lab.isUpgraded) return false;
         this.#wantsPause = true;
         const isPaused = await stage.until(() => this.#isPaused, CHANGE_PATIENCE_MS);
         await stage.hold(500, 2_000);
@@ -43,7 +42,6 @@ export class Controls {
     };
   }
 
-  /** Also during the upgrade, when each change must be refused. */
   async run(): Promise<void> {
     const { lab, signal } = this.#scene;
     await using operator = lab.operator();
@@ -53,7 +51,7 @@ export class Controls {
       });
       await waitUnless(CHANGE_EVERY_MS, signal);
     }
-    if (lab.isUpgraded) await patiently(() => this.#change(operator));
+    await patiently(() => this.#change(operator));
   }
 
   /** For the output of a redriven letter. */
@@ -79,7 +77,7 @@ export class Controls {
   }
 
   async #change(operator: ClusterClient): Promise<void> {
-    const { lab, journal } = this.#scene;
+    const { journal } = this.#scene;
     const first = this.#settledTo;
     const length = Math.min(this.#letterCount() - first, LETTERS_PER_CHANGE);
     const letters = Array.from({ length }, (_, at) => ({ from: first + at, to: first + at + 1 }));
@@ -90,7 +88,6 @@ export class Controls {
       redrive: letters.filter(({ from }) => from % 2 === 0),
       discard: letters.filter(({ from }) => from % 2 === 1),
     });
-    if (!lab.isUpgraded) journal.violate("controls", "a group was changed before the upgrade");
     journal.count("records that an operator retried", retried);
     this.#isPaused = paused;
     this.#settledTo += length;

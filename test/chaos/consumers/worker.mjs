@@ -30,31 +30,21 @@ async function handle(record) {
   if (throws) throw new Error("a planned failure");
 }
 
-function confirm(record, isBatch = false) {
+function confirm(record) {
   const { key, number, fails } = record.json();
-  record.produce(batches, { key, value: JSON.stringify({ key, number, isBatch }) });
+  record.produce(batches, { key, value: JSON.stringify({ key, number }) });
   if (fails === "once" && record.attempt === 1) throw new Error("a planned failure");
 }
 
 async function confirmAll(records) {
-  for (const record of records) confirm(record, true);
+  for (const record of records) confirm(record);
   await sleep(100);
 }
 
-/** While a server has the last release, the group handles single records. */
-async function runBatches(closing) {
+function runBatches(closeSignal) {
   const common = { ...options, attempts: Infinity, onError: () => undefined };
-  const open = (more) => client.topic(topic).consumer(batches, { ...common, ...more });
-  while (!closing.aborted) {
-    try {
-      await open({ ratePerSecond: 2_000, groupConcurrency: 2, closeSignal: closing }).runBatch(
-        confirmAll,
-      );
-    } catch (error) {
-      if (!error.message.includes("upgrade all servers")) throw error;
-      await open({ closeSignal: AbortSignal.timeout(2_000) }).run(confirm);
-    }
-  }
+  const limited = { ...common, ratePerSecond: 2_000, groupConcurrency: 2, closeSignal };
+  return client.topic(topic).consumer(batches, limited).runBatch(confirmAll);
 }
 
 const client = connect(address);

@@ -6,8 +6,6 @@
  * - A2: a read without `follow` that ends without an error has the records below the floor.
  * - A3: a read from `"end"` returns no record below the floor.
  * - A4: a list of topics has those that all servers had.
- *
- * An empty server of 0.3.0 breaks these rules, so the lab starts every empty server with this version.
  */
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import { connect as connectByHttp } from "../../../src/clients/browser/index.ts";

@@ -43,9 +43,8 @@ export async function consumers(scene: Scene): Promise<Part> {
       else journal.highest("outputs", outputs.push(output));
     }),
     new Tail(scene, BATCHES, 1, (record) => {
-      const receipt = record.json<Numbered & { readonly isBatch: boolean }>();
-      receipts.push(receipt);
-      if (receipt.isBatch) journal.count("outputs of batches", 1);
+      receipts.push(record.json<Numbered>());
+      journal.count("outputs of batches", 1);
     }),
     new Tail(scene, DEAD_LETTERS, 1, (record) =>
       journal.highest("dead letters", deadLetters.push(record.json<Numbered>())),

@@ -33,8 +33,7 @@ export function delays(scene: Scene): Part {
 async function run(scene: Scene): Promise<void> {
   const { lab, signal } = scene;
   await using client = lab.client();
-  while (!lab.isUpgraded && !signal.aborted) await waitUnless(PAUSE_MS, signal);
-  for (let number = 0; lab.isUpgraded && (number === 0 || !signal.aborted); number++) {
+  for (let number = 0; number === 0 || !signal.aborted; number++) {
     const name = `reminders-${number}`;
     await persist(scene, () => client.createTopic(name, { partitions: 1, ifMissing: true }));
     await checkTopic(scene, client, name);

@@ -35,17 +35,15 @@ interface Group {
 }
 
 export function modernGroups(scene: Scene): Part {
-  const { lab, journal } = scene;
+  const { journal } = scene;
   const group: Group = { scene, members: [], acknowledged: new Map() };
   const done = new AbortController();
-  const isUpgraded = (): boolean => lab.core.every(({ isRelease }) => !isRelease);
   const takePart = async (id: string): Promise<void> => {
     const random = scene.random();
     using member = new Member(group, id);
     group.members.push(member);
     for (let left = ROUNDS_MAX; !done.signal.aborted; left--) {
       await waitUnless(PAUSE_MS, done.signal);
-      if (!isUpgraded()) continue;
       if (left > 0) await member.work();
       else if (await member.leave()) left = 1 + below(random, ROUNDS_MAX);
     }
@@ -59,12 +57,12 @@ export function modernGroups(scene: Scene): Part {
     async judge() {
       const before = journal.countOf(HANDOVERS);
       await until("a modern group hands over a partition", () =>
-        Promise.resolve(!isUpgraded() || journal.countOf(HANDOVERS) > before || undefined),
+        Promise.resolve(journal.countOf(HANDOVERS) > before || undefined),
       );
       done.abort();
       await members;
       // A session that ends later would change the log while other features compare it.
-      for (const member of isUpgraded() ? group.members : []) {
+      for (const member of group.members) {
         using last = member;
         await until("a modern member leaves", async () => (await last.leave()) || undefined);
       }

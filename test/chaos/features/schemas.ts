@@ -25,13 +25,9 @@ export function schemas(scene: Scene): Part {
   let isPrepared = false;
 
   const register = async (at: number): Promise<void> => {
-    if (!(await ledger.register(apiAt(at), apiAt(at + 1)))) return;
-    journal.count(REGISTERED);
-    if (!lab.isUpgraded) violate("a schema was registered before the upgrade");
+    if (await ledger.register(apiAt(at), apiAt(at + 1))) journal.count(REGISTERED);
   };
   const append = async (): Promise<void> => {
-    // A leader of the release would store the setting, and check nothing.
-    if (!lab.isUpgraded) return;
     if (!isPrepared) {
       await apiAt(0).register(`${TOPIC}-value`, {
         schemaType: "JSON",
