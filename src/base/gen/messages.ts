@@ -528,7 +528,7 @@ export interface GroupLane {
 
 /** Why records of a group are not delivered. */
 export interface GroupWait {
-  /** `paused`, `keys-full`, `slow-handler`, `open-transaction` or `redrive-behind`. Later versions can have more. */
+  /** `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;

@@ -54,8 +54,10 @@ export class GroupRecords implements RecordsOwner {
     return choice === undefined ? all : onlyChosen(all, choice.redriven);
   };
 
-  problemOf(partition: number): string | undefined {
-    return this.#partitions.get(partition)?.problem;
+  problemOf(source: Source): ProglogError | undefined {
+    const { partition } = source;
+    const records = partition === DEAD_LETTERS ? this.#letters : this.#partitions.get(partition);
+    return records?.problemOf(source);
   }
 
   /** Calls back after each commit to the topic, until `unwatch`. Call it again when the topic has grown. */

@@ -1,5 +1,6 @@
 import type { Clock, ProglogError } from "#base";
-import type { Found, Purpose, SourceRecords } from "#groups/consumers/core";
+import { lowestOf } from "#groups/consumers/core";
+import type { Found, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { GONE } from "./chunk.ts";
@@ -48,10 +49,13 @@ export class PartitionRecords implements SourceRecords {
     return this.log.stableOffset;
   }
 
-  /** Why records could not be read when they were last needed. */
-  get problem(): string | undefined {
+  /** Why unfinished records of `source` could not be read when they were last needed. */
+  problemOf(source: Source): ProglogError | undefined {
+    if (this.#failures.size === 0) return undefined;
     const sinceMs = this.#owner.clock.monotonic() - limits.workWaitMsMax;
-    return [...this.#failures.values()].find(({ retryAtMs }) => retryAtMs > sinceMs)?.error.message;
+    const lowest = Math.max(this.lowest, lowestOf(source));
+    const failures = [...this.#failures.values()];
+    return failures.find(({ retryAtMs, to }) => retryAtMs > sinceMs && to > lowest)?.error;
   }
 
   keysAt(offset: number, purpose: Purpose): Chunk | undefined {

@@ -22,6 +22,7 @@ import type {
 import type { ActiveGroups } from "./active-groups.ts";
 import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
+import { unreadableWaitOf } from "./waits.ts";
 
 export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack" | "waits">;
 
@@ -29,6 +30,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const { topics } = groups.deps;
   const logs = partitionsOf(topics, group);
   const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
+  waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   const why = waits.length > 0 && { waits };
   // A worker can end at a lag of 0. Before an open transaction, the count can be too low, so the lag is
   // at least 1 until the cursors have got there.
@@ -86,6 +88,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }
   const waits = groups.waits.forOperators(group, partitionsOf(topics, group), nowMs);
+  waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   const deadKeptMs = deadTopics.keptMsOf(group);
   return {
     group: group.name,
@@ -124,7 +127,7 @@ export function descriptionOf(
       end: log.highWatermark,
       lagRecords: lagIn(topics, source, log),
       member: null,
-      problem: records?.problemOf(partition) ?? null,
+      problem: (source && records?.problemOf(source)?.message) ?? null,
     };
   });
   const shown = group.sources

@@ -104,6 +104,13 @@ test("a partition waits at a damaged batch, says why, and continues after its er
     await rig.until(() => rig.events.length > 0);
     const [partition] = rig.consumers.table?.describe(KEY, 0)?.partitions ?? [];
     assert.match(partition?.problem ?? "", /offsets 1 to 2 cannot be read/);
+    const { waits = [] } = await rig.work({});
+    assert.deepEqual(
+      waits.map(({ reason }) => reason),
+      ["unreadable"],
+    );
+    assert.match(waits[0]?.message ?? "", /partition 0: .*offsets 1 to 2 .*group reset$/);
+    assert.deepEqual(rig.summary.waits, waits);
     await rig.produce(["c"], 1);
     assert.deepEqual(
       (await waiting).map((lease) => lease.partition),
@@ -113,6 +120,7 @@ test("a partition waits at a damaged batch, says why, and continues after its er
     rig.clock.advance(5_000);
     assert.deepEqual(offsetsOf(await rig.lease(POLL)), [3]);
     assert.deepEqual(rig.events, ["consumer.read-failed", "consumer.records-skipped"]);
+    assert.equal(rig.summary.waits, undefined);
   }, 2));
 
 test("a record that no answer can have holds its lane, or becomes a dead letter", () =>

@@ -3,6 +3,7 @@ import type { GroupWait } from "#base";
 import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
+import type { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 
 export class Waits {
@@ -38,6 +39,23 @@ export class Waits {
     this.#stops.set(source, { offset, sinceMs: nowMs });
     return 0;
   }
+}
+
+/** Names the first source whose records cannot be read. Without it, a worker could not tell lost records from none. */
+export function unreadableWaitOf(group: Group, records: GroupRecords | undefined): GroupWait[] {
+  for (const source of group.sources) {
+    const error = records?.problemOf(source);
+    if (error === undefined) continue;
+    const isLetters = source.partition === DEAD_LETTERS;
+    const place = isLetters ? "its dead letters" : `partition ${source.partition}`;
+    const remedy =
+      error.retryable || isLetters
+        ? ""
+        : ". To continue without these records, stop the workers and use proglog group reset";
+    const message = `the group "${group.name}" waits until it can read ${place}: ${error.message}${remedy}`;
+    return [{ reason: "unreadable", message }];
+  }
+  return [];
 }
 
 function waitsOf(group: Group, stopped: PartitionReader | undefined, nowMs: number): GroupWait[] {

@@ -169,7 +169,7 @@ const response = {
     waits: {
       type: "array",
       description:
-        "Why records of the group are not delivered: `paused`, `keys-full`, `slow-handler` or `open-transaction`.",
+        "Why records of the group are not delivered: `paused`, `keys-full`, `slow-handler`, `open-transaction` or `unreadable`.",
       items: {
         type: "object",
         required: ["reason", "message"],

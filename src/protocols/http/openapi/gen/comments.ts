@@ -177,7 +177,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "GroupTopic.postponed_lanes": "Those of `waiting_lanes` that a handler has postponed. The others are failing.",
   "GroupTopic.settled": "The offsets in `dead_topic` that are redriven or discarded, in ascending order.",
   "GroupWait": "Why records of a group are not delivered.",
-  "GroupWait.reason": "`paused`, `keys-full`, `slow-handler`, `open-transaction` or `redrive-behind`. Later versions can have more.",
+  "GroupWait.reason": "`paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more.",
   "GroupWait.message": "A sentence with the details and the remedy.",
   "GroupRange": "Offsets of dead letters.",
   "GroupRange.to": "The offset after the last one.",

@@ -2158,7 +2158,7 @@ export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
  */
 export type GroupWait = Message<"cluster.v1.GroupWait"> & {
   /**
-   * `paused`, `keys-full`, `slow-handler`, `open-transaction` or `redrive-behind`. Later versions can have more.
+   * `paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more.
    *
    * @generated from field: string reason = 1;
    */
