@@ -43,7 +43,9 @@ test("a recovered server that was behind its archive", async (t) => {
   const dataDir = servers.path("c");
   const warned = await runCli(["cluster", "recover", dataDir]);
   assert.match(warned.stderr, /do not recover: run proglog restore LOCATION/);
-  const { stderr } = await runCli(["cluster", "recover", dataDir, "--yes"]);
+  const { stdout, stderr } = await runCli(["cluster", "recover", dataDir, "--yes"]);
+  assert.match(stdout, /^the topic default has /m);
+  assert.doesNotMatch(stdout, /DATA_LOSS/);
   const takeOver = /proglog (archive take-over .*)/.exec(stderr)?.[1] ?? assert.fail(stderr);
   const refusal = (await runCli(takeOver.replace("LOCATION", servers.archive).split(" "))).stderr;
 

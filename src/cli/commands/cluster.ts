@@ -173,7 +173,7 @@ function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
   const limit =
     retentionTotalBytes === 0
       ? "no limit"
-      : `limited to ${retentionTotalBytes} bytes by retention-total-bytes`;
+      : `limited to ${retentionTotalBytes} bytes by retention-total-bytes, which does not count most removed records`;
   return `all topics: ${topics} with ${counted(partitions, "partition")}, ${sizeBytes} bytes, ${limit}`;
 }
 

@@ -51,10 +51,14 @@ export async function recover(
   });
   const { name, before, lowest, next, damagedRecords, clusterId } = recovered;
   const others = before.filter((each) => each !== name);
+  const damage =
+    damagedRecords === 0
+      ? ""
+      : `, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`;
   print(
     recovered,
     `${name} is the only voter now; removed: ${others.join(", ") || "none"}`,
-    `${offsetsInWords(lowest, next)}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`,
+    `the topic default has ${offsetsInWords(lowest, next)}${damage}; proglog log verify shows the other topics`,
     `the id of the new cluster is ${clusterId}`,
   );
   terminal.warn(...archiveSteps(directory));
