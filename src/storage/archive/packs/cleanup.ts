@@ -213,7 +213,7 @@ export async function reliableTopicsBefore(
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
 }
 
-/** One such pack must not keep an erasure from the others. */
+/** One such pack must not keep the cleaner from the others. */
 function undefinedIfUnreadable(error: unknown): undefined {
   if (!isFrozen(error)) undefinedIfDamaged(error);
 }
@@ -227,7 +227,7 @@ export function undefinedIfDamaged(error: unknown): undefined {
 /**
  * The packs of which about half would go without the records that are removed in `state`. It compares
  * the states before each pack and before the next one, so it needs one request for each, and passes
- * over a pack without a next one. Packs below the log start are left out too: they can be deleted.
+ * over a pack without a readable next one. Packs below the log start are left out too: they can be deleted.
  */
 export async function* packsWithRemoved(
   access: ReadAccess,
@@ -235,10 +235,12 @@ export async function* packsWithRemoved(
   state: ReplayedState,
 ): AsyncGenerator<Row, void, undefined> {
   const { topics, lowestOffset } = removedIn(state);
-  let known: { readonly row: Row; readonly topics: TopicRows } | undefined;
-  const topicsBefore = async (row: Row): Promise<TopicRows> => {
-    if (known?.row !== row)
-      known = { row, topics: new TopicRows(topicsIn((await readSide(access, row)).state)) };
+  let known: { readonly row: Row; readonly topics: TopicRows | undefined } | undefined;
+  const topicsBefore = async (row: Row): Promise<TopicRows | undefined> => {
+    if (known?.row !== row) {
+      const side = await readSide(access, row).catch(undefinedIfUnreadable);
+      known = { row, topics: side && new TopicRows(topicsIn(side.state)) };
+    }
     return known.topics;
   };
   for (const [at, row] of packs.entries()) {
@@ -250,8 +252,9 @@ export async function* packsWithRemoved(
     const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - share);
     const wantedBytes = row.sectionBytes.log * limits.rewrittenShareMin;
     if (goesAtMostBytes < wantedBytes) continue;
-    const before = await topicsBefore(row);
-    const { keptBytes } = await topicBytesBetween(before, await topicsBefore(next), topics);
+    const [before, after] = [await topicsBefore(row), await topicsBefore(next)];
+    if (before === undefined || after === undefined) continue;
+    const { keptBytes } = await topicBytesBetween(before, after, topics);
     if (goesAtMostBytes - keptBytes >= wantedBytes) yield row;
   }
 }

@@ -1,4 +1,4 @@
-import { ProglogError, silentObserver, sleep } from "#base";
+import { below, ProglogError, silentObserver, sleep } from "#base";
 import type { Clock } from "#base";
 import { SegmentAges } from "#storage/log";
 import type { Cursor, KnownErasure, ReplayedState } from "#storage/log";
@@ -44,7 +44,7 @@ export class Cleaner {
   /** `SegmentAges` knows a pack by the identity of this object. */
   readonly #ends = new WeakMap<Row, { readonly end: Cursor }>();
   /** The pass through all packs: the position of its state, and of the next pack to examine. */
-  #pass = { stateIndex: 0, nextIndex: Infinity };
+  #pass: { stateIndex: number; nextIndex: number } | undefined;
 
   constructor(options: CleanerOptions) {
     this.#options = options;
@@ -157,12 +157,13 @@ export class Cleaner {
   async #reclaim(index: number): Promise<void> {
     const { catalog, examinedPacksMax } = this.#options;
     const { ports } = catalog;
-    if (this.#pass.nextIndex === Infinity) {
-      if (this.#pass.stateIndex === index) return;
-      this.#pass = { stateIndex: index, nextIndex: 0 };
-    }
     const { packs } = catalog;
-    const left = packs.filter(({ before }) => before.index >= this.#pass.nextIndex);
+    const pass = (this.#pass ??= this.#firstPass(index));
+    if (pass.nextIndex === Infinity) {
+      if (pass.stateIndex === index) return;
+      Object.assign(pass, { stateIndex: index, nextIndex: 0 });
+    }
+    const left = packs.filter(({ before }) => before.index >= pass.nextIndex);
     // A pack is compared with the next one.
     const part = left.slice(0, examinedPacksMax + 1);
     const state = await ports.retry(() => stateAfter(ports, packs, index));
@@ -173,8 +174,22 @@ export class Cleaner {
     });
     const nextIndex = left[examinedPacksMax]?.before.index ?? Infinity;
     const failures = await this.#rewriteAll(rows, state);
-    this.#pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
+    pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
     throwFirst(failures);
+  }
+
+  /**
+   * It begins with a random step. If each leader began with the first one, and none led for a whole pass, the later
+   * packs would never be examined. A pass that leaves steps out counts for no state, so a whole one follows it.
+   */
+  #firstPass(index: number): { stateIndex: number; nextIndex: number } {
+    const { catalog, examinedPacksMax } = this.#options;
+    const steps = catalog.packs.filter(
+      ({ before }, at) => at % examinedPacksMax === 0 && before.index <= index,
+    );
+    const at = steps.length > 1 ? below(catalog.ports.random, steps.length) : 0;
+    if (at === 0) return { stateIndex: index, nextIndex: 0 };
+    return { stateIndex: 0, nextIndex: (steps[at] as Row).before.index };
   }
 
   /** Returns the packs that cannot be rewritten, with their errors. */

@@ -9,6 +9,7 @@ import { FieldReader, FieldWriter, getU32, ProglogError } from "#base";
 import type { Catalog } from "../catalog/catalog.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
 import { PROBE_PREFIX } from "../stores/conditions.ts";
+import { isFrozen } from "../stores/object-store.ts";
 import * as limits from "./limits.ts";
 
 /** With this prefix, it counts as no part of the archive in any release. */
@@ -48,9 +49,14 @@ export async function storeProgress({ ports }: Catalog, bytes: Uint8Array): Prom
   await retry(() => store.put(PROGRESS_KEY, bodyOf(bytes), { signal }));
 }
 
-/** Undefined if there is none, or if it is damaged or that of another archive. */
+/** Undefined if there is none, or if it is damaged, frozen or that of another archive. */
 export async function readProgress({ ports, head }: Catalog): Promise<ScrubProgress | undefined> {
-  const object = await ports.store.get(PROGRESS_KEY, { signal: ports.signal });
+  const object = await ports.store
+    .get(PROGRESS_KEY, { signal: ports.signal })
+    .catch((error: unknown) => {
+      if (!isFrozen(error)) throw error;
+      return undefined;
+    });
   const bytes = object && (await bytesOf(object, limits.scrubProgressBytesMax));
   if (bytes === undefined || bytes.length < 2 * CHECKSUM_BYTES) return undefined;
   const content = bytes.subarray(0, -CHECKSUM_BYTES);

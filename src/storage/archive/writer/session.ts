@@ -325,12 +325,18 @@ export class Session {
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
+    const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
       this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
-      clock.now() - last.after.appendedAt >= limits.tailAgeMsMax;
+      ageMs >= limits.tailAgeMsMax;
+    // Restores and new servers need the state in the last pack. The age limits a store that freezes each one at once.
+    const isLastFrozen =
+      ageMs >= limits.checkIntervalMs &&
+      this.losses.some(({ row, error }) => row === last && isFrozen(error));
     // A pack that ends with a tail object replaces the whole tail.
-    const forcedEnd = Math.max(this.#earlyEnd, isTailLong ? this.#tailEnd : this.#forcedEnd);
+    const replacesTail = isTailLong || isLastFrozen;
+    const forcedEnd = Math.max(this.#earlyEnd, replacesTail ? this.#tailEnd : this.#forcedEnd);
     return Math.max(forcedEnd - 1, source.segmentEnds(head.packsEnd).at(-1) ?? 0);
   }
 

@@ -1,0 +1,80 @@
+/** The upkeep of an archive under changing leaders, and beside packs that cannot be read. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { valueAt } from "../../../../test/archive/log-program.ts";
+import { keysWith, ORDERS, orders, viewOf } from "../../../../test/archive/writer-rig.ts";
+import { leader, type Rig, standby } from "../../../../test/archive/writing-server.ts";
+import { ProglogError, seededRandom } from "#base";
+import { keyOf } from "../packs/row.ts";
+import { scrubRequestBytes } from "./limits.ts";
+import { PROGRESS_KEY } from "./scrub-progress.ts";
+
+const COUNT = 200;
+/** A new leader does not trust its clock at once, so in `LEAD_MS` only its second round removes records. */
+const ROUNDS = { maintenanceIntervalMs: 1_000 };
+const LEAD_MS = 1_500;
+
+/** A stopped leader whose archive has many packs with only removed records. */
+async function withRemoved(t: TestContext): Promise<Rig> {
+  const rig = await leader(t, { program: orders(COUNT) });
+  rig.program.removeAll();
+  await rig.append(60);
+  await rig.catchUp();
+  await rig.writer.close();
+  await rig.time.pass(rig.program.timeOf(rig.program.lastIndex) - rig.time.clock.now());
+  return rig;
+}
+
+function packsWithRemoved({ store }: Rig): string[] {
+  const keys = Array.from({ length: COUNT - 20 }, (_, at) => keysWith(store, valueAt(ORDERS, at)));
+  return [...new Set(keys.flat())];
+}
+
+function freeze({ store }: Rig, keys: readonly string[]): void {
+  const frozen = new Set(keys);
+  store.intercept = ({ method, key }, carryOut) => {
+    if (method === "put") frozen.delete(key);
+    if (method !== "get" || !frozen.has(key)) return Promise.resolve(carryOut());
+    const details = { frozen: "true", key };
+    return Promise.reject(new ProglogError("CONFIGURATION", "frozen", { details }));
+  };
+}
+
+test("removed records leave all packs, although no leader lasts for a whole pass", async (t) => {
+  let rig = await withRemoved(t);
+  assert.ok(packsWithRemoved(rig).length > 12);
+  for (let seed = 1; seed <= 40 && packsWithRemoved(rig).length > 0; seed++) {
+    const limits = { ...ROUNDS, examinedPacksMax: 6 };
+    rig = await leader(t, { peer: rig, retentionMs: 1, limits, random: seededRandom(seed) });
+    await rig.time.pass(LEAD_MS);
+    await rig.writer.close();
+  }
+  assert.deepEqual(packsWithRemoved(rig), []);
+});
+
+test("a frozen pack keeps removed records only in itself and the pack before it", async (t) => {
+  const former = await withRemoved(t);
+  const keys = packsWithRemoved(former);
+  const rig = await standby(t, { peer: former, retentionMs: 1, limits: ROUNDS });
+  freeze(rig, keys.slice(2, 3));
+  await rig.lead();
+  await rig.time.pass(LEAD_MS);
+  assert.deepEqual(packsWithRemoved(rig), keys.slice(1, 3));
+});
+
+test("a leader whose objects are frozen makes a pack of its tail, for restores and new servers", async (t) => {
+  const limits = { checkIntervalMs: 5_000 };
+  const options = { limits, scrubBytesPerSecond: 100 * scrubRequestBytes };
+  const former = await leader(t, { ...options, program: orders(40) });
+  await former.append(1).then(() => former.catchUp());
+  await former.time.pass(10_000);
+  await former.writer.close();
+  const rig = await standby(t, { ...options, peer: former });
+  const frozen = [...rig.store.keys("packs/"), PROGRESS_KEY];
+  assert.ok(rig.store.keys("tail/").length > 0);
+  freeze(rig, frozen);
+  await rig.lead();
+  await rig.time.until(() => rig.store.keys("tail/").length === 0);
+  const last = (await viewOf(rig.store)).packs.at(-1) ?? assert.fail();
+  assert.ok(!frozen.includes(keyOf(last)) && last.after.index > rig.program.lastIndex);
+});
