@@ -1,11 +1,12 @@
 /** Servers that are restored behind lost packs, and servers beside packs that the store has frozen. */
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, renameSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { z } from "zod";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import { readArchive, rebuildHead } from "../../src/storage/archive/index.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
 import { refusalError } from "../../src/storage/archive/stores/s3/refusal.ts";
 import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
@@ -42,7 +43,7 @@ async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
     await until(() => joined.replica.status.configuration.voters.length > voters);
     return joined;
   };
-  return { servers, packs, packWith, joinTo };
+  return { servers, packWith, joinTo };
 }
 
 /** "ok" or the error's code, for each order. */
@@ -61,11 +62,10 @@ async function readsOn({ rpcAddress }: Agent): Promise<string[]> {
 for (const [name, settings, which] of [
   ["a middle pack, with tiering", TIERED, "marked"],
   ["the first pack, without tiering", PLAIN, "order 0;"],
-  ["the last pack, without tiering", PLAIN, undefined],
 ] as const) {
   test(`a server that is restored without ${name} appends, archives and is joined`, async (t) => {
-    const { servers, packs, packWith, joinTo } = await setUp(t, settings);
-    const pack = (which === undefined ? packs().at(-1) : packWith(which)) ?? assert.fail();
+    const { servers, packWith, joinTo } = await setUp(t, settings);
+    const pack = packWith(which) ?? assert.fail();
     const path = join(servers.archive, "packs", pack);
     const content = readFileSync(path);
     const expected = Array.from({ length: COUNT }, (_, at) =>
@@ -103,6 +103,7 @@ for (const [name, settings, which] of [
 
     const advised = [...printed.matchAll(/"proglog (topic delete .*)"/g)];
     assert.equal(advised.length, which === "marked" ? 3 : 0, printed);
+    assert.equal(printed.includes("ids then begin at 1 again"), which === "marked");
     for (const [, words = ""] of advised)
       await succeeds(words.split(" "), { PROGLOG_ADDRESS: leader.rpcAddress });
     await using client = connect(leader.rpcAddress);
@@ -116,6 +117,76 @@ for (const [name, settings, which] of [
       servers.start("second", { ...settings, startJoinAddrs: [] }),
     ]);
     await until(async () => (await readsOn(again)).every((result) => result === "ok"));
+  });
+}
+
+for (const hasEarlierSchema of [true, false]) {
+  test(`a lost last pack with ${hasEarlierSchema ? "a later" : "the first"} schema gives no id twice, and changes nothing if it is put back`, async (t) => {
+    const servers = new ArchivedServers(t);
+    const call = async ({ rpcAddress }: Agent, path: string, body?: object, method = "POST") => {
+      const headers = { "content-type": "application/json" };
+      const request = body && { method, headers, body: JSON.stringify(body) };
+      return (await fetch(`http://${rpcAddress}/${path}`, request)).text();
+    };
+    const register = async (agent: Agent, name: string, id?: number): Promise<number> => {
+      const schema = JSON.stringify({ type: "enum", name, symbols: ["A"] });
+      const answer = await call(agent, `subjects/${name}/versions`, { schema, id });
+      return (JSON.parse(answer) as { id?: number }).id ?? assert.fail(answer);
+    };
+    const first = await servers.start("first", { ...PLAIN, nodeName: "first" });
+    await using client = connect(first.rpcAddress);
+    await client.createTopic("quiet");
+    if (hasEarlierSchema) {
+      await call(first, "mode/imported", { mode: "IMPORT" }, "PUT");
+      await register(first, "imported", 1_000);
+    }
+    await append(first, ".".repeat(10_000), ".".repeat(10_000), "short");
+    const lostId = await register(first, "lost");
+    await client.topic("quiet").produce({ value: "lost" });
+    const lostIndex = first.replica.committedIndex;
+    await append(first, ".".repeat(10_000), "in the tail");
+    await until(async () => ((await readArchive(servers.store))?.head.packsEnd ?? 0) > lostIndex);
+    await untilArchived(first);
+    await first.close();
+    const packs = join(servers.archive, "packs");
+    const path = join(packs, readdirSync(packs).sort().at(-1) ?? "");
+    assert.ok(readFileSync(path).includes("subject/lost"));
+    renameSync(path, servers.path("pack"));
+    const flags = ["--data-dir", servers.path("new"), "--take-over", "--allow-lost-packs"];
+    const printed = await succeeds(["restore", servers.archive, ...flags]);
+    assert.match(printed, /^topic quiet, partition 0: offsets 0 to \d+ are lost/m);
+    assert.match(printed, /also if you put it back/);
+
+    const restored = await servers.start("new", { ...PLAIN, nodeName: "new" });
+    const newId = await register(restored, "new");
+    assert.ok(newId > lostId, `${newId} follows ${lostId}`);
+    await call(restored, "mode/lost", { mode: "IMPORT" }, "PUT");
+    assert.equal(await register(restored, "lost", lostId), lostId);
+    await using writer = connect(restored.rpcAddress);
+    const { offset } = await writer.topic("quiet").produce({ value: "new" });
+    await untilArchived(restored);
+    await restored.close();
+
+    const listed = async () => (await readArchive(servers.store))?.packs;
+    const before = await listed();
+    renameSync(servers.path("pack"), path);
+    await servers.store.delete(["head"]);
+    await rebuildHead({ store: servers.store });
+    assert.deepEqual(await listed(), before);
+    const leader = await servers.start("new", PLAIN);
+    await untilArchived(leader);
+    await until(
+      async () => ((await readArchive(servers.store))?.head.verifiedEnd ?? 0) > lostIndex,
+    );
+    const seeds = { startJoinAddrs: [leader.gossipAddress], nodeName: "second" };
+    const second = await servers.start("second", { ...PLAIN, ...seeds });
+    await until(() => second.replica.status.configuration.voters.length === 2);
+    for (const agent of [leader, second]) {
+      assert.match(await call(agent, `schemas/ids/${newId}`), /new/);
+      assert.match(await call(agent, `v1/records?topic=quiet&from=${offset}`), /"value":"new"/);
+      assert.match(await call(agent, "v1/records?topic=quiet&from=0"), /DATA_LOSS/);
+    }
+    assert.ok(existsSync(path), "the leader keeps the only copy of the lost records");
   });
 }
 

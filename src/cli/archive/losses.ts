@@ -1,5 +1,5 @@
 /** What `restore --allow-lost-packs` prints about the packs that it has passed. */
-import { internalContentOf } from "#base";
+import { internalContentOf, SCHEMAS_TOPIC } from "#base";
 import type { LossReport, LostRange } from "#storage/archive";
 
 const RESULTS: Readonly<Record<LostRange["kind"], string>> = {
@@ -19,13 +19,17 @@ export function* lossLines(report: LossReport): Generator<string> {
   const states = ranges.filter(({ isInternal, kind }) => isInternal && kind === "lost");
   for (const topic of new Set(states.map((range) => range.topic))) {
     yield (
-      `${topic} has ${internalContentOf(topic).what}, and the server cannot use a part of them. Put the pack back, ` +
-      `or give them all up: start the server, and run "proglog topic delete ${topic} --force"`
+      `${topic} has ${internalContentOf(topic).what}, and the server cannot use a part of them. ` +
+      `${guessed === undefined ? "Put the pack back, or give" : "Give"} them all up: ` +
+      `start the server, and run "proglog topic delete ${topic} --force"`
     );
+    if (topic === SCHEMAS_TOPIC)
+      yield "ids then begin at 1 again, although records have the former ones: import the schemas with their ids before a client registers one";
   }
   if (guessed === undefined) return;
   yield "the last pack is lost, so a partition without later records skips as many offsets as that pack can have had";
   yield "its changes of topics, schemas, groups and delays are undone, and so are its deletions: repeat them";
+  yield "this cluster continues without that pack, also if you put it back";
   for (const name of guessed.renamedTopics)
     yield `the name and the settings of a topic are lost: its later records are in the topic ${name}`;
 }

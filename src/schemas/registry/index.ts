@@ -16,3 +16,4 @@
  * Not in this folder: parsing, comparing and checking, which `formats` does in its thread.
  */
 export { SchemaRegistry } from "./registry.ts";
+export { highestIdIn, recordReserving } from "./reserved-ids.ts";

@@ -1,6 +1,7 @@
 /** The stored form of the registry: each row is a record with its key, and JSON as the value. */
 import { createHash } from "node:crypto";
 import { ProglogError, SCHEMAS_TOPIC } from "#base";
+import type { RecordInput } from "#base";
 import type { SchemaType } from "#schemas/formats";
 
 export const LEVELS = [
@@ -86,6 +87,10 @@ const KINDS: readonly unknown[] = ["schema", "stub", "subject", "global"];
 export function keyOf(row: Row): string {
   if (row.kind === "global") return "global";
   return row.kind === "subject" ? `subject/${row.name}` : `schema/${row.id}`;
+}
+
+export function recordOf(row: OwnedRow): RecordInput {
+  return { key: Buffer.from(keyOf(row)), value: Buffer.from(JSON.stringify(row)) };
 }
 
 /** A row that is not understood is never skipped, because its id could then be given again. */

@@ -16,7 +16,7 @@ import { scanTopic } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { overtaken, refusal } from "./errors.ts";
 import * as limits from "./limits.ts";
-import { decodeRow, keyOf } from "./rows.ts";
+import { decodeRow, keyOf, recordOf } from "./rows.ts";
 import type { Row } from "./rows.ts";
 import { Table } from "./table.ts";
 import type { SizedRow } from "./table.ts";
@@ -137,8 +137,7 @@ export class Store {
     let grownBytes = 0;
     const records = rows.map((row) => {
       const former = table.rows.get(keyOf(row));
-      const owned = { ...row, owner: former?.row.owner ?? client };
-      const record = { key: Buffer.from(keyOf(row)), value: Buffer.from(JSON.stringify(owned)) };
+      const record = recordOf({ ...row, owner: former?.row.owner ?? client });
       const bytes = bytesOf(record);
       if (bytes > limits.recordBytesMax) {
         const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${limits.recordBytesMax} are allowed`;

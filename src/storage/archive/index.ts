@@ -42,7 +42,7 @@ export {
   type RestoreTarget,
 } from "./restore/plan.ts";
 export { type Progress, readView } from "./restore/reading.ts";
-export { abortOpenTransactions, appendLaterErasures } from "./restore/later-erasures.ts";
+export { abortOpenTransactions, appendLaterErasures, appendTo } from "./restore/later-erasures.ts";
 export { checkPacksListed, verifyArchive } from "./restore/verify.ts";
 export { type LossReport, restoreBehindLosses } from "./restore/behind-losses.ts";
 export type { LostRange } from "./restore/lost-ranges.ts";

@@ -206,6 +206,7 @@ test("a lost last pack gives no offset twice, and keeps the later records of its
   const { packs, head } = await viewOf(store);
   const last = packs.at(-1) ?? assert.fail();
   assert.ok(last.before.index <= born.topicId && head.erasures.length === 1);
+  const intact = store.objects.get(keyOf(last)) ?? assert.fail();
   harm(store, keyOf(last), "missing");
   await using result = await restored(t, store);
   const { log, losses } = result;
@@ -217,8 +218,32 @@ test("a lost last pack gives no offset twice, and keeps the later records of its
   });
   assert.ok((log.topics.partition(quiet)?.nextOffset ?? 0) > 2);
   assert.equal((await contentOf(log, "orders")).values.get(0), undefined);
+  store.objects.set(keyOf(last), intact);
+  await rebuild(store);
   await using again = await restored(t, store);
   assert.deepEqual(again.losses?.ranges, losses.ranges, "the archive has stored the guess");
+  const copy = new MemoryStore(
+    new Map([...store.objects].filter(([key]) => key.startsWith("packs/") && key <= keyOf(last))),
+  );
+  await rebuild(copy);
+  await using salvaged = await restored(t, copy, {});
+  assert.equal((await contentOf(salvaged.log, "quiet")).values.get(1), valueAt(quiet, 1));
+});
+
+test("several lost packs at the end stay out, also if they are all that the archive had", async (t) => {
+  const program = orders(60);
+  const whole = await archiveOf(program, program.lastIndex - 3);
+  for (const keys of [whole.keys("packs/").slice(-3), whole.keys("packs/")]) {
+    const store = whole.copy();
+    for (const key of keys) harm(store, key, "missing");
+    await using result = await restored(t, store);
+    for (const key of keys) store.objects.set(key, whole.objects.get(key) ?? assert.fail());
+    for (const isRebuilt of [false, true]) {
+      if (isRebuilt) await rebuild(store);
+      await using again = await restored(t, store);
+      assert.deepEqual(again.losses?.ranges, result.losses?.ranges);
+    }
+  }
 });
 
 for (const isLast of [false, true]) {

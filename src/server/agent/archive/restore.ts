@@ -48,6 +48,7 @@ import { defaultNodeName } from "../config/settings.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
+import { skipSchemaIds } from "./schema-ids.ts";
 import { relianceOf } from "./tiering.ts";
 
 const END = { kind: "end" } as const;
@@ -143,6 +144,7 @@ export async function restoreDataDirectory(
         losses: found,
         source: packSourceOf(data, () => Promise.resolve()),
         makeOnlyVoter: () => makeOnlyVoter(data),
+        skipSchemaIds: (lostEntries) => skipSchemaIds(data, access, lostEntries),
       });
       return { ...result(), losses };
     }

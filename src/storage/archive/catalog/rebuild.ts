@@ -20,6 +20,7 @@ import type { ListedTail } from "./keys.ts";
 import { readOnlyCopyId } from "./only-copy.ts";
 import { chainOf, listTail } from "./tail.ts";
 import { inParallel, noArchive } from "./view.ts";
+import { listWithdrawn, overlaps } from "./withdrawn.ts";
 
 export interface RebuildOptions extends CommandOptions {
   /** Called for each damaged pack, once the new `head` is stored without it. */
@@ -50,11 +51,14 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     unlessDamaged(object.key, () => readRow(ports, object)),
   );
   const tails = tailEpochs(listed);
+  const withdrawn = await retry(() => listWithdrawn(ports));
+  const counts = (row: Row): boolean =>
+    !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
   // Each repetition has fewer packs. An older copy can take the place of a damaged one.
   do {
-    const rows = found.flatMap((row) => (row === undefined || damaged.has(keyOf(row)) ? [] : row));
+    const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);
     erasures = await erasuresOf(ports, packs, unlessDamaged);
   } while (packs.some((row) => damaged.has(keyOf(row))));

@@ -8,6 +8,8 @@ import type { PrefixMarker, SideState } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import { claim } from "../catalog/claim.ts";
 import { markOnlyCopy } from "../catalog/only-copy.ts";
+import { overlaps, storeWithdrawn } from "../catalog/withdrawn.ts";
+import type { Withdrawn } from "../catalog/withdrawn.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
@@ -31,6 +33,8 @@ export interface BehindLossesOptions extends RestoreOptions {
   readonly source: PackSource;
   /** Called after the last entry. It gives the log a term of its own, and ends its open transactions. */
   readonly makeOnlyVoter: () => Promise<void>;
+  /** Called after that, if the state after this number of entries is a guess. */
+  readonly skipSchemaIds: (lostEntries: number) => Promise<void>;
 }
 
 export interface LossReport {
@@ -81,9 +85,12 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
     const deletion = encodeTopicChange({ kind: "delete", topicId });
     appendTo(log, systemClock.now(), ENTRY_TYPE.topic, deletion);
   }
+  const withdrawn = guess?.withdrawn;
+  if (withdrawn !== undefined)
+    await options.skipSchemaIds(withdrawn.nextIndex - withdrawn.firstIndex);
   await log.sync();
   log.setCommitIndex(log.lastIndex);
-  await listLosses(options);
+  await listLosses(options, withdrawn);
   const keysOf = (why: string): string[] =>
     packs.filter((row) => faults.get(row)?.why === why).map(keyOf);
   return {
@@ -119,7 +126,10 @@ async function stateAfterPacks(
  * Prepares the archive for new servers, which cannot get lost entries from their leader. They join from an only
  * copy, and need a pack after the last lost one. That pack also stores a guessed state, for later restores.
  */
-async function listLosses(options: BehindLossesOptions): Promise<void> {
+async function listLosses(
+  options: BehindLossesOptions,
+  withdrawn: Withdrawn | undefined,
+): Promise<void> {
   const { losses, source, log, clock = systemClock } = options;
   const request = { kind: "continuous", owner: source.clusterId, allowsGap: false } as const;
   const { catalog } = await claim(commandPorts(options), { ...request, isReserved: true });
@@ -127,7 +137,17 @@ async function listLosses(options: BehindLossesOptions): Promise<void> {
   const lostPacks = [...losses.faults.keys()].map(({ before }) => before.index);
   const verifiedEnd = (losses.packs.at(-1) as Row).after.index;
   await catalog.update(() => ({ verifiedEnd, lostPacks }));
+  if (withdrawn !== undefined) await storeWithdrawn(catalog.ports, withdrawn);
+  const isWithdrawn = (row: Row): boolean => withdrawn !== undefined && overlaps(row, withdrawn);
   const ignored = { onUploaded: () => undefined, onListed: () => undefined };
-  const run = { catalog, source, clock, uploadsMax: 1, listAfterMs: Infinity, ...ignored };
+  const run = {
+    catalog,
+    source,
+    clock,
+    uploadsMax: 1,
+    listAfterMs: Infinity,
+    isWithdrawn,
+    ...ignored,
+  };
   await PackRun.with(run, (packs) => packs.copy(verifiedEnd, log.lastIndex));
 }

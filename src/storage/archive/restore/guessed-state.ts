@@ -23,6 +23,7 @@ import {
   topicsIn,
 } from "#storage/log";
 import type { PrefixMarker, ReplayedState, TopicTable } from "#storage/log";
+import type { Withdrawn } from "../catalog/withdrawn.ts";
 import type { Row } from "../packs/row.ts";
 import { sideBefore, whyUnreadable } from "../tiering/cold-start.ts";
 import type { Reading } from "./reading.ts";
@@ -30,6 +31,8 @@ import { entriesOf } from "./survey.ts";
 
 export interface Guess {
   readonly marker: PrefixMarker;
+  /** The entries that it stands for. */
+  readonly withdrawn: Withdrawn;
   /** The topics whose creation is lost, and of which the tail has records. */
   readonly renamed: readonly string[];
   /** The ids of copies whose round of compaction began in the lost entries. The marker has them as topics. */
@@ -82,6 +85,7 @@ export async function guessState(
   const logStart = { ...marker.logStart, ...(isRaised && raised) };
   return {
     marker: markerAt(end, { ...marker, logStart }, end.index - 1, marker.state),
+    withdrawn: { firstIndex: start.index, nextIndex: end.index },
     renamed,
     copies: [...traces.copies].filter((id) => topics.withId(id) !== undefined),
   };
@@ -135,6 +139,7 @@ function addTopics(topics: TopicTable, { firstOffsets, copies }: Traces): string
 /**
  * A partition continues with its first batch in the tail. Without one, it skips as many offsets as the lost entries
  * can have had. Internal topics do not: a gap would make all of their state unusable, although it may lack nothing.
+ * No client has their offsets, and the withdrawn entries never return.
  */
 function skipOffsets(topics: TopicTable, { firstOffsets }: Traces, count: number): void {
   const guessed = [...topics.all]

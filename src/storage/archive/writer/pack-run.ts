@@ -38,6 +38,8 @@ export interface PackRunOptions {
   readonly listAfterMs: number;
   /** Makes the next pack from the stored tail; undefined if that has no usable entries. */
   readonly packOfTail?: () => Promise<Pack | undefined>;
+  /** The packs that leave `head` in the write that lists the new ones. */
+  readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
   /** Called after each write of `head`. */
   readonly onListed: () => Promise<void> | void;
@@ -165,11 +167,11 @@ export class PackRun {
   }
 
   async #list(): Promise<void> {
-    const { catalog, clock, onListed } = this.#options;
+    const { catalog, clock, isWithdrawn = () => false, onListed } = this.#options;
     const added = this.#unlisted;
     if (added.length === 0) return;
     await catalog.update(({ head, packs }) => ({
-      packs: [...packs, ...added.map(({ row }) => row)],
+      packs: [...packs.filter((row) => !isWithdrawn(row)), ...added.map(({ row }) => row)],
       erasures: [...head.erasures, ...added.flatMap(({ erasures }) => erasures)],
     }));
     this.#listedAtMs = clock.monotonic();

@@ -1,0 +1,37 @@
+/**
+ * The entries of a lost last pack, once a restore has guessed the state after them. The later entries continue that
+ * guess, with offsets and topics that the lost ones would contradict. So `head` has a gap there for ever, and an
+ * empty object with the range in its key keeps a rebuild from listing a pack that was put back.
+ */
+import { keyNumber } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
+import { bodyOf } from "../stores/body.ts";
+import type { CatalogPorts } from "./catalog.ts";
+
+/** It is listed after the packs, so that a place without `head` is still known as an archive. */
+const PREFIX = "withdrawn/";
+
+export interface Withdrawn {
+  readonly firstIndex: number;
+  /** The index after the last entry. */
+  readonly nextIndex: number;
+}
+
+export function overlaps({ before, after }: Row, { firstIndex, nextIndex }: Withdrawn): boolean {
+  return before.index < nextIndex && after.index > firstIndex;
+}
+
+export async function storeWithdrawn(ports: CatalogPorts, range: Withdrawn): Promise<void> {
+  const { store, retry, signal } = ports;
+  const key = `${PREFIX}${keyNumber(range.firstIndex)}-${keyNumber(range.nextIndex)}`;
+  await retry(() => store.put(key, bodyOf(new Uint8Array(0)), { signal }));
+}
+
+export async function listWithdrawn({ store, signal }: CatalogPorts): Promise<Withdrawn[]> {
+  const ranges: Withdrawn[] = [];
+  for await (const { key } of store.list(PREFIX, { signal })) {
+    const [, first, next] = /^(\d{16})-(\d{16})$/.exec(key.slice(PREFIX.length)) ?? [];
+    if (first !== undefined) ranges.push({ firstIndex: Number(first), nextIndex: Number(next) });
+  }
+  return ranges;
+}
