@@ -191,9 +191,14 @@ describe("retention", () => {
     await prices.write("c");
     await prices.endSegment();
     await prices.endSegment();
+    /** The smallest cut that some limit causes. */
     const cut = async (settings: TopicSettings, cutIndex = 0) => {
       await prices.setSettings(settings);
-      return (await log.planTotalCut({ bytesMax: 1, cutIndex })) ?? assert.fail("no cut");
+      for (let bytesMax = log.sizeBytes; bytesMax > 0; bytesMax -= 100) {
+        const planned = await log.planTotalCut({ bytesMax, cutIndex });
+        if (planned !== undefined) return planned;
+      }
+      return assert.fail("no cut");
     };
     const kept = await cut(COMPACT);
     assert.deepEqual([kept.removals, kept.compacted], [[], [prices.partition]]);

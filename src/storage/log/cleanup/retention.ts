@@ -11,9 +11,7 @@ export interface SegmentFacts extends Pick<Segment, "end"> {
 /**
  * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from
  * the front, as long as at least `retentionBytes` remain, or if they are older than `retentionMs`.
- * One pass deletes at most a tenth of the segments, but at least one, so that a wrong setting can
- * be noticed before the log is empty. It deletes more if that would be slower than the appends.
- * Nothing above `commitIndex` is deleted.
+ * One pass deletes at most `passCountMax` of them, and nothing above `commitIndex`.
  *
  * Records of topics keep their segments: the index does not pass `topicFront`, while the lowest
  * offset of `default` does.
@@ -40,7 +38,7 @@ export function planRetention(
     const index = Math.max(start.index, Math.min(segment.end.index, now.topicFront));
     // Without a record of `default` that can be read, nothing is lost by a wrong setting.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
-      droppedMax ||= Math.max(dropCountMax(segments.length), fastCount(segments, at));
+      droppedMax ||= passCountMax(segments, at);
       if (++dropped > droppedMax) break;
     }
     // Its records of `default` are deleted already, and only topics have needed it since. The lowest
@@ -60,17 +58,20 @@ export function planRetention(
 }
 
 /**
- * The segments that were filled within `retentionCatchUpMs`: from the one at `first` on, or at the end
- * of the log. Retention by age must keep up with the former rate, and retention by size with the present one.
+ * How many segments one pass of retention may cut, from the one at `first` on. That is a tenth of all, so that a
+ * wrong setting can be noticed before the log is empty. But the log would then grow to ten times the appends of a
+ * pass, whatever its limit is. So a pass may also cut as many as were filled within `retentionCatchUpMs`: at `first`,
+ * because a limit of age must keep up with the former rate, or at the end, for a limit of size and the present rate.
  */
-function fastCount(segments: readonly SegmentFacts[], first: number): number {
+export function passCountMax(segments: readonly Pick<Segment, "end">[], first: number): number {
   const countAround = (at: number): number => {
-    const timeMs = (segments[at] as SegmentFacts).end.appendedAt;
-    const isClose = ({ end }: SegmentFacts): boolean =>
+    const timeMs = (segments[at] as Segment).end.appendedAt;
+    const isClose = ({ end }: Pick<Segment, "end">): boolean =>
       Math.abs(end.appendedAt - timeMs) <= limits.retentionCatchUpMs;
     return segments.slice(first, -1).filter(isClose).length;
   };
-  return Math.max(countAround(first), countAround(segments.length - 1));
+  const { length } = segments;
+  return Math.max(dropCountMax(length), countAround(first), countAround(length - 1));
 }
 
 /** A tenth of the segments, but at least one. */

@@ -12,7 +12,7 @@ import { type SizedLog, type SizedSegment, TotalSize } from "./total-size.ts";
 const ALL_COMMITTED = Number.MAX_SAFE_INTEGER;
 
 /** Segments with one entry of the same size each, of which every tenth belongs to `kept`, and the others to `debug`. */
-function fakeLog(count: number, { isCold = false, hasDamage = false } = {}) {
+function fakeLog(count: number, { isCold = false, hasDamage = false, fillMs = 60_000 } = {}) {
   const table = new TopicTable();
   let index = 1;
   const apply = (type: EntryType, payload: Uint8Array): void =>
@@ -44,7 +44,7 @@ function fakeLog(count: number, { isCold = false, hasDamage = false } = {}) {
       reads.count += 1;
       return Promise.resolve(hasDamage && at % 7 < 3 ? undefined : rows);
     };
-    const end = { index, offset: 0 };
+    const end = { index, offset: 0, term: 1, appendedAt: at * fillMs };
     return { firstIndex: head.firstIndex, head, end, sizeBytes, isCold, damage: [], topicsBefore };
   });
   const space = { freeBytes: Infinity };
@@ -90,6 +90,13 @@ test("a cut advances by a tenth of the segments, and passes no uncommitted entry
   assert.equal(await log.firstKept(4, 10), 20);
   assert.equal(await log.firstKept(4, 0, 2), 2);
   assert.equal(await log.firstKept(4, 0, 3), 3);
+});
+
+test("cuts keep up with appends that fill more than a tenth of the segments between two passes", async () => {
+  // A limit of 1 GiB at 90 MB/s: eight segments, and seven more in each pass.
+  assert.equal(await fakeLog(8 + 7, { fillMs: 1_400 }).firstKept(8), 7);
+  // A wrong limit still does not empty a long log at once.
+  assert.equal(await fakeLog(100, { fillMs: 1_400 }).firstKept(4), 22);
 });
 
 test("the active segment stays, however large it is", async () => {

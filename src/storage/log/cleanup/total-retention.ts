@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition } from "../topics/topic-table.ts";
-import { dropCountMax } from "./retention.ts";
+import { passCountMax } from "./retention.ts";
 import { type SizedLog, TotalSize } from "./total-size.ts";
 
 export interface TotalRule {
@@ -34,11 +34,11 @@ export interface TotalCut {
 /**
  * The position of the first segment to keep: the newest segments stay, as many as fit into the limit,
  * and always the active one. Those before the last cut do not count, so that segments which wait for their
- * deletion cost no further records. A cut advances by at most a tenth of the segments, so that a wrong
- * setting can be noticed. Undefined if there is nothing to cut.
+ * deletion cost no further records. A cut advances by at most `passCountMax`. Undefined if there is
+ * nothing to cut.
  */
 export async function firstKept(
-  segments: readonly Pick<Segment, "firstIndex">[],
+  segments: readonly Pick<Segment, "firstIndex" | "end">[],
   size: Pick<TotalSize, "firstFitting">,
   { bytesMax, cutIndex }: TotalRule,
   commitIndex: number,
@@ -49,7 +49,7 @@ export async function firstKept(
     segments.findLastIndex(({ firstIndex }) => firstIndex <= cutIndex),
   );
   const fitting = await size.firstFitting(done, bytesMax);
-  const kept = Math.min(fitting, lastCommitted, done + dropCountMax(segments.length));
+  const kept = Math.min(fitting, lastCommitted, done + passCountMax(segments, done));
   return kept > done ? kept : undefined;
 }
 
