@@ -18,6 +18,7 @@ import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
 import { EmbeddedRetention } from "../../src/clients/embedded/retention.ts";
 import { EmbeddedWriter } from "../../src/clients/embedded/writer.ts";
 import {
+  encodeLogStart,
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
@@ -27,7 +28,7 @@ import {
 import type { Log, Partition, SideState } from "../../src/storage/log/index.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { LogState } from "../../src/storage/log/topics/log-state.ts";
-import { DIRECTORY, openOn, prepare } from "./workload.ts";
+import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";
 
 function put(log: Log, type: EntryType, payload: Uint8Array): void {
   const [index, baseOffset, appendedAt] = [log.lastIndex + 1, log.nextOffset, log.lastAppendedAt];
@@ -189,6 +190,35 @@ test("an earlier loss does not keep the committed topics from being completed", 
   log.setCommitIndex(log.lastIndex);
   assert.ok(log.topics.isIncomplete);
   assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
+});
+
+test("a log without topics is marked while it lacks the deletion of records", async () => {
+  const disk = new FaultDisk({ random: seededRandom(5) });
+  await prepare(disk);
+  const written = await openOn(disk);
+  appendBatch(written, ["deleted"]);
+  const deletion = encodeLogStart({ ...written.control.logStart, offset: 1 });
+  put(written, ENTRY_TYPE.logStart, deletion);
+  const commitIndex = written.lastIndex;
+  for (let round = 0; round < ROUNDS; round++) {
+    appendBatch(written, ["x".repeat(90)]);
+    await written.sync();
+  }
+  await written.close();
+  const source = await openOn(disk.clone());
+  const [path = ""] = filesOf(disk, ".log");
+  disk.medium.flipBit(path, Buffer.from(disk.medium.bytes(path)).indexOf(deletion) * 8);
+
+  const stateOf = (log: Log) => [log.lowestOffset, log.committedTopics.lacksEntries];
+  const repaired = await startedAt(disk, commitIndex);
+  assert.deepEqual(stateOf(repaired), [0, true]);
+  await repaired.verify();
+  await repaired.repair((from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }), 0);
+  assert.deepEqual(stateOf(repaired), [1, false]);
+  // The mark also ends without a repair, when the state at the end of the log is committed.
+  const committed = await startedAt(disk, commitIndex);
+  committed.setCommitIndex(committed.lastIndex);
+  assert.deepEqual(stateOf(committed), [1, false]);
 });
 
 /** A log of three voters after a crash, whose active segment has all entries, and an intact copy. */

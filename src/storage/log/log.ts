@@ -249,7 +249,8 @@ export class Log implements AsyncDisposable {
   /** Sets the commit index. The next fence stores it. */
   setCommitIndex(index: number): void {
     this.#appender.setCommitIndex(index);
-    this.#committed.commit(index);
+    const skipped = this.#committed.commit(index);
+    if (skipped !== undefined && skipped.offset > this.#start.offset) this.#start = skipped;
   }
 
   /** Whether entries are being truncated. `topics` and the state above the log are incomplete then. */
@@ -377,20 +378,20 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * Separates the committed topics from the entries that may still be truncated. Nothing may be
-   * appended meanwhile.
+   * Separates the committed topics from the entries that may still be truncated. Nothing may be appended
+   * meanwhile. A log without topics needs this too, because a skipped entry can be a deletion in `default`.
    */
   async #topicsAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
     const { lastIndex } = this;
-    if (commitIndex >= lastIndex || this.control.featureLevel < TOPICS_LEVEL) {
+    if (commitIndex >= lastIndex) {
       const lacked = this.#awaitsRepair ? this.tailDamage[0] : undefined;
-      this.#committed.restore(this.topics.encode(), Math.min(commitIndex, lastIndex), lacked);
+      this.#committed.restore(this.topics.encode(), lastIndex, lacked);
       return undefined;
     }
     const past = await topicsBefore(this.#segments, commitIndex);
     if (past === undefined) return undefined;
     this.#committed.restorePast(past);
-    if (past.lacked !== undefined) this.#committed.completeFrom(this.#wholeTopics, lastIndex);
+    if (past.lacked) this.#committed.completeFrom(this.#wholeTopics, lastIndex, this.control);
     // More may have been committed meanwhile.
     this.#committed.commit(this.commitIndex);
     return past.lacked;
@@ -787,7 +788,8 @@ export class Log implements AsyncDisposable {
       this.#committed.restore(this.topics.encode(), last);
     } else {
       this.#committed.cut(last + 1);
-      if (this.#committed.awaitsEntries) this.#committed.completeFrom(this.#wholeTopics, last);
+      if (this.#committed.awaitsEntries)
+        this.#committed.completeFrom(this.#wholeTopics, last, control);
     }
     return control;
   }

@@ -1,6 +1,8 @@
 import { BATCH_OVERHEAD_BYTES, Deque, ENTRY_TYPE, isCompactedAway, isEmptiedBatch } from "#base";
 import type { Entry } from "#base";
 import { decodeCompaction } from "../format/compaction-entry.ts";
+import type { Control } from "../format/control-entries.ts";
+import type { LogStart } from "../format/log-start.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
@@ -56,6 +58,13 @@ export interface PastTopics {
   readonly lacked: DamagedRange | undefined;
 }
 
+/** The state that takes the place of skipped entries when the entry `index` is committed. */
+interface Replacement {
+  readonly index: number;
+  readonly topics: Uint8Array | undefined;
+  readonly logStart: LogStart;
+}
+
 /**
  * The topics as readers see them: after the last committed entry. Later entries wait here until they
  * are committed or truncated.
@@ -73,8 +82,7 @@ export class CommittedTopics {
   readonly #cache: BatchCache | undefined;
   /** The last index that the table includes. */
   #index = 0;
-  /** The state that replaces the table when the entry `index` is committed. */
-  #replacement: { readonly index: number; readonly topics: Uint8Array | undefined } | undefined;
+  #replacement: Replacement | undefined;
   /** The first damaged entry that was skipped, if a repair is to bring it back. */
   #lackedIndex = Infinity;
   #removals = 0;
@@ -117,8 +125,8 @@ export class CommittedTopics {
    * Call this if damaged entries up to `index` were skipped. When that entry is committed, a copy of the appended
    * table replaces this one. Pass none if it lacks damaged entries too.
    */
-  completeFrom(appended: TopicTable | undefined, index: number): void {
-    this.#replacement = { index, topics: appended?.encode() };
+  completeFrom(appended: TopicTable | undefined, index: number, { logStart }: Control): void {
+    this.#replacement = { index, topics: appended?.encode(), logStart };
   }
 
   /** Whether the table lacks damaged entries, and the index of `completeFrom` is not committed yet. */
@@ -148,7 +156,8 @@ export class CommittedTopics {
     this.commit(commitIndex);
   }
 
-  commit(index: number): void {
+  /** Returns the log start of `completeFrom` when that is committed, because a skipped entry may have raised it. */
+  commit(index: number): LogStart | undefined {
     const replacement = this.#replacement;
     const isDue = replacement !== undefined && replacement.index <= index;
     if (isDue) this.#replacement = undefined;
@@ -171,6 +180,7 @@ export class CommittedTopics {
       if (next.type === ENTRY_TYPE.compaction) this.#noteSwitch(next);
     }
     this.#index = Math.max(this.#index, index);
+    return isDue ? replacement.logStart : undefined;
   }
 
   /** Drops the entries from `fromIndex` on. None of them may be in the table. */
