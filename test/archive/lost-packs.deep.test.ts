@@ -167,6 +167,9 @@ for (const hasEarlierSchema of [true, false]) {
     await untilArchived(restored);
     await restored.close();
 
+    const { stderr } = await runCli(["archive", "verify", servers.archive]);
+    assert.match(stderr, /the newest state \(index \d+\) cannot be restored whole/);
+
     const listed = async () => (await readArchive(servers.store))?.packs;
     const before = await listed();
     renameSync(servers.path("pack"), path);

@@ -126,6 +126,12 @@ function print(
         ? "the last backup is still running, or was interrupted"
         : "the leader has not caught up";
     notice(context, `entries are missing at the end: ${why}`);
+  } else if (end !== undefined && restorable.at(-1)?.last.index !== end.index) {
+    notice(
+      context,
+      `the newest state (index ${end.index}) cannot be restored whole: the archive lacks entries that it needs, ` +
+        "such as those of a lost pack that a rebuild or a restore has left out",
+    );
   }
   if (json) {
     const ranges = restorable.map(({ first, last }) => ({
