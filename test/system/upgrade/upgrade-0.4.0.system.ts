@@ -37,19 +37,21 @@ test(
     await using earlier = new FeatureLoad(cluster);
     await using load = new Level5Load(cluster);
     await Promise.all([earlier.start(), load.start()]);
-    const afterStep = async (at: number, rest: readonly number[]): Promise<void> => {
-      if (rest.length === 1) await joinAgain(cluster, at);
-      if (rest.length === 0) await load.finish();
-    };
     await upgradeAndGoBack(cluster, {
       released,
       upgraded: PRESENT,
       isModern: true,
       progress: () => Promise.all([earlier.step(), load.step()]),
-      afterUpgrade: afterStep,
-      afterReturn: afterStep,
+      afterUpgrade: async (at, rest) => {
+        if (rest.length === 1) await joinAgain(cluster, at);
+        if (rest.length === 0) await load.compareServers();
+      },
+      afterReturn: async (at, rest) => {
+        if (rest.length === 1) await joinAgain(cluster, at);
+      },
     });
     await earlier.finish();
+    await load.compareServers();
     for (const version of [PRESENT, released]) {
       const dataDir = join(folder, `restored-${version.release ?? "present"}`);
       await earlier.assertRestored(version, archive, dataDir, (address) => load.compare(address));

@@ -46,7 +46,7 @@ export class Level5Load implements AsyncDisposable {
   }
 
   /** Compares what each server has. Each must have needed the archive for that. */
-  async finish(): Promise<void> {
+  async compareServers(): Promise<void> {
     for (const address of this.#cluster.addresses) {
       await until(`${address} has evicted the first documents`, async () => {
         return (await tieringAt(address)).coldBytes > LOCAL_BYTES || undefined;
