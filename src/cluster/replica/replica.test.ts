@@ -343,14 +343,15 @@ test("retention runs periodically and continues unfinished deletions", async () 
   await afterTurn();
   await afterTurn();
   assert.equal(replica.lowestOffset, 1);
-  assert.equal(log.startedAt.length, passes + 1);
+  assert.equal(log.startedAt.length, passes + 2, "until a call deletes nothing");
 
   log.planned = undefined;
+  log.segmentsLeft = 0;
   clock.advance(limits.retentionIntervalMs);
   await afterTurn();
   await afterTurn();
-  assert.equal(log.startedAt.length, passes + 2, "the rest of the same log start");
+  assert.equal(log.startedAt.length, passes + 3, "the rest of the same log start");
   clock.advance(limits.retentionIntervalMs);
   await afterTurn();
-  assert.equal(log.startedAt.length, passes + 2);
+  assert.equal(log.startedAt.length, passes + 3);
 });

@@ -315,9 +315,7 @@ export class FakeLog implements ReplicaLog {
   async startAt(start: LogStart): Promise<number> {
     this.startedAt.push(start);
     await Promise.resolve();
-    const left = this.segmentsLeft;
-    this.segmentsLeft = 0;
-    return left;
+    return this.segmentsLeft;
   }
 }
 
