@@ -48,7 +48,16 @@ const LIBRARIES = [
 ];
 
 /** Large parsers whose local names are shortened, because only their messages reach users. */
-const RENAMED = ["@peculiar/x509", "casbin", "re2js", "yaml"].map(libraryFile);
+const RENAMED = [
+  "@grpc/reflection",
+  "@peculiar/x509",
+  "casbin",
+  "grpc-health-check",
+  "protobufjs",
+  "protobufjs/ext/descriptor",
+  "re2js",
+  "yaml",
+].map(libraryFile);
 
 /** The files that libraries read with `@grpc/proto-loader`. */
 const PROTO_FILES = [
