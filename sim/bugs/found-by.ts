@@ -93,7 +93,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "retention-undoes-deletion": { by: "scenario", name: "retention-after-deletion" },
   "start-of-what-may-be-cut": { by: "scenario", name: "uncommitted-deletion" },
   "lost-marker-not-sent-again": { by: "scenario", name: "lost-marker" },
-  "side-gone-before-its-entries": { by: "scenario", name: "crash-in-catch-up" },
+  "side-gone-before-its-entries": { by: "scenario", name: "deletion-and-power" },
   "late-answer-for-any-round": { by: "scenario", name: "read-after-a-pause" },
   "barrier-before-applying": { by: "scenario", name: "read-over-a-divergent-log" },
   "uncommitted-topic-is-served": {

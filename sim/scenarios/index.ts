@@ -28,7 +28,7 @@ import { voteThenCrash } from "./core/vote-then-crash.ts";
 import { cutAndPower } from "./log/cut.ts";
 import { markerInstallation, powerCutInBurst, shortLog } from "./log/engine.ts";
 import { fullDisk } from "./log/full-disk.ts";
-import { retentionAfterDeletion } from "./log/retention.ts";
+import { deletionAndPower, retentionAfterDeletion } from "./log/retention.ts";
 import { aBA, replacedOnItsWay } from "./replica/a-b-a.ts";
 import { crashInCatchUp } from "./replica/catch-up.ts";
 import { cutWithoutRoom, markerWithoutRoom } from "./replica/cut-without-room.ts";
@@ -100,6 +100,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "uncommitted-deletion": uncommittedDeletion,
   "one-turn": oneTurn,
   "retention-after-deletion": retentionAfterDeletion,
+  "deletion-and-power": deletionAndPower,
   "hanging-disk": hangingDisk,
   "disk-from-before": diskFromBefore,
   "led-again": ledAgain,
