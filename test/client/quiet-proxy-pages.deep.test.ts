@@ -29,7 +29,7 @@ async function behindProxy(t: TestContext, cut: Cut, dropsRecords = false) {
   const proxy = createServer((request, response) => {
     const { method, headers, url = "" } = request;
     const call = forward(server.httpUrl + url, { method, headers, agent: false });
-    const isStream = headers.accept === "text/event-stream";
+    const isStream = headers.accept?.includes("text/event-stream") === true;
     let quiet: NodeJS.Timeout | undefined;
     const cutLater = (): void => {
       quiet = setTimeout(() => {

@@ -40,7 +40,11 @@ async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Serve
   for (const server of others) await cluster.wait(server.opened.reclaim());
   if (!keepsSegments) {
     await cluster.wait(leader.opened.findTopicFront());
-    const plan = (): LogStart => leader.opened.logStartAt(0);
+    // A pass of retention can end within the originals. The new start then lacks their copy.
+    const plan = (): LogStart => {
+      const start = leader.opened.logStartAt(0);
+      return { ...start, index: Math.min(start.index, withheldFrom - COUNT / 2) };
+    };
     await cluster.wait(running.appends.propose({ kind: "logStart", plan }, {}));
     await cluster.until(() => others.every(({ opened }) => opened.firstIndex > 3));
   }
