@@ -75,7 +75,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/console.system",
       "/upgrade",
       "/fresh-clone.",
-      "/memory",
+      "/memory-kafka.",
       "/fsync.",
       "/kafka-groups.",
       "/partitions.",
@@ -84,7 +84,8 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/cluster.system",
       "/disk-full-cluster.",
     ],
-    alone: /\/chaos\./,
+    // The regular client of `memory` has one attempt, and loses its connection if the server gets too little processor time.
+    alone: /\/(chaos|memory)\./,
     // Building the image can take ten minutes beside other tests.
     silentMsMax: 1_200_000,
     needsBuild: true,
