@@ -119,11 +119,7 @@ function stretchesOf(
 }
 
 /** The state after a pack, by a replay of its entries. */
-export async function sideAfter(
-  reading: Reading,
-  row: Row,
-  above: SideState,
-): Promise<PrefixMarker> {
+async function sideAfter(reading: Reading, row: Row, above: SideState): Promise<PrefixMarker> {
   const replay = (access: Reading, listed: Row): Promise<ReplayedState> =>
     stateAfter(access, [listed], listed.after.index - 1, above);
   return (await current(reading, row, replay)).marker();

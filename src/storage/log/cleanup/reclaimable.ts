@@ -64,12 +64,38 @@ export async function removedBytesIn(
   return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
 }
 
+/** The batches of a partition or a copy between two states. */
+export interface PartitionBytes {
+  readonly partition: Partition;
+  readonly isCopy: boolean;
+  readonly bytes: number;
+  /** The share of their offsets that are removed. */
+  readonly removedShare: number;
+  /** Their kept bytes by the partition's `removedBytes`, which can lack a part of one segment. */
+  readonly unremovedBytes: number;
+}
+
 /** The size of the batches between two states: of all present topics and copies, and those not removed. */
-export async function topicBytesBetween(
+export function topicBytesBetween(
   before: TopicRows,
   after: TopicRows,
   topics: TopicTable,
   onKept?: OnKept,
+): ReturnType<typeof sumBetween> {
+  return sumBetween(before, after, topics, (each) => {
+    // The offsets of a copy have large gaps, so they say little about its bytes.
+    const kept = each.isCopy ? each.unremovedBytes : each.bytes * (1 - each.removedShare);
+    if (kept > 0) onKept?.(each.partition, kept < each.bytes);
+    return kept;
+  });
+}
+
+/** The same with any estimate of the bytes that a partition keeps. */
+export async function sumBetween(
+  before: TopicRows,
+  after: TopicRows,
+  topics: TopicTable,
+  keptBytesOf: (each: PartitionBytes) => number,
 ): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
   let knownBytes = 0;
   let keptBytes = 0;
@@ -85,14 +111,17 @@ export async function topicBytesBetween(
     const isSame = found !== undefined && comparePartitions(found, id) === 0;
     const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
     knownBytes += bytes;
-    const share = shareBelow(partition.ownLowestOffset, isSame ? found.nextOffset : 0, nextOffset);
-    // The offsets of a copy have large gaps, so they say little about its bytes.
-    const kept =
-      topics.copyWithId(id.topicId) === undefined
-        ? bytes * (1 - share)
-        : Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes));
-    keptBytes += kept;
-    if (kept > 0) onKept?.(partition, kept < bytes);
+    keptBytes += keptBytesOf({
+      partition,
+      isCopy: topics.copyWithId(id.topicId) !== undefined,
+      bytes,
+      removedShare: shareBelow(
+        partition.ownLowestOffset,
+        isSame ? found.nextOffset : 0,
+        nextOffset,
+      ),
+      unremovedBytes: Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes)),
+    });
   }
   return { knownBytes, keptBytes };
 }

@@ -5,7 +5,6 @@
  * Nothing is remembered, so a leader that has just started or joined gets the same result. The states at both
  * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_OVERHEAD_BYTES } from "#base";
 import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -13,7 +12,7 @@ import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import { shareBelow } from "./reclaimable.ts";
+import { shareBelow, sumBetween } from "./reclaimable.ts";
 
 /** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
 const SPANS_MAX = 32;
@@ -189,27 +188,12 @@ export class TotalSize {
  * The size of the batches between two borders: of all present topics and copies, and of those that are not
  * removed. An unfinished copy does not count as kept, because either it or its originals will be removed.
  */
-async function topicBytes(
-  start: Border,
-  end: Border,
-  table: TopicTable,
-): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
-  let knownBytes = 0;
-  let keptBytes = 0;
-  for (let at = 0; at < end.rows.count; at++) {
-    if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
-    const row = end.rows.at(at);
-    const partition = table.partition(row);
-    if (partition === undefined) continue;
-    const before = start.rows.find(row);
-    const bytes = row.appendedBytes - (before?.appendedBytes ?? 0);
-    knownBytes += bytes;
-    const share = shareBelow(partition.ownLowestOffset, before?.nextOffset ?? 0, row.nextOffset);
-    if (share === 1 || partition === table.unfinishedCopy) continue;
-    // `removedBytes` can lack a part of one segment. Offsets show that part, but say little about many segments.
-    const isInOne = end.at - start.at === 1 && table.copyWithId(row.topicId) === undefined;
-    const byOffsets = isInOne ? bytes * (1 - share) : bytes;
-    keptBytes += Math.max(0, Math.min(byOffsets, row.appendedBytes - partition.removedBytes));
-  }
-  return { knownBytes, keptBytes };
+function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<typeof sumBetween> {
+  return sumBetween(start.rows, end.rows, table, (each) => {
+    const { bytes, removedShare, unremovedBytes } = each;
+    if (removedShare === 1 || each.partition === table.unfinishedCopy) return 0;
+    // Offsets show the part of one segment that `unremovedBytes` can lack, but say little about many segments.
+    const isInOne = end.at - start.at === 1 && !each.isCopy;
+    return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedShare)) : unremovedBytes;
+  });
 }
