@@ -22,7 +22,7 @@ gencert:
 
 CFSSL_SIGN = cfssl gencert -ca=ca.pem -ca-key=ca-key.pem -config=$(CURDIR)/deploy/certs/ca-config.json
 
-# Generate src/protocols/api/gen from proto/.
+# Generate src/api/codecs/gen from proto/.
 compile: init
 	npm run generate
 

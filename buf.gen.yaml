@@ -4,7 +4,7 @@ inputs:
   - directory: proto
 plugins:
   - local: protoc-gen-es
-    out: src/protocols/api/gen
+    out: src/api/codecs/gen
     opt:
       - target=ts
       - import_extension=ts

@@ -19,7 +19,7 @@ import * as path from "node:path";
 import { build, transform } from "esbuild";
 import { buildConsole } from "./console.mjs";
 import { bundledPackages, licences, sbom } from "./contents.mjs";
-import { ENTRIES, root, write } from "./layout.mjs";
+import { bundleFolder, ENTRIES, root, write } from "./layout.mjs";
 
 /** Packages with a file of their own. Any other package is a part of the file that imports it. */
 const LIBRARIES = [
@@ -76,7 +76,7 @@ const INSTALLED = [
   path.join(CLIENT, "connection", "installed-grpc.ts"),
   path.join(source, "storage", "archive", "stores", "s3", "installed-aws.ts"),
 ];
-const SCHEMAS = path.join(source, "protocols", "api", "schemas.ts");
+const SCHEMAS = path.join(source, "api", "codecs", "schemas.ts");
 const BUILT_CONSOLE = path.join(source, "protocols", "http", "console-built.ts");
 const SCHEMA_THREAD = path.join(source, "schemas", "formats", "thread");
 const REAL_TIMERS = path.join(source, "clients", "test-server", "real-timers.ts");
@@ -309,8 +309,8 @@ function writeRequireEntry(folder) {
     .map((each) => `Object.defineProperty(entry.${each}, "name", { value: "${each}" });\n`);
   const assigned = names.map((each) => `exports.${each} = entry.${each};\n`);
   write(
-    path.join(out, folder, "index.js"),
-    `"use strict";\nconst entry = require("${path.posix.relative(folder, file)}");\n` +
+    path.join(out, bundleFolder(folder), "index.js"),
+    `"use strict";\nconst entry = require("${path.posix.relative(bundleFolder(folder), file)}");\n` +
       `Object.defineProperty(exports, "__esModule", { value: true });\n` +
       [...renamed, ...assigned].join(""),
   );
@@ -402,6 +402,6 @@ writeRequireEntry("cli");
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   if (entry === "browser") continue;
   const names = writeRequireEntry(folder).join(", ");
-  const text = `export { ${names} } from "../bundle/${folder}/index.js";\n`;
+  const text = `export { ${names} } from "../bundle/${bundleFolder(folder)}/index.js";\n`;
   write(path.join(dist, entry, "index.js"), text);
 }

@@ -9,7 +9,7 @@ import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import * as path from "node:path";
-import { ENTRIES, root, write } from "./layout.mjs";
+import { bundleFolder, ENTRIES, root, write } from "./layout.mjs";
 
 const require = createRequire(import.meta.url);
 const dist = path.resolve(process.argv[2]);
@@ -143,8 +143,9 @@ function neededPart(file) {
 /** Without its extension. All but the entry points share a folder, because each folder takes a block of the disk. */
 function shippedPath(file) {
   const parts = path.relative(source, file).replace(/\.ts$/, "").split(path.sep);
-  const isEntry = parts.at(-1) === "index" && Object.hasOwn(ENTRIES, parts.slice(0, -1).join("/"));
-  return isEntry ? parts.join("/") : `types/${parts.join("_")}`;
+  const folder = parts.slice(0, -1).join("/");
+  const isEntry = parts.at(-1) === "index" && Object.hasOwn(ENTRIES, folder);
+  return isEntry ? `${bundleFolder(folder)}/index` : `types/${parts.join("_")}`;
 }
 
 function shippedImport(file, from) {
@@ -171,7 +172,10 @@ for (const [file, text] of declarations) {
   write(path.join(dist, "bundle", `${shippedPath(file)}.d.ts`), shipped);
 }
 for (const [folder, entry] of Object.entries(ENTRIES)) {
-  write(path.join(dist, entry, "index.d.ts"), `export * from "../bundle/${folder}/index.js";\n`);
+  write(
+    path.join(dist, entry, "index.d.ts"),
+    `export * from "../bundle/${bundleFolder(folder)}/index.js";\n`,
+  );
 }
 write(`${cacheFile}.next`, JSON.stringify(used));
 fs.renameSync(`${cacheFile}.next`, cacheFile);

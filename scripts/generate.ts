@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { plainFiles } from "./generate/plain.ts";
 
-const GENERATED = "src/protocols/api/gen";
+const GENERATED = "src/api/codecs/gen";
 const PACKAGES = ["@bufbuild/buf@1.75.0", "@bufbuild/protoc-gen-es@2.17.0"];
 
 function generate(base: string): void {
@@ -37,7 +37,7 @@ function drift(wanted: Map<string, string>, found: Map<string, string>): string[
 
 /** Reads the descriptors of `GENERATED`, so that folder must be up to date. */
 async function derivedFiles(): Promise<Map<string, string>> {
-  const { Cluster } = await import("../src/protocols/api/gen/cluster/v1/cluster_pb.ts");
+  const { Cluster } = await import("../src/api/codecs/gen/cluster/v1/cluster_pb.ts");
   return plainFiles(Cluster, readFileSync("proto/cluster/v1/cluster.proto", "utf8"));
 }
 

@@ -9,10 +9,15 @@ export const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json
 export const ENTRIES = {
   "clients/node": "client",
   "clients/embedded": "log",
-  "server/agent": "agent",
+  agent: "agent",
   "clients/browser": "browser",
   "clients/test-server": "testing",
 };
+
+/** The folder in `dist/bundle` of an entry point. Released packages have the agent in `server/`. */
+export function bundleFolder(folder) {
+  return folder === "agent" ? "server/agent" : folder;
+}
 
 export function write(file, text) {
   fs.mkdirSync(path.dirname(file), { recursive: true });

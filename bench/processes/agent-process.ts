@@ -1,6 +1,6 @@
 import { argv } from "node:process";
-import { letHeapGrow, startAgent } from "../../src/server/agent/index.ts";
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import { letHeapGrow, startAgent } from "../../src/agent/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
 import { answerParent } from "./answer-parent.ts";
 

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { argv } from "node:process";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import type { handleBidiStreamingCall, handleUnaryCall } from "@grpc/grpc-js";
-import { LOG_METHODS } from "../../src/protocols/api/index.ts";
+import { LOG_METHODS } from "../../src/api/codecs/index.ts";
 import * as limits from "../../src/protocols/grpc/limits.ts";
 import { widenWindows } from "../../src/protocols/grpc/server.ts";
 import { LoopWatch } from "../support/loop-watch.ts";

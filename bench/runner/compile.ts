@@ -6,7 +6,7 @@ import { build, type Plugin } from "esbuild";
 
 /** Sources that the rows import, and the entry points of the package that take their place. */
 const SHIPPED: Readonly<Record<string, string>> = {
-  "server/agent/index.js": "agent",
+  "agent/index.js": "agent",
   "clients/node/index.js": "client",
   "clients/embedded/open-log.js": "log",
   "clients/test-server/index.js": "testing",
@@ -50,6 +50,7 @@ export async function compile(root: string, into: string): Promise<void> {
   writeFileSync(join(into, "src", "package.json"), scope.replace("index.ts", "index.js"));
   execFileSync(execPath, [join(root, "scripts", "bundle.mjs"), join(into, "dist")]);
   for (const [file, entry] of Object.entries(SHIPPED)) {
-    writeFileSync(join(into, "src", file), `export * from "../../../dist/${entry}/index.js";\n`);
+    const up = "../".repeat(file.split("/").length);
+    writeFileSync(join(into, "src", file), `export * from "${up}dist/${entry}/index.js";\n`);
   }
 }

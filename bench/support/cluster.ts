@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Client, ServerListing } from "../../src/clients/node/index.ts";
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { AgentServer } from "./servers.ts";
 
 const LOOK_MS = 20;

@@ -1,7 +1,7 @@
 import { Client, credentials } from "@grpc/grpc-js";
 import type { ClientDuplexStream } from "@grpc/grpc-js";
-import { LOG_METHODS } from "../../src/protocols/api/index.ts";
-import type { LogMethodName } from "../../src/protocols/api/index.ts";
+import { LOG_METHODS } from "../../src/api/codecs/index.ts";
+import type { LogMethodName } from "../../src/api/codecs/index.ts";
 import * as limits from "../../src/clients/node/limits.ts";
 
 /** The channel options of the Node client that affect its speed. */

@@ -1,7 +1,7 @@
 import { connect } from "node:http2";
 import type { ClientHttp2Session } from "node:http2";
 import { crc32 } from "node:zlib";
-import { LOG_METHODS } from "../../src/protocols/api/index.ts";
+import { LOG_METHODS } from "../../src/api/codecs/index.ts";
 
 const FRAME_HEAD_BYTES = 5;
 const WINDOW_BYTES = 16 * 1024 * 1024;

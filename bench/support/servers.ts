@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { Child } from "../processes/child.ts";
 import type { LoopDelay } from "./loop-watch.ts";
 import { residentMB } from "./processes.ts";

@@ -3,7 +3,7 @@ import {
   decodeConsumeResponse,
   encodeConsumeRequest,
   encodeConsumeResponse,
-} from "../../src/protocols/api/index.ts";
+} from "../../src/api/codecs/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { Http2Tails } from "./http2-tails.ts";
 import { paced } from "./pace.ts";

@@ -2,7 +2,7 @@
  * Where the TypeScript and JSON forms of `cluster.proto` differ from the rules of `plain.ts`, nearly
  * always because a release has fixed them. A new message needs no entry here.
  */
-import type { Field } from "../../src/protocols/methods/shape.ts";
+import type { Field } from "../../src/api/methods/shape.ts";
 
 /** The names of types in TypeScript. */
 export const TYPE_NAMES: Readonly<Record<string, string>> = {

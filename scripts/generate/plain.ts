@@ -8,7 +8,7 @@
  */
 import { ScalarType } from "@bufbuild/protobuf";
 import type { DescEnum, DescField, DescMessage, DescOneof, DescService } from "@bufbuild/protobuf";
-import type { Field } from "../../src/protocols/methods/shape.ts";
+import type { Field } from "../../src/api/methods/shape.ts";
 import { ENUM_FALLBACKS, FIELDS, REQUEST_PARTS, TYPE_NAMES, UNWRAPPED } from "./exceptions.ts";
 
 const HEADER =
@@ -100,7 +100,7 @@ export function plainFiles(service: DescService, source: string): Map<string, st
       [HEADER, 'import type { GroupPosition } from "../topic.ts";\n', ...types].join("\n"),
     ],
     [
-      "src/protocols/methods/gen/shapes.ts",
+      "src/api/methods/gen/shapes.ts",
       [
         HEADER,
         'import type { ControlMethods } from "#base";\nimport type { Field, Signature } from "../shape.ts";\n',

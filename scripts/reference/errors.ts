@@ -1,7 +1,7 @@
 /** The error codes of proglog and of Kafka's protocol. The types require a text for each code. */
 import { ERROR_CODES, type ErrorCode } from "../../src/base/errors.ts";
 import { GROUP_ERROR } from "../../src/groups/kafka/core/error-codes.ts";
-import { statusName, WIRE_STATUS } from "../../src/protocols/api/status.ts";
+import { statusName, WIRE_STATUS } from "../../src/api/codecs/status.ts";
 import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { code, list } from "./markdown.ts";
 

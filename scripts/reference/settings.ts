@@ -2,9 +2,9 @@
 import { Command } from "commander";
 import type { Option } from "commander";
 
-import { keyOf, variableOf } from "../../src/server/agent/config/settings.ts";
-import { SETTINGS } from "../../src/server/agent/index.ts";
-import type { Setting, SettingName } from "../../src/server/agent/index.ts";
+import { keyOf, variableOf } from "../../src/agent/config/settings.ts";
+import { SETTINGS } from "../../src/agent/index.ts";
+import type { Setting, SettingName } from "../../src/agent/index.ts";
 import { addClientOptions } from "../../src/cli/client-options.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import { code, list, prose, type Row, table } from "./markdown.ts";

@@ -1,4 +1,4 @@
-import { LossGuard } from "../../src/server/agent/archive/loss.ts";
+import { LossGuard } from "../../src/agent/archive/loss.ts";
 import {
   planRestore,
   readArchive,

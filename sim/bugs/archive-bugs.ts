@@ -151,7 +151,7 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
   },
   {
     name: "loss-forgotten-at-restart",
-    file: "src/server/agent/archive/loss.ts",
+    file: "src/agent/archive/loss.ts",
     find: "await this.#store(`${location}\\n${error.message}`).catch(() => undefined);",
     replace: "",
     why: "a server that has lost its archive starts again while the store is down",

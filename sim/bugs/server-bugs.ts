@@ -104,14 +104,14 @@ export const SERVER_BUGS: readonly Mistake[] = [
   },
   {
     name: "removed-is-let-in-again",
-    file: "src/server/agent/cluster/reconciler.ts",
+    file: "src/agent/cluster/reconciler.ts",
     find: "this.#new.has(replicaId) && links.links.isOpen(replicaId),",
     replace: "replicaId > 0,",
     why: "a removed server joins again with its old id",
   },
   {
     name: "refused-is-asked-for-at-once",
-    file: "src/server/agent/cluster/reconciler.ts",
+    file: "src/agent/cluster/reconciler.ts",
     find: "if (!(await this.#do(step))) refused.add(step.member.replicaId);",
     replace: "await this.#do(step);",
     why: "a leader retries a rejected join in an endless loop",

@@ -1,4 +1,4 @@
-import { decodeConsumeResponse, encodeConsumeRequest } from "../../src/protocols/api/index.ts";
+import { decodeConsumeResponse, encodeConsumeRequest } from "../../src/api/codecs/index.ts";
 import { below, chance, ProglogError, type AppendStream } from "../../src/base/index.ts";
 import { consume } from "../../src/server/service/consume.ts";
 import { appendOutcome, type Cluster } from "../harness/index.ts";

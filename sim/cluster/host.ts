@@ -1,9 +1,9 @@
-import { Cluster } from "../../src/server/agent/cluster/cluster.ts";
-import { openClusterLog } from "../../src/server/agent/cluster/forwarding.ts";
-import { AgentCommitLog } from "../../src/server/agent/commit-log.ts";
-import { openDataLog } from "../../src/server/agent/data-log.ts";
-import type { DataLog } from "../../src/server/agent/data-log.ts";
-import type { AgentPorts, MembersSeen } from "../../src/server/agent/dependencies.ts";
+import { Cluster } from "../../src/agent/cluster/cluster.ts";
+import { openClusterLog } from "../../src/agent/cluster/forwarding.ts";
+import { AgentCommitLog } from "../../src/agent/commit-log.ts";
+import { openDataLog } from "../../src/agent/data-log.ts";
+import type { DataLog } from "../../src/agent/data-log.ts";
+import type { AgentPorts, MembersSeen } from "../../src/agent/dependencies.ts";
 import { ProglogError, silentObserver } from "../../src/base/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import { Tails } from "../../src/server/service/tails/tails.ts";

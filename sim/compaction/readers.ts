@@ -1,6 +1,6 @@
 /** L1, L2, L3 and L5: what the servers show of partitions, compared with the ledger. */
 import { crc32 } from "node:zlib";
-import { decodeConsumeBatchResponse } from "../../src/protocols/api/index.ts";
+import { decodeConsumeBatchResponse } from "../../src/api/codecs/index.ts";
 import { splitBatches, type TopicPartition, withFetches } from "../../src/base/index.ts";
 import { BATCHES, type RecordFormat } from "../../src/server/service/tails/page.ts";
 import type { TailSink, TailStream } from "../../src/server/service/tails/stream.ts";

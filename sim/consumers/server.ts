@@ -1,4 +1,4 @@
-import { WorkRouter, type WorkRouterDeps } from "../../src/server/agent/work/work-router.ts";
+import { WorkRouter, type WorkRouterDeps } from "../../src/agent/work/work-router.ts";
 import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,

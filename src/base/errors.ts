@@ -50,7 +50,7 @@ const CODES = {
 export type ErrorCode = keyof typeof CODES;
 
 /**
- * All error codes. Each code has a gRPC status and an HTTP status (`protocols/api/status.ts`), and states
+ * All error codes. Each code has a gRPC status and an HTTP status (`api/codecs/status.ts`), and states
  * whether the same call may be retried.
  */
 export const ERROR_CODES: Readonly<Record<ErrorCode, { readonly retryable: boolean }>> =

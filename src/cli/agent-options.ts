@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { keyOf, loadConfig, SETTINGS } from "#server/agent";
-import type { AgentConfig, SettingName } from "#server/agent";
+import { keyOf, loadConfig, SETTINGS } from "#agent";
+import type { AgentConfig, SettingName } from "#agent";
 import { OTHER_SETTINGS } from "./help.ts";
 import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context } from "./run.ts";

@@ -1,6 +1,6 @@
-import { partitionsMax, topicSettingsBytesMax } from "../protocols/api/limits.ts";
+import { partitionsMax, topicSettingsBytesMax } from "../api/codecs/limits.ts";
 
-export * from "../protocols/api/limits.ts";
+export * from "../api/codecs/limits.ts";
 export * from "../server/auth/limits.ts";
 
 /** The time to write the last log lines when the process stops. */

@@ -1,7 +1,7 @@
 /** What the commands of operators share. */
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { keyOf, SETTINGS } from "#server/agent";
+import { keyOf, SETTINGS } from "#agent";
 import { isUnlimited, withNumericRetention, zeroKeepsAll } from "#base";
 import { ClusterClient } from "#clients/node";
 import type { TopicSettings } from "#clients/node";

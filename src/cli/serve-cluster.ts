@@ -1,6 +1,6 @@
 import * as path from "node:path";
-import { parseAddress, startAgent } from "#server/agent";
-import type { Agent, AgentConfig, AgentOptions } from "#server/agent";
+import { parseAddress, startAgent } from "#agent";
+import type { Agent, AgentConfig, AgentOptions } from "#agent";
 import { formatAddress, unlessAborted, untilAborted } from "#base";
 import type { ProglogError } from "#base";
 import type { DevSecurity } from "./certificates/dev-security.ts";

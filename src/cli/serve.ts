@@ -1,5 +1,5 @@
-import { letHeapGrow, startAgent } from "#server/agent";
-import type { Agent, AgentConfig } from "#server/agent";
+import { letHeapGrow, startAgent } from "#agent";
+import type { Agent, AgentConfig } from "#agent";
 import { ProglogError, untilAborted } from "#base";
 import type { DevSecurity } from "./certificates/dev-security.ts";
 import type { Terminal } from "./output/terminal.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
-import * as api from "../../src/protocols/api/index.ts";
+import * as api from "../../src/api/codecs/index.ts";
 import { deadTopicOf } from "../../src/base/index.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { until } from "../support/cluster.ts";

@@ -1,7 +1,7 @@
 /** Clients of different topics on one server: their groups, and what they learn of each other. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as api from "../../src/protocols/api/index.ts";
+import * as api from "../../src/api/codecs/index.ts";
 import { GROUPS_TOPIC } from "../../src/base/index.ts";
 import { subscription } from "../../src/groups/kafka/core/testing/lab.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";

@@ -6,7 +6,7 @@ import { Agent, get } from "node:https";
 import { test } from "node:test";
 import { createSecureContext } from "node:tls";
 import { Client, credentials, status } from "@grpc/grpc-js";
-import { BACKUP_METHODS, encodeBackupRequest } from "../../src/protocols/api/index.ts";
+import { BACKUP_METHODS, encodeBackupRequest } from "../../src/api/codecs/index.ts";
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import type { ServerStatus } from "../../src/base/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";

@@ -4,13 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as api from "../../src/protocols/api/index.ts";
+import * as api from "../../src/api/codecs/index.ts";
 import { encodeBatch, searchQueryOf } from "../../src/base/index.ts";
 import { ROUTES } from "../../src/protocols/http/routes.ts";
 import type { Api } from "../../src/protocols/kafka/api.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { HANDLERS } from "../../src/protocols/kafka/requests/index.ts";
-import type { ControlMethodName } from "../../src/protocols/methods/index.ts";
+import type { ControlMethodName } from "../../src/api/methods/index.ts";
 import { OPERATIONS } from "../../src/server/service/access/permissions.ts";
 import type { Operation } from "../../src/server/service/access/permissions.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";

@@ -13,8 +13,8 @@ import { basicAuthorization, type Fields, silentObserver } from "../../src/base/
 import { connect as connectBrowser } from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { RAFT_ALPN } from "../../src/cluster/transport/index.ts";
-import { LOG_METHODS } from "../../src/protocols/api/index.ts";
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import { LOG_METHODS } from "../../src/api/codecs/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { userLine } from "../../src/server/auth/index.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import { startCluster } from "../support/cluster.ts";

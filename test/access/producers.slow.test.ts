@@ -7,13 +7,13 @@ import { text as textOf } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { credentials as grpc } from "@grpc/grpc-js";
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import {
   decodeCreateProducerResponse,
   decodeProduceResponse,
   encodeCreateProducerRequest,
   encodeProduceBatchRequest,
-} from "../../src/protocols/api/index.ts";
+} from "../../src/api/codecs/index.ts";
 import { issueCertificate } from "../../src/server/auth/index.ts";
 import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";

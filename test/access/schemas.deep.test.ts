@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { searchQueryOf } from "../../src/base/index.ts";
-import { encodeConsumeRequest, encodeSearchRequest } from "../../src/protocols/api/index.ts";
+import { encodeConsumeRequest, encodeSearchRequest } from "../../src/api/codecs/index.ts";
 import { avro } from "../schemas/registry-api.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 

@@ -7,12 +7,12 @@ import { PassThrough } from "node:stream";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
-import { CommandSender } from "../../src/server/agent/cluster/command-sender.ts";
-import { ConnectionShares } from "../../src/server/agent/connection-shares.ts";
-import * as agentLimits from "../../src/server/agent/limits.ts";
-import { HeldPolls } from "../../src/server/agent/work/held-polls.ts";
-import { WorkSender } from "../../src/server/agent/work/work-link.ts";
-import { encodeWorkResponse } from "../../src/protocols/api/index.ts";
+import { CommandSender } from "../../src/agent/cluster/command-sender.ts";
+import { ConnectionShares } from "../../src/agent/connection-shares.ts";
+import * as agentLimits from "../../src/agent/limits.ts";
+import { HeldPolls } from "../../src/agent/work/held-polls.ts";
+import { WorkSender } from "../../src/agent/work/work-link.ts";
+import { encodeWorkResponse } from "../../src/api/codecs/index.ts";
 import { Passwords } from "../../src/server/auth/sasl.ts";
 import { userLine, Users } from "../../src/server/auth/users.ts";
 import {

@@ -12,7 +12,7 @@ import {
   OFFSET_COMMIT,
   OFFSET_FETCH,
 } from "../../src/protocols/kafka/messages/index.ts";
-import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { StateGrowth } from "../../src/server/service/index.ts";
 import { rebuildHead } from "../../src/storage/archive/index.ts";
 import { readHead } from "../../src/storage/archive/catalog/head.ts";

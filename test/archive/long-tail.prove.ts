@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { restoreDataDirectory } from "../../src/server/agent/index.ts";
+import { restoreDataDirectory } from "../../src/agent/index.ts";
 import { inParallel, readArchive } from "../../src/storage/archive/catalog/view.ts";
 import { openStore } from "../../src/storage/archive/index.ts";
 import { EntryFacts, tailObject } from "../../src/storage/archive/packs/pack.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { z } from "zod";
 import { connect } from "../../src/clients/node/index.ts";
-import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { readArchive, rebuildHead } from "../../src/storage/archive/index.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
 import { refusalError } from "../../src/storage/archive/stores/s3/refusal.ts";

@@ -31,7 +31,7 @@ const OWN: readonly Mistake[] = [
   },
   {
     name: "empty-server-answers",
-    file: "src/server/agent/cluster/readiness.ts",
+    file: "src/agent/cluster/readiness.ts",
     find: "const refuses = !isMember || (this.#isBehind && !isLastResort);",
     replace: "const refuses = isMember && this.#isBehind && !isLastResort;",
     why: "a server without a cluster answers reads from its empty log",
@@ -45,7 +45,7 @@ const OWN: readonly Mistake[] = [
   },
   {
     name: "lagging-server-keeps-readers",
-    file: "src/server/agent/cluster/readiness.ts",
+    file: "src/agent/cluster/readiness.ts",
     find: "else if (!this.#isCaughtUp) reason = CATCHING_UP;",
     replace: "else this.#isBehind = false;",
     why: "a server that is far behind passes health checks and answers reads",

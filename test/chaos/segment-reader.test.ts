@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { startAgent } from "../../src/server/agent/index.ts";
+import { startAgent } from "../../src/agent/index.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { readDirectory, recordsOf } from "./segment-reader.ts";

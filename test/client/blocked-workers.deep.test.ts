@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
 import { leaseKeepersOf } from "../../src/clients/node/consume/lease-keeper.ts";
 import { connect } from "../../src/clients/node/index.ts";
-import { decodeWorkResponse, encodeWorkRequest } from "../../src/protocols/api/index.ts";
+import { decodeWorkResponse, encodeWorkRequest } from "../../src/api/codecs/index.ts";
 import { userLine } from "../../src/server/auth/index.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { makeFolder } from "../support/program.ts";

@@ -5,9 +5,9 @@ import { limitError, ProglogError } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
 import type { Client, TopicStream } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
-import * as api from "../../src/protocols/api/index.ts";
-import { decode, encode } from "../../src/protocols/api/messages.ts";
-import * as schemas from "../../src/protocols/api/schemas.ts";
+import * as api from "../../src/api/codecs/index.ts";
+import { decode, encode } from "../../src/api/codecs/messages.ts";
+import * as schemas from "../../src/api/codecs/schemas.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { checkWideReads } from "./wide-reads.ts";
 

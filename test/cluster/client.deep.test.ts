@@ -4,13 +4,13 @@ import { describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Client as GrpcClient, credentials } from "@grpc/grpc-js";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import {
   decodeProduceResponse,
   encodeProduceRequest,
   fromServiceError,
   LOG_METHODS,
-} from "../../src/protocols/api/index.ts";
+} from "../../src/api/codecs/index.ts";
 import { limits } from "../../src/base/index.ts";
 import { connect, registerScheme, type Sent, text } from "../../src/clients/node/index.ts";
 import { startCluster, type TestCluster, until } from "../support/cluster.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { decodeBatch } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { ClusterClient, connect, ProglogError } from "../../src/clients/node/index.ts";
 import type { ClusterStatus } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import type { TestContext } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import {
   decodeCreateProducerResponse,
   decodeProduceBatchResponse,
   decodeProduceResponse,
   encodeCreateProducerRequest,
   encodeProduceBatchRequest,
-} from "../../src/protocols/api/index.ts";
+} from "../../src/api/codecs/index.ts";
 import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { type Disk, realDisk } from "../../src/storage/log/index.ts";

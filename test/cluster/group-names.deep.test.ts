@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { GROUP_ERROR } from "../../src/groups/kafka/core/index.ts";
 import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { startCluster } from "../support/cluster.ts";
 import { commitOffsets, ODD_NAME } from "../support/consumer-groups.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 
-import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { createAuthority, issueCertificate } from "../../src/server/auth/index.ts";
 import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { makeAuthority, withChain } from "../../src/server/auth/testing/authorities.ts";

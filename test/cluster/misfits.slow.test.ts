@@ -7,8 +7,8 @@ import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { startAgent } from "../../src/server/agent/index.ts";
-import type { Agent } from "../../src/server/agent/index.ts";
+import { startAgent } from "../../src/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { PATIENT, startCluster, TestCluster, until } from "../support/cluster.ts";
 import { PROMPT_GOSSIP } from "../support/gossip-profile.ts";

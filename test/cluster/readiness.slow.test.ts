@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import type { TestCluster } from "../support/cluster.ts";
-import { checks } from "../../src/server/agent/testing/health-checks.ts";
+import { checks } from "../../src/agent/testing/health-checks.ts";
 
 const [OFF, ON] = ["NOT_SERVING", "SERVING"];
 const READY = { startup: ON, readiness: ON, liveness: ON, "": ON };

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import * as limits from "../support/limits.ts";

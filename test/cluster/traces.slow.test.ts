@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { InMemorySpanExporter } from "@opentelemetry/sdk-trace";
 import type { ReadableSpan } from "@opentelemetry/sdk-trace";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 
 const TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736";

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
 
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { PeerEntries } from "../../src/cluster/replica/peer-entries.ts";
 import { API_VERSIONS } from "../../src/protocols/kafka/messages/index.ts";

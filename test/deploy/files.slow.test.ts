@@ -11,7 +11,7 @@ import { describe, test } from "node:test";
 import { parse } from "yaml";
 import { serve, servicesOf } from "../../deploy/metacontroller/hook.ts";
 import type { StatefulSet } from "../../deploy/metacontroller/hook.ts";
-import { loadConfig } from "../../src/server/agent/index.ts";
+import { loadConfig } from "../../src/agent/index.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import { makeFolder } from "../support/program.ts";
 import { commandExists, skipUnless } from "../support/require.ts";

@@ -10,7 +10,7 @@ import type { IStatefulSet } from "kubernetes-models/apps/v1/StatefulSet";
 import type { IPodSpec } from "kubernetes-models/v1/PodSpec";
 import type { IPodDisruptionBudget } from "kubernetes-models/policy/v1/PodDisruptionBudget";
 import type { IService } from "kubernetes-models/v1/Service";
-import { loadConfig } from "../../src/server/agent/index.ts";
+import { loadConfig } from "../../src/agent/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { needsHelm } from "./support/helm.ts";
 import { render, renderAll } from "./support/rendered.ts";

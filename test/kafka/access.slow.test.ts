@@ -7,7 +7,7 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { KafkaConfig, SASLOptions } from "kafkajs";
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { userLine } from "../../src/server/auth/index.ts";
 import { encodeBatch, silentObserver } from "../../src/base/index.ts";
 import type { Observer } from "../../src/base/index.ts";
@@ -27,8 +27,8 @@ import {
   SYNC_GROUP,
 } from "../../src/protocols/kafka/messages/index.ts";
 import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
-import { completeConfig } from "../../src/server/agent/index.ts";
-import { Security } from "../../src/server/agent/security.ts";
+import { completeConfig } from "../../src/agent/index.ts";
+import { Security } from "../../src/agent/security.ts";
 import { scramIterations } from "../../src/server/auth/limits.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";

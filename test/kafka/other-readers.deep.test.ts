@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, test, type TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { Transaction } from "kafkajs";
-import type { Agent, AgentConfig } from "../../src/server/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { connect as connectBrowser } from "../../src/clients/browser/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import type { Client, Topic } from "../../src/clients/node/index.ts";

@@ -1,7 +1,7 @@
 /** The replication factor that Kafka's tools read back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { brokerId } from "../../src/protocols/kafka/brokers.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";

@@ -1,7 +1,7 @@
 /** Transactions across a change of the leader, and between subjects. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Agent } from "../../src/server/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import {
   API_VERSIONS,

@@ -1,7 +1,7 @@
 /** Opens data directories of the releases since 0.2.0 with the current code. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startAgent } from "../../src/server/agent/index.ts";
+import { startAgent } from "../../src/agent/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { HEARTBEAT, SYNC_GROUP } from "../../src/protocols/kafka/messages/index.ts";
 import { offsetOf } from "../kafka/raw-producer.ts";

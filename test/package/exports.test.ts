@@ -37,7 +37,7 @@ for (const [entry, names] of Object.entries(NAMES)) {
     const declarations = exports[entry]?.default.types ?? "";
     const source = join(
       root,
-      declarations.replace("dist/bundle/", "src/").replace(/\.d\.ts$/, ".ts"),
+      declarations.replace(/dist\/bundle\/(server\/)?/, "src/").replace(/\.d\.ts$/, ".ts"),
     );
     const values = (await import(pathToFileURL(source).href)) as object;
     assert.deepEqual(Object.keys(values), names.split(/\s+/));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Client, credentials } from "@grpc/grpc-js";
-import type { Agent } from "../../src/server/agent/index.ts";
-import { CLUSTER_METHODS, CONTROL_METHODS, LOG_METHODS } from "../../src/protocols/api/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
+import { CLUSTER_METHODS, CONTROL_METHODS, LOG_METHODS } from "../../src/api/codecs/index.ts";
 import { DESCRIBE_GROUPS, FETCH } from "../../src/protocols/kafka/messages/index.ts";
 import { call } from "../support/guarded-cluster.ts";
 import { KafkaClient } from "../support/kafka-client.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Client, type ClientDuplexStream, credentials } from "@grpc/grpc-js";
-import * as api from "../../src/protocols/api/index.ts";
+import * as api from "../../src/api/codecs/index.ts";
 import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";

@@ -1,7 +1,7 @@
 /** The names that programs and scripts use. `test/fixtures/make-names.ts` records those of a release. */
 import type { DescMessage } from "@bufbuild/protobuf";
-import { file_cluster_v1_cluster } from "../../src/protocols/api/gen/cluster/v1/cluster_pb.ts";
-import { file_log_v1_log } from "../../src/protocols/api/gen/log/v1/log_pb.ts";
+import { file_cluster_v1_cluster } from "../../src/api/codecs/gen/cluster/v1/cluster_pb.ts";
+import { file_log_v1_log } from "../../src/api/codecs/gen/log/v1/log_pb.ts";
 import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
 import { readDocument } from "../repository/documents.ts";
 import { runCli } from "../support/server.ts";

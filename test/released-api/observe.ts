@@ -1,8 +1,8 @@
 /** What programs see of the operator's API, in forms that a fixture can hold. */
-import { CONTROL_METHODS } from "../../src/protocols/api/index.ts";
+import { CONTROL_METHODS } from "../../src/api/codecs/index.ts";
 import { ProglogError } from "../../src/base/index.ts";
 import type { ServerStatus } from "../../src/base/index.ts";
-import type { ControlMethodName } from "../../src/protocols/methods/index.ts";
+import type { ControlMethodName } from "../../src/api/methods/index.ts";
 import { HttpServer } from "../support/http-call.ts";
 
 type Json = Readonly<Record<string, unknown>>;

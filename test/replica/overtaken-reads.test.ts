@@ -1,7 +1,7 @@
 /** A read from the disk that an erasure or a round of compaction overtakes. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { decodeConsumeResponse } from "../../src/protocols/api/index.ts";
+import { decodeConsumeResponse } from "../../src/api/codecs/index.ts";
 import {
   offsetsOf,
   type Rig,

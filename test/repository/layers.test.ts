@@ -46,14 +46,10 @@ describe("the rules detect violations", () => {
     ["src/cluster/raft/a.ts", 'import { x } from "#storage/log"', /may not import "storage\/log"/],
     [
       "src/server/service/a.ts",
-      'export { x } from "../../protocols/api/status.ts"',
+      'export { x } from "../../api/codecs/status.ts"',
       /through its index.ts/,
     ],
-    [
-      "src/server/agent/a.ts",
-      'import type { X } from "#clients/node"',
-      /may not import "clients\/node"/,
-    ],
+    ["src/agent/a.ts", 'import type { X } from "#clients/node"', /may not import "clients\/node"/],
     ["src/storage/log/a.ts", 'import { x } from "../../../test/x.ts"', /may not import "test"/],
     ["src/extra/a.ts", "", /not a layer/],
     [

@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 
 import { PAGES, regenerated } from "../../scripts/reference/pages.ts";
 import { settingsWithoutTopic } from "../../scripts/reference/settings.ts";
-import { loadConfig } from "../../src/server/agent/index.ts";
+import { loadConfig } from "../../src/agent/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { readDocument } from "./documents.ts";
 

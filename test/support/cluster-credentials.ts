@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import type { AgentConfig } from "../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../src/agent/index.ts";
 import { ANY_PEER, issueCertificate } from "../../src/server/auth/index.ts";
 import type { KeyPairPem } from "../../src/server/auth/index.ts";
 import { TestCluster } from "./cluster.ts";

@@ -9,7 +9,7 @@ import {
   type AgentConfig,
   type AgentOptions,
   startAgent,
-} from "../../src/server/agent/index.ts";
+} from "../../src/agent/index.ts";
 import { PROMPT_GOSSIP } from "./gossip-profile.ts";
 import { until } from "./until.ts";
 

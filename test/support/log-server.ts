@@ -15,16 +15,12 @@ import {
   fromServiceError,
   LOG_METHODS,
   METHODS,
-} from "../../src/protocols/api/index.ts";
-import type {
-  ConsumeRequest,
-  LogMethodName,
-  ProduceRequest,
-} from "../../src/protocols/api/index.ts";
+} from "../../src/api/codecs/index.ts";
+import type { ConsumeRequest, LogMethodName, ProduceRequest } from "../../src/api/codecs/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { GrpcServer } from "../../src/protocols/grpc/index.ts";
 import type { GrpcServerOptions } from "../../src/protocols/grpc/index.ts";
-import type { ControlMethodName } from "../../src/protocols/methods/index.ts";
+import type { ControlMethodName } from "../../src/api/methods/index.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import type { Topics } from "../../src/server/service/index.ts";
 import { startTelemetry } from "../../src/server/telemetry/index.ts";

@@ -9,7 +9,7 @@ import {
   type AgentConfig,
   type AgentOptions,
   startAgent,
-} from "../../src/server/agent/index.ts";
+} from "../../src/agent/index.ts";
 import type { EndSignal } from "../../src/cli/host.ts";
 import { main } from "../../src/cli/program.ts";
 import { PROMPT_GOSSIP } from "./gossip-profile.ts";

@@ -1,6 +1,6 @@
 import { connect, type Delivery, type ProducerRecord } from "../../../src/clients/node/index.ts";
 import { Connection } from "../../../src/clients/node/connection/connection.ts";
-import { encodeChange, encodeScheduleRequest } from "../../../src/protocols/api/index.ts";
+import { encodeChange, encodeScheduleRequest } from "../../../src/api/codecs/index.ts";
 import { HOST, type Job, type Queue, type QueuePlace } from "./queue.ts";
 
 /** A record that fails is retried every second, without an end. */

@@ -3,7 +3,7 @@ import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Tiering } from "../../../src/base/index.ts";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
-import type { AgentConfig } from "../../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../../src/agent/index.ts";
 import { openStore } from "../../../src/storage/archive/index.ts";
 import { Child } from "../../processes/child.ts";
 import { only } from "../../support/cluster.ts";

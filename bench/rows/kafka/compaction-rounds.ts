@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AgentConfig } from "../../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../../src/agent/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { CompactionDriver, KeyedRecords, ServerTopic } from "../../peers/compaction-driver.ts";
 import type { RowContext } from "../../support/row.ts";

@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
-import type { AgentConfig } from "../../../src/server/agent/index.ts";
+import type { AgentConfig } from "../../../src/agent/index.ts";
 import { createAuthority, issueCertificate } from "../../../src/server/auth/index.ts";
 import { KafkaDriver } from "../../peers/kafka.ts";
 import { PeerAbsent } from "../../peers/programs.ts";

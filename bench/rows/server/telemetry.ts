@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import type { AgentConfig } from "../../../src/server/agent/index.ts";
-import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
+import type { AgentConfig } from "../../../src/agent/index.ts";
+import { encodeProduceRequest } from "../../../src/api/codecs/index.ts";
 import { callUnary, Driver } from "../../support/driver.ts";
 import { ratedAgainst, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";

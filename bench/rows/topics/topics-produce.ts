@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { encodeProduceRequest } from "../../../src/protocols/api/index.ts";
+import { encodeProduceRequest } from "../../../src/api/codecs/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import { callUnary, Driver } from "../../support/driver.ts";
 import { checkProduced, produceRecords } from "../../support/produced.ts";

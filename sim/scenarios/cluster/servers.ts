@@ -1,4 +1,4 @@
-import { encodeConsumeRequest } from "../../../src/protocols/api/index.ts";
+import { encodeConsumeRequest } from "../../../src/api/codecs/index.ts";
 import { ProglogError } from "../../../src/base/index.ts";
 import { consume } from "../../../src/server/service/consume.ts";
 import type { Violation } from "../../checkers/index.ts";

@@ -10,7 +10,7 @@ import {
 } from "../../../test/support/archived-server.ts";
 import { until } from "../../../test/support/cluster.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
-import type { Agent } from "#server/agent";
+import type { Agent } from "#agent";
 
 const SEGMENT_BYTES = 64 * 1024;
 const TIERED = { segmentBytes: SEGMENT_BYTES, localBytes: 8 * SEGMENT_BYTES };

@@ -1,7 +1,7 @@
 import { writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import * as path from "node:path";
-import type { AgentConfig } from "#server/agent";
+import type { AgentConfig } from "#agent";
 import { initAuthority, issueFromFiles, writeBrowserFile } from "./files.ts";
 
 const HOSTS = ["localhost", "127.0.0.1", "::1"];

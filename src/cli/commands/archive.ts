@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { takeOverArchive } from "#server/agent";
+import { takeOverArchive } from "#agent";
 import {
   checkPacksListed,
   describeArchive,

@@ -1,7 +1,7 @@
 /** `proglog cluster erase`. */
 import { Option } from "commander";
 import type { Command } from "commander";
-import { decodeBase64 } from "#protocols/api";
+import { decodeBase64 } from "#api/codecs";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import { wholeNumber } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";

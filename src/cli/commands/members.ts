@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import { IpcClient, parseAddress } from "#server/agent";
-import type { IpcMember } from "#server/agent";
+import { IpcClient, parseAddress } from "#agent";
+import type { IpcMember } from "#agent";
 import { asMeant, formatAddress, misconfigured, ProglogError } from "#base";
 import { timeoutOption } from "../client-options.ts";
 import * as limits from "../limits.ts";

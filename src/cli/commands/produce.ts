@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { decodeBase64, readRecordLine } from "#protocols/api";
+import { decodeBase64, readRecordLine } from "#api/codecs";
 import {
   ALL_PARTITIONS,
   BYTE_UNITS,

@@ -1,6 +1,6 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { restoreDataDirectory } from "#server/agent";
+import { restoreDataDirectory } from "#agent";
 import { pointText, shellWord } from "#storage/archive";
 import type { RestoreTarget } from "#storage/archive";
 import {

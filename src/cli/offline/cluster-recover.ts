@@ -1,5 +1,5 @@
 import { statSync } from "node:fs";
-import { parseAddress, recoverDataLog } from "#server/agent";
+import { parseAddress, recoverDataLog } from "#agent";
 import { shellWord } from "#storage/archive";
 import { invalid, misconfigured, ProglogError } from "#base";
 import { offsetsInWords } from "../output/words.ts";

@@ -1,6 +1,6 @@
 /** Opens and reads the log of a stopped server, and continues after damage. */
-import { openDataLog, SETTINGS } from "#server/agent";
-import type { DataLog } from "#server/agent";
+import { openDataLog, SETTINGS } from "#agent";
+import type { DataLog } from "#agent";
 import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "#base";
 import { inflateBatch, isUnreadable } from "#storage/compression";
 import { offsetsOf, partsIn } from "#storage/log";

@@ -14,8 +14,8 @@ import {
   unknownTopic,
 } from "#base";
 import type { TopicInfo, TopicPartition } from "#base";
-import { recordToJson } from "#protocols/api";
-import type { DataLog } from "#server/agent";
+import { recordToJson } from "#api/codecs";
+import type { DataLog } from "#agent";
 import type { Client, Position } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
 import { durableRecords } from "#clients/embedded";

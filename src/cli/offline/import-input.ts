@@ -1,5 +1,5 @@
 /** Reads what `log export` has written. */
-import { readRecordLine } from "#protocols/api";
+import { readRecordLine } from "#api/codecs";
 import { batchSizeAt, invalid, ProglogError, validateBatchHeader } from "#base";
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";

@@ -1,6 +1,6 @@
 /** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
-import { startReplica } from "#server/agent";
-import type { DataLog } from "#server/agent";
+import { startReplica } from "#agent";
+import type { DataLog } from "#agent";
 import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "#base";
 import type { RecordInput, TopicPartition, TopicSettings } from "#base";
 import type { Client, Producer } from "#clients/node";

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { completeConfig, openDataLog, startAgent } from "#server/agent";
+import { completeConfig, openDataLog, startAgent } from "#agent";
 import { batchEndOffset, encodeBatch } from "#base";
 import { connect } from "#clients/node";
 

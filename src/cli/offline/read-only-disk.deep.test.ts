@@ -6,8 +6,8 @@ import { describe, test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { skipUnless } from "../../../test/support/require.ts";
 import { CLI, runCli } from "../../../test/support/server.ts";
-import { startAgent } from "#server/agent";
-import type { Agent } from "#server/agent";
+import { startAgent } from "#agent";
+import type { Agent } from "#agent";
 import { connect } from "#clients/node";
 
 /** Mounts a directory over itself, read-only, for one program only. */

@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import type { CliResult } from "../../../test/support/server.ts";
-import { readRecordLine } from "#protocols/api";
+import { readRecordLine } from "#api/codecs";
 import { connect } from "#clients/node";
 import { openLog } from "#clients/embedded";
 import { main } from "../program.ts";

@@ -1,4 +1,4 @@
-import { encodeBase64, recordToJson, recordToJsonPieces } from "#protocols/api";
+import { encodeBase64, recordToJson, recordToJsonPieces } from "#api/codecs";
 import { printable } from "#base";
 import type { RecordCursor } from "#base";
 import type { LogRecord } from "#clients/node";

@@ -1,7 +1,7 @@
 /** The transport of `Admin` over HTTP, and the descriptions of topics. */
 import { checkTopicName, type PartitionCompaction, renamedKeys, type TopicInfo } from "#base";
 import type { AdminPorts } from "#clients/core";
-import { httpRequestOf, responseFromJson } from "#protocols/methods";
+import { httpRequestOf, responseFromJson } from "#api/methods";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
 import { asObject, asObjects, type Json, unreadable } from "./record-json.ts";
 

@@ -1,4 +1,4 @@
-import type { RequestedTarget } from "#protocols/api";
+import type { RequestedTarget } from "#api/codecs";
 import { checkRecord, encodeTexts, invalid, type ProducerRecord, type RecordInput } from "#base";
 import { checkName } from "#clients/core";
 import { notSent } from "./not-sent.ts";

@@ -5,7 +5,7 @@ import {
   type BackupState,
   decodeBackupResponse,
   encodeBackupRequest,
-} from "#protocols/api";
+} from "#api/codecs";
 import { misconfigured, onAbort, ProglogError, Semaphore, throwIfAborted } from "#base";
 import {
   type Connection,

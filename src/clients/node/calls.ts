@@ -3,7 +3,7 @@ import {
   type LogMethodName,
   partitionKey,
   type RequestedTopic,
-} from "#protocols/api";
+} from "#api/codecs";
 import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore } from "#base";
 import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
-import { decodeConsumeRequest } from "#protocols/api";
+import { decodeConsumeRequest } from "#api/codecs";
 import { type ErrorCode, ProglogError, type RecordInput } from "#base";
 import { type Client, connect, type ConnectOptions, type RecordsOptions } from "./index.ts";
 import * as limits from "./limits.ts";

@@ -2,7 +2,7 @@ import {
   decodeGetServersResponse,
   encodeGetServersRequest,
   type ServerListings,
-} from "#protocols/api";
+} from "#api/codecs";
 import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo } from "#base";
 import { Admin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
 import { checkTarget, ownTopic } from "./arguments.ts";

@@ -1,6 +1,6 @@
-import { CONTROL_METHODS } from "#protocols/api";
+import { CONTROL_METHODS } from "#api/codecs";
 import { ProglogError, reading, unknownOptions, withFields } from "#base";
-import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "#api/methods";
 import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
 import { Connection, wasRefused } from "./connection/connection.ts";

@@ -37,8 +37,8 @@
  * `topic.consumer(group)` is a worker whose progress the servers store (`clients/core/worker`), and
  * `topic.table()` has the last value of each key (`clients/core/table`). There are no transactions.
  */
-export type { Offsets, ServerListing, ServerListings } from "#protocols/api";
-export type { ControlMethodName } from "#protocols/methods";
+export type { Offsets, ServerListing, ServerListings } from "#api/codecs";
+export type { ControlMethodName } from "#api/methods";
 export { type ErrorCode, type ErrorDetails, ProglogError } from "#base";
 export type {
   ClientPermissions,

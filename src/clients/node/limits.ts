@@ -1,6 +1,6 @@
 import { readableBatchBytesMax, readableHeadersMax } from "../../base/limits.ts";
 
-export * from "../../protocols/api/limits.ts";
+export * from "../../api/codecs/limits.ts";
 
 const KiB = 1024;
 const MiB = 1024 * KiB;

@@ -1,5 +1,5 @@
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
-import { encodeProduceRequest, type Offsets, type RequestedTarget } from "#protocols/api";
+import { encodeProduceRequest, type Offsets, type RequestedTarget } from "#api/codecs";
 import {
   batchBaseOffset,
   batchEndOffset,

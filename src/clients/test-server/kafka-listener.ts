@@ -1,6 +1,6 @@
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
-import { type KafkaListener, parseAddress } from "#server/agent";
+import { type KafkaListener, parseAddress } from "#agent";
 import { formatAddress, misconfigured } from "#base";
 
 const ALL_IPV4 = "0.0.0.0";

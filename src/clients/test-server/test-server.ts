@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Agent, type AgentConfig, startAgent } from "#server/agent";
+import { type Agent, type AgentConfig, startAgent } from "#agent";
 import { misconfigured, unknownOptions } from "#base";
 import {
   type Client,

@@ -1,4 +1,4 @@
-import type { Agent } from "#server/agent";
+import type { Agent } from "#agent";
 import {
   checkNotInternal,
   checkPartitionCount,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as limits from "../../server/agent/limits.ts";
+import * as limits from "../../agent/limits.ts";
 import { NO_MEMBERS, systemClock } from "#base";
 import type { Configuration } from "#base";
 import type { Consensus } from "./consensus/consensus.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { decodeBatch, encodeBatch, readBatchHeader, silentObserver } from "#base";
 import type { Configuration } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
-import type { CommitLog } from "../../server/agent/commit-log.ts";
+import type { CommitLog } from "../../agent/commit-log.ts";
 import * as limits from "./limits.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";

@@ -1,6 +1,6 @@
 import { constants } from "node:http2";
 import { status } from "@grpc/grpc-js";
-import { toServiceError } from "#protocols/api";
+import { toServiceError } from "#api/codecs";
 import { ProglogError, withFields } from "#base";
 import { permissionOfMethod } from "#server/service";
 import type { CallAccess, Gate } from "#server/service";

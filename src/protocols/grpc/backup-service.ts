@@ -1,6 +1,6 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
-import { decodeBackupRequest, encodeBackupResponse } from "#protocols/api";
-import type { BackupRequest, BackupResponse } from "#protocols/api";
+import { decodeBackupRequest, encodeBackupResponse } from "#api/codecs";
+import type { BackupRequest, BackupResponse } from "#api/codecs";
 import { limitError, onAbort, ProglogError, reported, Shares, unlessAborted } from "#base";
 import type { Observer } from "#base";
 import type { BackupControl } from "#server/service";

@@ -1,6 +1,6 @@
 import type { handleUnaryCall, sendUnaryData, ServerUnaryCall } from "@grpc/grpc-js";
-import { GRPC_STATUS, toServiceError, WIRE_STATUS } from "#protocols/api";
-import type { ServiceStatus } from "#protocols/api";
+import { GRPC_STATUS, toServiceError, WIRE_STATUS } from "#api/codecs";
+import type { ServiceStatus } from "#api/codecs";
 import { isError, ProglogError } from "#base";
 import type { AppendOrigin, Observer } from "#base";
 import { failureOf } from "#server/service";

@@ -1,8 +1,8 @@
 import type { handleUnaryCall } from "@grpc/grpc-js";
-import { CONTROL_METHODS } from "#protocols/api";
+import { CONTROL_METHODS } from "#api/codecs";
 import type { Observer, ProglogError } from "#base";
-import { mapMethods } from "#protocols/methods";
-import type { ControlMethodName } from "#protocols/methods";
+import { mapMethods } from "#api/methods";
+import type { ControlMethodName } from "#api/methods";
 import { callMethod } from "#server/service";
 import type { MethodHost } from "#server/service";
 import { signalOf, statusWith, unary } from "./calls.ts";

@@ -1,4 +1,4 @@
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next } from "./intercepted-call.ts";

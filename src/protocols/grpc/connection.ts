@@ -1,6 +1,6 @@
 import type { Http2Session } from "node:http2";
 import type { Duplex } from "node:stream";
-import { CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
+import { CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import { AnswerRoom } from "#server/service";
 import type { Account, Caller } from "#server/service";
 import * as limits from "./limits.ts";

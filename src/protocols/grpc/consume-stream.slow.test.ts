@@ -11,7 +11,7 @@ import {
   text,
 } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import * as limits from "./limits.ts";
 
 async function turnsUntil(condition: () => boolean): Promise<void> {

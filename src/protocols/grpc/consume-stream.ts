@@ -1,5 +1,5 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
-import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
+import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
 import { AnswerPlace, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";

@@ -1,5 +1,5 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
-import { decodeConsumeTopicRequest, encodeConsumeTopicResponse } from "#protocols/api";
+import { decodeConsumeTopicRequest, encodeConsumeTopicResponse } from "#api/codecs";
 import { BATCHES, findPartitions, TopicStream } from "#server/service";
 import type { Tails, TopicSink } from "#server/service";
 import { signalOf } from "./calls.ts";

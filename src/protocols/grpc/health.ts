@@ -6,8 +6,8 @@ import type {
   ServerWritableStream,
   ServiceDefinition,
 } from "@grpc/grpc-js";
-import { HEALTH_METHODS, LOG_SERVICE } from "#protocols/api";
-import type { HealthRequest, HealthStatus } from "#protocols/api";
+import { HEALTH_METHODS, LOG_SERVICE } from "#api/codecs";
+import type { HealthRequest, HealthStatus } from "#api/codecs";
 
 type CheckCall = ServerUnaryCall<HealthRequest, HealthStatus>;
 type WatchCall = ServerWritableStream<HealthRequest, HealthStatus>;

@@ -10,7 +10,7 @@ import {
   text,
 } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import { encodeBatch, ProglogError, splitBatches, decodeBatch } from "#base";
 import * as limits from "./limits.ts";
 

@@ -12,8 +12,8 @@ import {
   encodeListTopicsResponse,
   encodeProduceAllResponse,
   encodeSearchResponse,
-} from "#protocols/api";
-import type { LogMethodName, Offsets, TopicOffsets } from "#protocols/api";
+} from "#api/codecs";
+import type { LogMethodName, Offsets, TopicOffsets } from "#api/codecs";
 import {
   invalid,
   partitionEnds,

@@ -1,5 +1,5 @@
 import { status as grpcStatus } from "@grpc/grpc-js";
-import { LOG_METHODS, toServiceError } from "#protocols/api";
+import { LOG_METHODS, toServiceError } from "#api/codecs";
 import { ProglogError, withFields } from "#base";
 import { InterceptedCall, type Next, type Status } from "./intercepted-call.ts";
 import * as limits from "./limits.ts";

@@ -9,7 +9,7 @@ import fc from "fast-check";
 import { LogServer } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import { freePort } from "../../../test/system/support/ports.ts";
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import { RequestMeter } from "./open-call.ts";
 
 const OUTSIDE = "outside.example:8403";

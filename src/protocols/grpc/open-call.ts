@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import { headersCost, Holding } from "#server/service";
 import type { CallAccess, Caller } from "#server/service";
 import { isUnrepeatable } from "./connection.ts";

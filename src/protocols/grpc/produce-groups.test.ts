@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collect, LogServer, produceRequest, take } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import { decodeProduceGroupResult, encodeProduceGroup } from "#protocols/api";
-import * as limits from "../api/limits.ts";
+import { decodeProduceGroupResult, encodeProduceGroup } from "#api/codecs";
+import * as limits from "../../api/codecs/limits.ts";
 import { ProglogError } from "#base";
 
 const group = (id: number, ...values: string[]): Buffer =>

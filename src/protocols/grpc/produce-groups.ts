@@ -1,5 +1,5 @@
-import { decodeProduceGroup, encodeProduceGroupResult } from "#protocols/api";
-import type { Group, ProduceResult } from "#protocols/api";
+import { decodeProduceGroup, encodeProduceGroupResult } from "#api/codecs";
+import type { Group, ProduceResult } from "#api/codecs";
 import { ProglogError } from "#base";
 import { appendRecords, failureOf } from "#server/service";
 import type { Topics } from "#server/service";

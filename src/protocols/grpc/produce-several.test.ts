@@ -6,8 +6,11 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { largeWhenInflated } from "../../../test/support/compressed.ts";
 import { collect, LogServer } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import { ProduceBatchRequestSchema, ProduceBatchResponseSchema } from "../api/gen/log/v1/log_pb.ts";
-import * as api from "#protocols/api";
+import {
+  ProduceBatchRequestSchema,
+  ProduceBatchResponseSchema,
+} from "../../api/codecs/gen/log/v1/log_pb.ts";
+import * as api from "#api/codecs";
 import { encodeBatch } from "#base";
 import * as limits from "./limits.ts";
 

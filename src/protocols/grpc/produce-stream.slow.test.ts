@@ -13,7 +13,7 @@ import {
   text,
 } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import type { AppendAnswer, RecordInput } from "#base";
 import { statusWith } from "./calls.ts";

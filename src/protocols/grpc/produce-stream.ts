@@ -1,4 +1,4 @@
-import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "#protocols/api";
+import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "#api/codecs";
 import type { AppendAnswer, ProglogError } from "#base";
 import { failureOf, refusalOf } from "#server/service";
 import { ProduceCall } from "./produce-call.ts";

@@ -3,7 +3,7 @@ import {
   decodeProduceRequest,
   encodeProduceBatchResponse,
   encodeProduceResponse,
-} from "#protocols/api";
+} from "#api/codecs";
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
 import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
 import { appendRecord, refusalOf, targetOf } from "#server/service";

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { MethodDefinition, Server, ServerDuplexStream } from "@grpc/grpc-js";
-import { fileDescriptors } from "#protocols/api";
+import { fileDescriptors } from "#api/codecs";
 import { assert } from "#base";
 
 type Call = ServerDuplexStream<unknown, unknown>;

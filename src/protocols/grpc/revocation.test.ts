@@ -13,7 +13,7 @@ import {
   take,
 } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import { ProglogError } from "#base";
 import { Gate } from "../../server/service/access/gate.ts";
 import type { Authorizer } from "../../server/service/access/gate.ts";

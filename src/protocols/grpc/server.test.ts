@@ -13,10 +13,10 @@ import {
 } from "../../../test/support/log-server.ts";
 import type { LogClient } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import { encodeBatch, silentCallObserver, silentObserver } from "#base";
 import type { CallObserver, ClusterStatus, Observer } from "#base";
-import type { ControlRequest, LeaderMethodName } from "#protocols/methods";
+import type { ControlRequest, LeaderMethodName } from "#api/methods";
 import type { ClusterControl } from "#server/service";
 import * as limits from "./limits.ts";
 

@@ -2,7 +2,7 @@ import type { ServerInterceptor } from "@grpc/grpc-js";
 import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
-import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import type { CallObserver, Observer, ServerStatus } from "#base";
 import type { StreamReceiver } from "#protocols/http";

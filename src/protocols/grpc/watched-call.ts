@@ -1,6 +1,6 @@
 import type { Duplex } from "node:stream";
 import type { Metadata } from "@grpc/grpc-js";
-import { LOG_METHODS, statusName } from "#protocols/api";
+import { LOG_METHODS, statusName } from "#api/codecs";
 import type { CallFacts, CallKind, CallObserver, ObservedCall, Span } from "#base";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";

@@ -4,7 +4,7 @@ import {
   decodeWorkRequest,
   encodeScheduleResponse,
   encodeWorkResponse,
-} from "#protocols/api";
+} from "#api/codecs";
 import type { ProglogError } from "#base";
 import { failureOf } from "#server/service";
 import type { WorkCalls } from "#server/service";

@@ -13,8 +13,8 @@ import {
   parseJson,
   readHeaderKey,
   reportUnknownFields,
-} from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+} from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { invalid, type RecordCursor, type RecordHeader, type RecordInput } from "#base";
 import { readRecord, tailsOf } from "#server/service";
 import type { GatewayContext } from "./context.ts";

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { extname } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { quote } from "#protocols/api";
+import { quote } from "#api/codecs";
 import { ProglogError, withFields } from "#base";
 import { declaredLength } from "./body.ts";
 import { builtConsole } from "./console-built.ts";

@@ -1,5 +1,5 @@
 /** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
-import { asWholeNumber, quote } from "#protocols/api";
+import { asWholeNumber, quote } from "#api/codecs";
 import { invalid, offsetOutOfRange, withFields } from "#base";
 import { endOfRead, inPartition, isBehind } from "#server/service";
 import type { PartitionReader } from "#server/service";

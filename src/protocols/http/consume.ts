@@ -1,4 +1,4 @@
-import { asWholeNumber } from "#protocols/api";
+import { asWholeNumber } from "#api/codecs";
 import { invalid, offsetOutOfRange, withFields } from "#base";
 import { endOfRead, isBehind } from "#server/service";
 import type { PartitionReader, PartitionTails } from "#server/service";

@@ -1,7 +1,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { Http2ServerRequest } from "node:http2";
 import type { Socket } from "node:net";
-import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "#protocols/api";
+import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "#api/codecs";
 import { formatAddress, invalid, ProglogError } from "#base";
 import type {
   AppendOrigin,

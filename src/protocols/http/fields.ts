@@ -1,5 +1,5 @@
-import { asObject, asWholeNumber, describe, fieldOf, refuseUnknownFields } from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+import { asObject, asWholeNumber, describe, fieldOf, refuseUnknownFields } from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { invalid, UINT32_MAX } from "#base";
 
 /** An object of the body with its known fields. `null` is the same as an absent field. */

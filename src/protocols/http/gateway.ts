@@ -1,6 +1,6 @@
 import { createServer } from "node:http";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
-import { quote } from "#protocols/api";
+import { quote } from "#api/codecs";
 import {
   ProglogError,
   reportLimit,
@@ -10,7 +10,7 @@ import {
   withFields,
 } from "#base";
 import type { CallObserver, Clock, Observer, ServerStatus } from "#base";
-import { METHODS } from "#protocols/methods";
+import { METHODS } from "#api/methods";
 import { OPERATIONS, permissionOfRoute, WorkCalls } from "#server/service";
 import type {
   Caller,

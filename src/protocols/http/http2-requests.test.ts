@@ -17,7 +17,7 @@ import {
 } from "../../../test/support/http2-frames.ts";
 import { LogServer, produceRequest } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import { silentCallObserver, silentObserver } from "#base";
 import type { CallObserver, Observer } from "#base";
 import { Meter } from "../../server/service/memory/meter.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
-import { asObject, JsonList, parseJson } from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+import { asObject, JsonList, parseJson } from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { parseJsonParts } from "./json-parts.ts";
 import * as limits from "./limits.ts";
 

@@ -1,7 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
 import * as limits from "./limits.ts";

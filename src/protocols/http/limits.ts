@@ -1,6 +1,6 @@
 import { recordBytesMax } from "../../base/limits.ts";
 
-export * from "../api/limits.ts";
+export * from "../../api/codecs/limits.ts";
 export * from "../../server/service/limits.ts";
 
 const KiB = 1024;

@@ -9,8 +9,8 @@ import {
   parseJson,
   refuseUnknownFields,
   wordOf,
-} from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+} from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { assert, checkTopicName, invalid, UINT32_MAX } from "#base";
 import {
   checkedRequest,
@@ -20,14 +20,14 @@ import {
   responseToJson,
   topicFieldOf,
   withoutValue,
-} from "#protocols/methods";
+} from "#api/methods";
 import type {
   ControlMethodName,
   ControlRequest,
   ControlResponse,
   Field,
   Plain,
-} from "#protocols/methods";
+} from "#api/methods";
 import { callMethod, failureOf } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { HttpServer } from "../../../test/support/http-call.ts";
 import { skipUnless } from "../../../test/support/require.ts";
-import { WIRE_STATUS } from "#protocols/api";
+import { WIRE_STATUS } from "#api/codecs";
 import { ERROR_CODES } from "#base";
 import { OPENAPI } from "./openapi/document.ts";
 import { ROUTES } from "./routes.ts";

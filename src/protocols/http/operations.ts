@@ -1,5 +1,5 @@
 /** Routes for operators and clients: the servers, offsets, health and metrics. */
-import { asWholeNumber } from "#protocols/api";
+import { asWholeNumber } from "#api/codecs";
 import { partitionEnds, ProglogError, topicEpochOf, withFields } from "#base";
 import { offsetsOf, offsetsSince, serversFrom } from "#server/service";
 import type { PartitionReader } from "#server/service";

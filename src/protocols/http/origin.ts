@@ -1,7 +1,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
-import { NOT_APPENDED_HEADER, quote } from "#protocols/api";
+import { NOT_APPENDED_HEADER, quote } from "#api/codecs";
 import { invalid, isBasic, ProglogError } from "#base";
 
 export interface OriginOptions {

@@ -1,4 +1,4 @@
-import { asWholeNumber, describe } from "#protocols/api";
+import { asWholeNumber, describe } from "#api/codecs";
 import { invalid, parseMoment } from "#base";
 import { offsetsSince } from "#server/service";
 import type { PartitionReader, ReadCaller } from "#server/service";

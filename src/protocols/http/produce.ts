@@ -10,8 +10,8 @@ import {
   refuseUnknownFields,
   scanJson,
   startOfRecord,
-} from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+} from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import {
   assert,
   BATCH_OVERHEAD_BYTES,

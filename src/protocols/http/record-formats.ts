@@ -1,5 +1,5 @@
 /** The encodings of records in streams. Streams share encoded records if they use the same object. */
-import { recordToJson, recordToJsonPieces } from "#protocols/api";
+import { recordToJson, recordToJsonPieces } from "#api/codecs";
 import type { RecordCursor, TopicPartition } from "#base";
 import type { PartitionReader, RecordFormat } from "#server/service";
 

@@ -1,5 +1,5 @@
 import type { CallKind } from "#base";
-import { METHOD_NAMES, METHODS, routeOf } from "#protocols/methods";
+import { METHOD_NAMES, METHODS, routeOf } from "#api/methods";
 import { consumeOne, produceOne } from "./book-routes.ts";
 import { CONSOLE_PATH, isConsolePath } from "./console.ts";
 import { consumeRecords } from "./consume.ts";

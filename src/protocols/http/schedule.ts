@@ -1,5 +1,5 @@
 /** `POST /v1/schedule`: delayed records, schedules and deduplication. */
-import { parseJson, readRecord } from "#protocols/api";
+import { parseJson, readRecord } from "#api/codecs";
 import { DEFAULT_TOPIC } from "#base";
 import type { ScheduleChange } from "#base";
 import type { GatewayContext } from "./context.ts";

@@ -1,5 +1,5 @@
 /** The paths of Confluent's API for schemas. The registry has their routes, because gRPC uses them too. */
-import { messageOf, WIRE_STATUS } from "#protocols/api";
+import { messageOf, WIRE_STATUS } from "#api/codecs";
 import type { ProglogError } from "#base";
 import type { RegistryControl } from "#server/service";
 import type { Exchange } from "./exchange.ts";

@@ -5,8 +5,8 @@ import {
   parseJson,
   recordToJson,
   refuseUnknownFields,
-} from "#protocols/api";
-import type { JsonObject } from "#protocols/api";
+} from "#api/codecs";
+import type { JsonObject } from "#api/codecs";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf } from "#base";
 import type { FoundRecord, SearchPage, SearchQuery } from "#base";
 import { searchRecords } from "#server/service";

@@ -7,8 +7,8 @@ import {
   fieldOf,
   quote,
   refuseUnknownFields,
-} from "#protocols/api";
-import type { JsonObject, ListTopicsRequest } from "#protocols/api";
+} from "#api/codecs";
+import type { JsonObject, ListTopicsRequest } from "#api/codecs";
 import {
   checkPartitionCount,
   DEFAULT_TOPIC,

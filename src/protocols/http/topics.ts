@@ -1,6 +1,6 @@
 /** The topic in the query of a request. */
-import { asWholeNumber, quote } from "#protocols/api";
-import type { RequestedTopic } from "#protocols/api";
+import { asWholeNumber, quote } from "#api/codecs";
+import type { RequestedTopic } from "#api/codecs";
 import { ALL_PARTITIONS, invalid, withFields } from "#base";
 import type { AppendTarget } from "#base";
 import { findPartitions, tailsOf, targetOf } from "#server/service";

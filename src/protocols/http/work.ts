@@ -8,7 +8,7 @@ import {
   scanJson,
   tooManyInWork,
   WORK_OUTCOMES,
-} from "#protocols/api";
+} from "#api/codecs";
 import { DEFAULT_TOPIC, invalid } from "#base";
 import type {
   ConsumerStart,

@@ -1,4 +1,4 @@
-import type { BackupCursor, BackupState } from "#protocols/api";
+import type { BackupCursor, BackupState } from "#api/codecs";
 
 /** The committed entries of this server, for backups. Implemented by `archive`. */
 export interface BackupControl {

@@ -1,5 +1,5 @@
-import { decodeConsumeRequest, encodeConsumeResponseAt } from "#protocols/api";
-import type { ConsumeRequest } from "#protocols/api";
+import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
+import type { ConsumeRequest } from "#api/codecs";
 import {
   assert,
   batchBaseOffset,

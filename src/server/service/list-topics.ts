@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { ListTopicsRequest, TopicPage } from "#protocols/api";
+import type { ListTopicsRequest, TopicPage } from "#api/codecs";
 import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,

@@ -1,14 +1,14 @@
 /** Answers the methods of operators, for gRPC and HTTP alike. */
 import { checkNotInternal, DEFAULT_TOPIC, ProglogError } from "#base";
 import type { ServerStatus } from "#base";
-import { isLeaderMethod, METHODS, topicFieldOf } from "#protocols/methods";
+import { isLeaderMethod, METHODS, topicFieldOf } from "#api/methods";
 import type {
   ControlMethodName,
   ControlRequest,
   ControlResponse,
   LeaderMethodName,
   ServerMethodName,
-} from "#protocols/methods";
+} from "#api/methods";
 import type { CallAccess } from "./access/call-access.ts";
 import { permissionsOf } from "./access/client-permissions.ts";
 import { listTotals } from "./list-topics.ts";

@@ -1,5 +1,5 @@
 /** The partition that a request of gRPC or HTTP names. */
-import type { RequestedTarget, RequestedTopic } from "#protocols/api";
+import type { RequestedTarget, RequestedTopic } from "#api/codecs";
 import {
   checkNotInternal,
   DEFAULT_TARGET,

@@ -1,4 +1,4 @@
-import type { Offsets } from "#protocols/api";
+import type { Offsets } from "#api/codecs";
 import { batchBaseOffset, batchEndOffset, withFetches, withFields } from "#base";
 import type {
   AppendAnswer,

@@ -1,5 +1,5 @@
 /** Requests that name all partitions of a topic. Callers check the permission. */
-import type { RequestedTopic } from "#protocols/api";
+import type { RequestedTopic } from "#api/codecs";
 import { DEFAULT_TOPIC, encodeBatch, partitionOfKey, ProglogError, withFields } from "#base";
 import type { AppendOrigin, AppendTarget } from "#base";
 import type { Tails } from "./tails/tails.ts";

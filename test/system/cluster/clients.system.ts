@@ -7,7 +7,7 @@ import {
   type ClientReadableStream,
   credentials as grpcCredentials,
 } from "@grpc/grpc-js";
-import { encodeConsumeRequest, LOG_METHODS } from "../../../src/protocols/api/index.ts";
+import { encodeConsumeRequest, LOG_METHODS } from "../../../src/api/codecs/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { reconnectAtOnce } from "./reconnect.ts";

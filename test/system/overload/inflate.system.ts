@@ -6,7 +6,7 @@ import {
   decodeProduceBatchResponse,
   encodeCreateProducerRequest,
   encodeProduceBatchRequest,
-} from "../../../src/protocols/api/index.ts";
+} from "../../../src/api/codecs/index.ts";
 import { connect } from "../../../src/clients/node/index.ts";
 import { largeWhenInflated, withStamp } from "../../support/compressed.ts";
 import { bytes, collect, LogClient } from "../../support/log-server.ts";

@@ -1,4 +1,4 @@
-import { decodeProduceResponse } from "../../../src/protocols/api/index.ts";
+import { decodeProduceResponse } from "../../../src/api/codecs/index.ts";
 import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import { LogClient, produceRequest } from "../../support/log-server.ts";
 import type { Journal } from "./journal.ts";

@@ -27,7 +27,7 @@ import {
   type TruncatedTopic,
   type Warnings,
 } from "#base";
-import type { ControlMethodName, ControlRequest, ControlResponse } from "#protocols/methods";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "#api/methods";
 import {
   type ChangeGroupOptions,
   type ChangeTopicOptions,

@@ -4,7 +4,7 @@ import { constants, createServer } from "node:http2";
 import type { ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import type { ProglogError } from "#base";
 import { FakeLogServer } from "../testing/fake-log-server.ts";
 import { Connection } from "./connection.ts";

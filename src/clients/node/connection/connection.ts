@@ -9,7 +9,7 @@ import {
   Metadata,
 } from "@grpc/grpc-js";
 import { context, propagation, type TextMapSetter } from "@opentelemetry/api";
-import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#protocols/api";
+import { fromServiceError, GRPC_STATUS, type LogMethodName, METHODS } from "#api/codecs";
 import {
   abortError,
   basicAuthorization,
@@ -18,7 +18,7 @@ import {
   type PasswordOptions,
   ProglogError,
 } from "#base";
-import type { ControlMethodName } from "#protocols/methods";
+import type { ControlMethodName } from "#api/methods";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { formatHostPort, parseSeeds, targetOf } from "./addresses.ts";

@@ -1,4 +1,4 @@
-import type { ServerListings } from "#protocols/api";
+import type { ServerListings } from "#api/codecs";
 import * as limits from "../limits.ts";
 import { withFields } from "#base";
 import { formatHostPort, type HostPort, parseHostPort } from "./addresses.ts";

@@ -1,4 +1,4 @@
-import type { ServerListings } from "#protocols/api";
+import type { ServerListings } from "#api/codecs";
 import * as limits from "../limits.ts";
 import { backoffMs } from "#base";
 import type { ServerConnection } from "./server-connection.ts";

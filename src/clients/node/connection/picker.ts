@@ -1,5 +1,5 @@
 import { experimental, type Metadata } from "@grpc/grpc-js";
-import { fromServiceError, GRPC_STATUS, toServiceError } from "#protocols/api";
+import { fromServiceError, GRPC_STATUS, toServiceError } from "#api/codecs";
 import { NOT_RETRYABLE, ProglogError } from "#base";
 import { type Route, ROUTE_KEY, routingOf } from "./route.ts";
 import type { ServerConnection } from "./server-connection.ts";

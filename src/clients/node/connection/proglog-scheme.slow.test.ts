@@ -16,7 +16,7 @@ import {
   fromServiceError,
   LOG_METHODS,
   type LogMethodName,
-} from "#protocols/api";
+} from "#api/codecs";
 import { createAuthority, issueCertificate, type KeyPairPem } from "#server/auth";
 import { ProglogError } from "#base";
 import { connect, registerScheme } from "../index.ts";

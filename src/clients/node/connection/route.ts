@@ -1,5 +1,5 @@
 import type { Metadata } from "@grpc/grpc-js";
-import { LOG_SERVICE } from "#protocols/api";
+import { LOG_SERVICE } from "#api/codecs";
 
 /** The servers that a call may go to. */
 export type Route = "leader" | "follower" | "any";

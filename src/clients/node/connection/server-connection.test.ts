@@ -5,7 +5,7 @@ import { createServer as createHttp2Server, type ServerHttp2Stream } from "node:
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { test } from "node:test";
 import { Client as GrpcClient, credentials } from "@grpc/grpc-js";
-import { LOG_METHODS } from "#protocols/api";
+import { LOG_METHODS } from "#api/codecs";
 import { connect, registerScheme } from "../index.ts";
 import * as limits from "../limits.ts";
 import { CONNECT_TIMEOUT_OPTION } from "./server-connection.ts";

@@ -7,7 +7,7 @@ import {
   HEALTH_METHODS,
   LOG_METHODS,
   type ServerListings,
-} from "#protocols/api";
+} from "#api/codecs";
 import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";

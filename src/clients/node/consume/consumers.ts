@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
-import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "#protocols/api";
+import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "#api/codecs";
 import {
   DEFAULT_TOPIC,
   keepAlive,

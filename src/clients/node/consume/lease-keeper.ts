@@ -1,4 +1,4 @@
-import { decodeWorkResponse, encodeWorkRequest } from "#protocols/api";
+import { decodeWorkResponse, encodeWorkRequest } from "#api/codecs";
 import { ProglogError, systemClock, type WorkRequest } from "#base";
 import type { KeptLeases, LeaseKeeper } from "#clients/core";
 import type { Connection } from "../connection/connection.ts";

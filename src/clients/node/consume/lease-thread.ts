@@ -8,7 +8,7 @@ import {
   receiveMessageOnPort,
   Worker,
 } from "node:worker_threads";
-import { METHODS } from "#protocols/api";
+import { METHODS } from "#api/codecs";
 import type { DirectAccess } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 

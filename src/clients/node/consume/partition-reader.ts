@@ -7,7 +7,7 @@ import {
   type Offsets,
   type RequestedTopic,
   type TopicOffsets,
-} from "#protocols/api";
+} from "#api/codecs";
 import {
   DEFAULT_TOPIC,
   endByError,

@@ -1,8 +1,4 @@
-import {
-  decodeConsumeBatchResponse,
-  encodeConsumeRequest,
-  type RequestedTopic,
-} from "#protocols/api";
+import { decodeConsumeBatchResponse, encodeConsumeRequest, type RequestedTopic } from "#api/codecs";
 import {
   batchBaseOffset,
   batchEndOffset,

@@ -7,7 +7,7 @@ import { runInNewContext } from "node:vm";
 import { gzipSync } from "node:zlib";
 import { asLz4, asSnappy, compressed } from "../../../../test/support/compressed.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
-import { decodeConsumeRequest } from "#protocols/api";
+import { decodeConsumeRequest } from "#api/codecs";
 import {
   BATCH_ATTRIBUTES,
   BATCH_CODEC,

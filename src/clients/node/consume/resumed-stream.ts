@@ -1,4 +1,4 @@
-import { hasErrorInfo, type LogMethodName } from "#protocols/api";
+import { hasErrorInfo, type LogMethodName } from "#api/codecs";
 import { type ErrorCode, ProglogError } from "#base";
 import type { Calls } from "../calls.ts";
 import { serverOf } from "../connection/connection.ts";

@@ -1,4 +1,4 @@
-import { decodeSearchResponse, encodeSearchRequest } from "#protocols/api";
+import { decodeSearchResponse, encodeSearchRequest } from "#api/codecs";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, pause, readable, reading, withFields } from "#base";
 import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "#base";
 import { searchPages } from "#clients/core";

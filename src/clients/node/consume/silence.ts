@@ -2,7 +2,7 @@ import {
   decodeGetOffsetsResponse,
   encodeGetOffsetsRequest,
   type RequestedTopic,
-} from "#protocols/api";
+} from "#api/codecs";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 

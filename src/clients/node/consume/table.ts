@@ -1,4 +1,4 @@
-import type { RequestedTarget } from "#protocols/api";
+import type { RequestedTarget } from "#api/codecs";
 import { DEFAULT_TOPIC, systemClock } from "#base";
 import {
   checkTablePartition,

@@ -3,7 +3,7 @@ import {
   encodeGetOffsetsRequest,
   type RequestedTopic,
   type TopicOffsets,
-} from "#protocols/api";
+} from "#api/codecs";
 import { reading, withFields } from "#base";
 import type { Calls } from "../calls.ts";
 import type { OffsetsOptions } from "../options.ts";

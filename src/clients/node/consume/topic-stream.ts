@@ -1,5 +1,5 @@
-import { decodeConsumeTopicResponse, encodeConsumeTopicRequest } from "#protocols/api";
-import type { RequestedTopic, TopicOffsets } from "#protocols/api";
+import { decodeConsumeTopicResponse, encodeConsumeTopicRequest } from "#api/codecs";
+import type { RequestedTopic, TopicOffsets } from "#api/codecs";
 import {
   DEFAULT_TOPIC,
   type HeldRange,

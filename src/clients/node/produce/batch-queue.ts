@@ -1,4 +1,4 @@
-import { type CountedAnswer, encodeProduceBatchHead, type RequestedTarget } from "#protocols/api";
+import { type CountedAnswer, encodeProduceBatchHead, type RequestedTarget } from "#api/codecs";
 import {
   assert,
   type BatchBuilder,

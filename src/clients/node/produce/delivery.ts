@@ -5,7 +5,7 @@ import {
   encodeCreateProducerRequest,
   encodeSeveral,
   type RequestedTarget,
-} from "#protocols/api";
+} from "#api/codecs";
 import { backoffMs, Deferred, type ProducerIdentity, ProglogError, unlessAborted } from "#base";
 import {
   type Connection,

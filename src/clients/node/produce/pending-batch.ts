@@ -1,4 +1,4 @@
-import type { BatchAnswer, RequestedTarget } from "#protocols/api";
+import type { BatchAnswer, RequestedTarget } from "#api/codecs";
 import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError } from "#base";
 
 /** The acknowledgement of a durable record. */

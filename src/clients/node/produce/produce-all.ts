@@ -4,7 +4,7 @@ import {
   decodeProduceAllResponse,
   encodeProduceAllRequest,
   type RequestedTarget,
-} from "#protocols/api";
+} from "#api/codecs";
 import {
   ALL_PARTITIONS,
   BatchBuilder,

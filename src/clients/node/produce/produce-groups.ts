@@ -3,7 +3,7 @@ import {
   decodeProduceResponse,
   encodeProduceGroup,
   type RequestedTopic,
-} from "#protocols/api";
+} from "#api/codecs";
 import {
   type AppendAnswer,
   type AppendOutcome,

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { decodeScheduleResponse, encodeChange, encodeScheduleRequest } from "#protocols/api";
-import type { RequestedTarget } from "#protocols/api";
+import { decodeScheduleResponse, encodeChange, encodeScheduleRequest } from "#api/codecs";
+import type { RequestedTarget } from "#api/codecs";
 import {
   checkSchedule,
   checkSignal,

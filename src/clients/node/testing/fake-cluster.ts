@@ -1,5 +1,5 @@
 import type { ServerCredentials } from "@grpc/grpc-js";
-import type { ServerListing } from "#protocols/api";
+import type { ServerListing } from "#api/codecs";
 import { ProglogError } from "#base";
 import { FakeLogServer } from "./fake-log-server.ts";
 

@@ -8,7 +8,7 @@ import {
   type ServiceDefinition,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import * as api from "#protocols/api";
+import * as api from "#api/codecs";
 import {
   batchEndOffset,
   decodeBatch,

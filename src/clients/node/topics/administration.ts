@@ -4,7 +4,7 @@ import {
   defaultRetentionOf,
   type ListTopicsRequest,
   type TopicPage,
-} from "#protocols/api";
+} from "#api/codecs";
 import {
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
@@ -19,7 +19,7 @@ import {
   type ControlRequest,
   type ControlResponse,
   METHODS,
-} from "#protocols/methods";
+} from "#api/methods";
 import { checkTarget } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";

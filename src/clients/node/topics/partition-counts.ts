@@ -8,7 +8,7 @@ import {
   type ListTopicsRequest,
   type RequestedTarget,
   type TopicPage,
-} from "#protocols/api";
+} from "#api/codecs";
 import {
   checkSignal,
   DEFAULT_TOPIC,

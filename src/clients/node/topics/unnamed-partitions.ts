@@ -1,4 +1,4 @@
-import type { ListTopicsRequest, RequestedTopic } from "#protocols/api";
+import type { ListTopicsRequest, RequestedTopic } from "#api/codecs";
 import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "#base";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";

@@ -1,4 +1,4 @@
-import type { Offsets, RequestedTarget } from "#protocols/api";
+import type { Offsets, RequestedTarget } from "#api/codecs";
 import {
   ALL_PARTITIONS,
   partitionOfKey,

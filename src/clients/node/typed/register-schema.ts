@@ -8,7 +8,7 @@ import {
   type SchemaVersion,
   versionsPath,
 } from "#base";
-import { CONTROL_METHODS } from "#protocols/api";
+import { CONTROL_METHODS } from "#api/codecs";
 import type { Calls } from "../calls.ts";
 import { type Codec, json } from "./codec.ts";
 import type { InputOf, OutputOf, StandardJsonSchema } from "./standard-schema.ts";

@@ -7,8 +7,8 @@ import {
   routeOf,
   SIGNATURES,
   topicFieldOf,
-} from "#protocols/methods";
-import type { ControlMethodName, Field } from "#protocols/methods";
+} from "#api/methods";
+import type { ControlMethodName, Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
 import { inQuery, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";

@@ -1,5 +1,5 @@
 /** What the parts of the OpenAPI document share. */
-import { NOT_APPENDED_HEADER } from "#protocols/api";
+import { NOT_APPENDED_HEADER } from "#api/codecs";
 
 interface WholeSchema extends Json {
   readonly type: "integer";

@@ -1,5 +1,5 @@
 /** The part of the OpenAPI document about the call of workers. */
-import { CONSUMER_ORDERS, WORK_OUTCOMES } from "#protocols/api";
+import { CONSUMER_ORDERS, WORK_OUTCOMES } from "#api/codecs";
 import * as limits from "../limits.ts";
 import { complete, inQuery, json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";

@@ -3,9 +3,9 @@
  * ports use these tables, and `Gate` applies them. The methods of operators name their
  * operation in their rows (`methods/table.ts`). No other code decides this.
  */
-import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#protocols/api";
-import type { LogMethodName } from "#protocols/api";
-import { METHOD_NAMES, METHODS } from "#protocols/methods";
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
+import type { LogMethodName } from "#api/codecs";
+import { METHOD_NAMES, METHODS } from "#api/methods";
 
 export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
 

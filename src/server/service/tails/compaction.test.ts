@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
-import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#protocols/api";
+import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#api/codecs";
 import {
   BATCH_ATTRIBUTES,
   BATCH_CODEC,

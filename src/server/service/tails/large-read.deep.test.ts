@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { packed } from "../../../../test/support/compressed.ts";
-import { recordToJsonPieces } from "#protocols/api";
+import { recordToJsonPieces } from "#api/codecs";
 import { batchEndOffset, encodeBatch, systemClock } from "#base";
 import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { asLz4, asSnappy, compressed } from "../../../../test/support/compressed.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
-import { decodeConsumeResponse } from "#protocols/api";
+import { decodeConsumeResponse } from "#api/codecs";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, encodeBatch } from "#base";
 import { CONSUME_RESPONSES } from "../../../protocols/grpc/consume-stream.ts";
 import * as limits from "../limits.ts";

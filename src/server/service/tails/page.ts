@@ -1,4 +1,4 @@
-import { encodeConsumeBatchResponse } from "#protocols/api";
+import { encodeConsumeBatchResponse } from "#api/codecs";
 import {
   assert,
   batchBaseOffset,

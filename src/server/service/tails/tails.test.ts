@@ -3,7 +3,7 @@ import { gzipSync } from "node:zlib";
 import { test } from "node:test";
 import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
-import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#protocols/api";
+import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#api/codecs";
 import {
   BATCH_ATTRIBUTES,
   BATCH_CODEC,

@@ -1,0 +1,160 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONTROL_METHODS } from "#api/codecs";
+import { ProglogError, silentObserver } from "#base";
+import { FakeClock, isPending } from "../../cluster/replica/testing/harness.ts";
+import type { CallAccess } from "#server/service";
+import { AgentControl } from "./control.ts";
+import type { AgentControlDeps } from "./control.ts";
+
+test("commands for a topic are not forwarded to a leader of an earlier version", async () => {
+  const topicsRefusal = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
+  const deps = {
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, topicsRefusal },
+    calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
+  };
+  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const asked = [
+    control.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} }),
+    control.ask("DeleteTopic", { name: "orders" }),
+    control.ask("DeleteBefore", { offset: 1, log: "orders" }),
+    control.ask("SetRetention", { retentionBytes: 1, retentionMs: 1, log: "orders" }),
+  ];
+  for (const answer of asked) await assert.rejects(answer, { message: topicsRefusal.message });
+});
+
+test("an error about an unknown command names the leader that has an earlier version", async () => {
+  const unknown = new ProglogError("UNKNOWN_METHOD", 'this version has no method "ListGroups"');
+  const deps = {
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    calls: { handle: () => undefined, call: () => Promise.reject(unknown) },
+  };
+  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const answer = control.ask("ListGroups", { prefix: "", limit: 0 });
+  await assert.rejects(answer, {
+    code: "UNKNOWN_METHOD",
+    message: "the leader b does not know ListGroups",
+  });
+});
+
+test("the leader knows which topics the client of a forwarded erasure may administer", async () => {
+  let answer: (payload: Uint8Array) => Promise<Uint8Array> = () => assert.fail();
+  const seen: boolean[][] = [];
+  const erase = (_topic: unknown, _what: unknown, administers: (topic: string) => boolean) => {
+    seen.push(["shop", "salaries"].map(administers));
+    return Promise.resolve({ records: 0, deadLetters: 0, removedRecords: 0, incomplete: [] });
+  };
+  const leader = {
+    replica: { decides: true, isLeading: true, onChange: () => () => undefined },
+    calls: { handle: (_name: string, handler: typeof answer) => (answer = handler) },
+    eraser: { eraseKey: erase, eraseRange: erase },
+    observer: { log: () => undefined },
+    gate: {
+      callerAt: (subject: string) => ({ subject }),
+      accessOf: (caller: { subject: string }) => ({
+        caller,
+        allows: (topic: string) => topic === caller.subject,
+      }),
+    },
+  };
+  // It registers its handler.
+  assert.ok(new AgentControl(leader as unknown as AgentControlDeps));
+  const follower = new AgentControl({
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    calls: {
+      handle: () => undefined,
+      call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload),
+    },
+  } as unknown as AgentControlDeps);
+  const access = { caller: { subject: "shop", peer: "" } } as CallAccess;
+  await follower.ask("EraseKey", { log: "shop", key: "k" }, access);
+  await follower.ask("EraseRecords", { log: "shop", from: 0, to: 1 }, access);
+  assert.deepEqual(seen, [
+    [true, false],
+    [true, false],
+  ]);
+});
+
+test("a command for another partition of default is not forwarded", async () => {
+  const deps = {
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
+  };
+  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  await assert.rejects(control.ask("DeleteBefore", { offset: 3, partition: 7 }), {
+    code: "UNKNOWN_LOG",
+  });
+});
+
+/** The leader `a` with the voters `b` and `c`. `onAttempt` returns the id of the leader after an attempt. */
+function transferring(
+  onAttempt: (count: number) => number,
+  target = { silentMs: 0, keepsPace: true },
+) {
+  const voters = ["a", "b", "c"].map((name, at) => ({ name, replicaId: at + 1 }));
+  const attempts: number[] = [];
+  const clock = new FakeClock();
+  const replica = {
+    replicaId: 1,
+    decides: true,
+    isLeading: true,
+    leader: voters[0],
+    status: { configuration: { voters } },
+    members: {
+      isCaughtUp: () => true,
+      silentMs: () => target.silentMs,
+      keepsPace: () => target.keepsPace,
+    },
+    onChange: () => () => undefined,
+    notLeader: () => new ProglogError("NOT_LEADER", "another server leads"),
+    transferLeadership: (to: number) => {
+      replica.leader = voters[onAttempt(attempts.push(to)) - 1];
+      replica.decides = replica.leader === voters[0];
+    },
+  };
+  const call = () =>
+    Promise.resolve(CONTROL_METHODS.TransferLeadership.encodeResponse({ leader: "b" }));
+  const deps = {
+    replica,
+    clock,
+    observer: silentObserver,
+    calls: { handle: () => undefined, call },
+  };
+  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const transfer = async (to: string, signal?: AbortSignal): Promise<string> => {
+    const answer = control.ask("TransferLeadership", { to }, undefined, signal);
+    for (let step = 0; step < 1_000 && (await isPending(answer)); step++) clock.advance(50);
+    assert.ok(!(await isPending(answer)), "the transfer does not end");
+    return (await answer).leader;
+  };
+  return { attempts, transfer };
+}
+
+test("a transfer tries again, and without a target tries the voters in turn", async () => {
+  const named = transferring((count) => (count < 4 ? 1 : 2));
+  assert.deepEqual([await named.transfer("b"), named.attempts], ["b", [2, 2, 2, 2]]);
+  const any = transferring((count) => (count < 3 ? 1 : 2));
+  assert.deepEqual([await any.transfer(""), any.attempts], ["b", [2, 3, 2]]);
+});
+
+test("a transfer continues at a third server that wins the election", async () => {
+  assert.equal(await transferring(() => 3).transfer("b"), "b");
+});
+
+test("appends wait for no attempt with a silent target, and for one with a target that is behind", async () => {
+  const silent = transferring(() => 1, { silentMs: 60_000, keepsPace: true });
+  await assert.rejects(silent.transfer("b"), /b could not take over in time/);
+  const behind = transferring(() => 1, { silentMs: 0, keepsPace: false });
+  await assert.rejects(behind.transfer("b"), /b could not take over in time/);
+  assert.deepEqual([silent.attempts, behind.attempts], [[], [2]]);
+});
+
+test("a transfer makes no attempt after the deadline of its caller", async () => {
+  const deadline = new AbortController();
+  const { attempts, transfer } = transferring((count) => {
+    if (count === 2) deadline.abort();
+    return 1;
+  });
+  await assert.rejects(transfer("b", deadline.signal), { code: "UNAVAILABLE" });
+  assert.equal(attempts.length, 2);
+});

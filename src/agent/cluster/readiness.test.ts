@@ -1,0 +1,186 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { ProglogError } from "#base";
+import * as limits from "../limits.ts";
+import { ClusterReadiness } from "./readiness.ts";
+
+const [OWN, OTHER, THIRD] = [1, 2, 3];
+const membersWith = (voters: number[], learners: number[] = []) => ({
+  voters: voters.map((replicaId) => ({ replicaId, name: String(replicaId) })),
+  learners: learners.map((replicaId) => ({ replicaId, name: String(replicaId) })),
+  votersOutgoing: [],
+  learnersNext: [],
+});
+
+/** A replica whose read barriers the test confirms and ends. */
+function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
+  const clock = new ManualClock();
+  const status = {
+    leader: 0,
+    configuration,
+    isEstablished: false,
+    isIncomplete: false,
+    lacksTopics: false,
+  };
+  let changed = (): void => undefined;
+  let barrier: { confirm(): void; resolve(): void; reject(error: Error): void } | undefined;
+  const replica = {
+    replicaId: OWN,
+    status,
+    get isLeading() {
+      return status.isEstablished;
+    },
+    get isIncomplete() {
+      return status.isIncomplete;
+    },
+    get lacksTopics() {
+      return status.lacksTopics;
+    },
+    onChange: (listener: () => void) => {
+      changed = listener;
+      return () => undefined;
+    },
+    readBarrier: (_signal: AbortSignal, confirm: () => void) =>
+      new Promise<void>((resolve, reject) => (barrier = { confirm, resolve, reject })),
+  } as unknown as ConstructorParameters<typeof ClusterReadiness>[0];
+  let reason: string | undefined;
+  const readiness = new ClusterReadiness(replica, (why) => (reason = why), clock);
+  const dismissed: string[] = [];
+  readiness.dismissReads = ({ code }) => void dismissed.push(code);
+  return {
+    dismissed,
+    readiness,
+    state: () => [reason ?? "ready", readiness.readRefusal === undefined ? "answers" : "refuses"],
+    set(changes: Partial<typeof status>) {
+      Object.assign(status, changes);
+      changed();
+    },
+    pass(ms: number) {
+      for (let left = ms; left > 0; left -= limits.readinessTickMs) {
+        clock.advance(limits.readinessTickMs);
+      }
+    },
+    confirm: () => barrier?.confirm(),
+    async apply() {
+      barrier?.confirm();
+      barrier?.resolve();
+      await nextTurn();
+    },
+    async timeOut() {
+      barrier?.reject(new ProglogError("UNAVAILABLE", "timed out"));
+      await nextTurn();
+    },
+  };
+}
+
+async function follower() {
+  const server = watched();
+  server.set({ leader: OTHER });
+  await server.apply();
+  assert.deepEqual(server.state(), READY);
+  return server;
+}
+
+const READY = ["ready", "answers"];
+const BEHIND = ["the server is catching up with the leader", "refuses"];
+
+test("a server without a cluster refuses reads for as long as it has none", () => {
+  const server = watched(membersWith([]));
+  server.pass(2 * limits.leaderlessWaitMsMax);
+  assert.deepEqual(server.state(), ["the server has not joined a cluster yet", "refuses"]);
+  const { code, notAppended } = server.readiness.readRefusal ?? {};
+  assert.deepEqual({ code, notAppended }, { code: "UNAVAILABLE", notAppended: true });
+});
+
+test("a server that is alone answers at once", () => {
+  assert.deepEqual(watched(membersWith([OWN])).state(), READY);
+});
+
+test("after its start, a member refuses reads until it has caught up", async () => {
+  const server = watched();
+  assert.deepEqual(server.state(), ["no leader is known", "refuses"]);
+  server.set({ leader: OTHER });
+  assert.deepEqual(server.state(), BEHIND);
+  await server.timeOut();
+  server.pass(limits.readinessTickMs);
+  assert.deepEqual(server.state(), BEHIND);
+  await server.apply();
+  assert.deepEqual(server.state(), READY);
+});
+
+test("a server that is elected after its start refuses reads until it knows what is committed", () => {
+  const server = watched();
+  server.set({ leader: OWN });
+  assert.deepEqual(server.state(), BEHIND);
+  server.set({ isEstablished: true });
+  assert.equal(server.state()[1], "answers");
+});
+
+test("without a leader, a voter answers from what it has after a while, and a new learner never", () => {
+  const [voter, learner] = [watched(), watched(membersWith([OTHER, THIRD], [OWN]))];
+  for (const server of [voter, learner]) server.pass(limits.leaderlessReadsAfterMs);
+  assert.deepEqual(voter.state(), ["no leader is known", "answers"]);
+  assert.deepEqual(learner.state(), ["no leader is known", "refuses"]);
+  voter.set({ leader: OTHER });
+  assert.deepEqual(voter.state(), BEHIND);
+});
+
+test("an election interrupts no reads", async () => {
+  const server = await follower();
+  server.pass(limits.readinessTickMs);
+  server.set({ leader: 0 });
+  server.pass(2 * limits.readLagMsMax);
+  assert.deepEqual(server.state(), ["no leader is known", "answers"]);
+  server.set({ leader: THIRD });
+  assert.deepEqual(server.state(), [BEHIND[0], "answers"]);
+  await server.apply();
+  assert.deepEqual([server.state(), server.dismissed], [READY, []]);
+});
+
+test("a follower that falls behind ends its waiting reads, until a barrier passes in time", async () => {
+  const server = await follower();
+  server.pass(limits.readinessTickMs);
+  server.confirm();
+  server.pass(limits.readLagMsMax - limits.readinessTickMs);
+  assert.deepEqual([server.state(), server.dismissed], [READY, []]);
+  server.pass(limits.readinessTickMs);
+  assert.deepEqual([server.state(), server.dismissed], [BEHIND, ["UNAVAILABLE"]]);
+  await server.apply();
+  assert.deepEqual(server.state(), BEHIND, "it has what the leader had a second ago");
+  await server.apply();
+  assert.deepEqual(server.state(), READY);
+});
+
+test("after ten seconds without a leader, a server ends waiting reads with NOT_LEADER", async () => {
+  const server = await follower();
+  for (const leader of [0, THIRD, 0]) {
+    server.set({ leader });
+    server.pass(limits.leaderlessWaitMsMax - limits.readinessTickMs);
+  }
+  assert.deepEqual(server.dismissed, [], "each new leader restarts the time");
+  server.pass(limits.readinessTickMs + limits.leaderlessWaitMsMax);
+  assert.deepEqual(server.dismissed, ["NOT_LEADER", "NOT_LEADER"], "also reads that began since");
+  server.readiness.close();
+  server.pass(limits.leaderlessWaitMsMax);
+  assert.equal(server.dismissed.length, 2);
+});
+
+test("a voter whose topics lack damaged entries refuses reads, also without a majority", () => {
+  const server = watched();
+  server.set({ lacksTopics: true });
+  server.pass(2 * limits.leaderlessReadsAfterMs);
+  assert.match(server.state().join(), /repairing damaged entries.*,refuses$/);
+  server.set({ lacksTopics: false });
+  assert.deepEqual(server.state(), ["no leader is known", "answers"]);
+});
+
+test("a new server is not ready while the others may have entries that it lacks", async () => {
+  const server = watched(membersWith([OTHER, THIRD], [OWN]));
+  server.set({ leader: OTHER, isIncomplete: true });
+  await server.apply();
+  assert.match(server.state()[0] ?? "", /checking the archive/);
+  server.set({ isIncomplete: false });
+  assert.deepEqual(server.state(), READY);
+});

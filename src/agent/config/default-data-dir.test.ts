@@ -1,0 +1,123 @@
+import assert from "node:assert/strict";
+import { chmodSync, chownSync, mkdirSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
+import * as path from "node:path";
+import { describe, test } from "node:test";
+import type { TestContext } from "node:test";
+import { hearing } from "../../../test/support/heard.ts";
+import { makeFolder } from "../../../test/support/program.ts";
+import { isRoot, skipUnless } from "../../../test/support/require.ts";
+import { defaultDataDir, warnOfFormerDataDir } from "./default-data-dir.ts";
+
+interface Places {
+  /** Under the home directory. */
+  readonly durable: string;
+  /** Among the temporary files, where version 0.1.0 kept its data. */
+  readonly former: string;
+  /** The default with these directories, and the logged warnings. */
+  readonly choose: (home?: string) => { readonly chosen: string; readonly events: string[] };
+}
+
+function placesFor(t: TestContext): Places {
+  const folder = makeFolder(t);
+  const [home, temporary] = [path.join(folder, "home"), path.join(folder, "tmp")];
+  mkdirSync(home);
+  mkdirSync(temporary);
+  const choose: Places["choose"] = (chosenHome = home) => {
+    const before = { HOME: process.env["HOME"], TMPDIR: process.env["TMPDIR"] };
+    Object.assign(process.env, { HOME: chosenHome, TMPDIR: temporary });
+    try {
+      const heard = hearing();
+      const chosen = defaultDataDir();
+      warnOfFormerDataDir(chosen, heard.observer);
+      return { chosen, events: heard.events.map(({ event }) => event) };
+    } finally {
+      for (const [name, value] of Object.entries(before)) {
+        if (value === undefined) Reflect.deleteProperty(process.env, name);
+        else process.env[name] = value;
+      }
+    }
+  };
+  return {
+    durable: path.join(home, ".proglog", "data"),
+    former: path.join(temporary, "proglog"),
+    choose,
+  };
+}
+
+function makeData(directory: string): void {
+  mkdirSync(directory, { recursive: true, mode: 0o750 });
+  writeFileSync(path.join(directory, "meta.json"), "{}");
+}
+
+describe(
+  "the default data directory",
+  skipUnless(process.platform !== "win32", "HOME and TMPDIR"),
+  () => {
+    test("is in the home directory", (t) => {
+      const { durable, former, choose } = placesFor(t);
+      assert.deepEqual(choose(), { chosen: durable, events: [] });
+      mkdirSync(former);
+      assert.deepEqual(choose(), { chosen: durable, events: [] }, "an empty directory is no data");
+    });
+
+    test("is the former one, with a warning, if only that has data", (t) => {
+      const { durable, former, choose } = placesFor(t);
+      makeData(former);
+      const temporary = { chosen: former, events: ["data.temporary"] };
+      assert.deepEqual(choose(), temporary);
+      assert.deepEqual(choose("/nonexistent/home"), temporary);
+      mkdirSync(path.dirname(durable));
+      renameSync(former, durable);
+      assert.deepEqual(choose(), { chosen: durable, events: [] });
+    });
+
+    test("is in the home directory if both have data, with a warning that names the other one", (t) => {
+      const { durable, former, choose } = placesFor(t);
+      makeData(former);
+      makeData(durable);
+      const expected = { chosen: durable, events: ["data.other-ignored"] };
+      assert.deepEqual(choose(), expected);
+    });
+
+    const others: readonly (readonly [string, (former: string) => void])[] = [
+      ["all may write to", (former) => chmodSync(former, 0o757)],
+      ["the group may write to", (former) => chmodSync(former, 0o770)],
+      [
+        "is a link",
+        (former) => {
+          renameSync(former, `${former}-elsewhere`);
+          symlinkSync(`${former}-elsewhere`, former);
+        },
+      ],
+    ];
+    for (const [what, change] of others) {
+      test(`is not the former one if that ${what}`, (t) => {
+        const { durable, former, choose } = placesFor(t);
+        makeData(former);
+        change(former);
+        const expected = { chosen: durable, events: ["data.other-ignored"] };
+        assert.deepEqual(choose(), expected);
+      });
+    }
+
+    test(
+      "is not the former one if that belongs to another user",
+      skipUnless(isRoot(), "root"),
+      (t) => {
+        const { durable, former, choose } = placesFor(t);
+        makeData(former);
+        chownSync(former, 65_534, 65_534);
+        const expected = { chosen: durable, events: ["data.other-ignored"] };
+        assert.deepEqual(choose(), expected);
+      },
+    );
+
+    test("does not exist without a writable home directory, and --data-dir is required", (t) => {
+      const { choose } = placesFor(t);
+      const refused = { code: "CONFIGURATION", message: /--data-dir or PROGLOG_DATA_DIR/ };
+      for (const home of ["", "relative", "/dev/null"]) {
+        assert.throws(() => choose(home), refused, home);
+      }
+    });
+  },
+);

@@ -1,0 +1,59 @@
+/**
+ * # agent: assembles a server from its parts
+ *
+ * `startAgent` starts the parts of a server in order: monitoring, storage, cluster, services, listeners, gossip. `close` stops
+ * them in reverse. No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
+ * variables and the keys of a file follow.
+ *
+ * ```ts
+ * import { startAgent } from "proglog/agent";
+ *
+ * await using agent = await startAgent({
+ *   dataDir: "./data",
+ *   bindAddr: "127.0.0.1:0", // gossip: any free port
+ *   rpcPort: 0,
+ *   httpPort: "auto",
+ * });
+ * console.log(`gRPC on ${agent.rpcAddress}, HTTP on ${agent.httpAddress}`);
+ * const { baseOffset } = await agent.commitLog.append({ value: Buffer.from("hello") }, {});
+ * ```
+ *
+ * Invariants:
+ *
+ * - After a failed start or a close, nothing is left open.
+ * - A value is valid in all sources or in none.
+ * - A setting that cannot take effect (TLS, access lists, other servers) is an error, never ignored.
+ * - Without TLS, the server listens on loopback only, unless `insecure` is set.
+ *
+ * Signals, exit codes and messages for people belong to the command line (`cli/`).
+ */
+export { letHeapGrow } from "#storage/log";
+export { type Agent, startAgent } from "./agent.ts";
+export {
+  restoreDataDirectory,
+  type RestoreDirectoryOptions,
+  type RestoredDirectory,
+  takeOverArchive,
+  type TakenOver,
+} from "./archive/restore.ts";
+export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
+export {
+  type DataLog,
+  type DataLogOptions,
+  type DataLogSettings,
+  openDataLog,
+  startReplica,
+} from "./data-log.ts";
+export type { KafkaListener } from "./listeners.ts";
+export type { AgentOptions } from "./parts.ts";
+export {
+  type AgentConfig,
+  keyOf,
+  type Setting,
+  type SettingName,
+  SETTINGS,
+} from "./config/settings.ts";
+export { type RecoveredLog, recoverDataLog } from "./recover.ts";
+export type { Readiness } from "./status.ts";
+export { parseAddress } from "./config/values.ts";
+export { IpcClient, type IpcMember } from "#cluster/transport";

@@ -1,0 +1,130 @@
+export * from "../server/auth/limits.ts";
+export * from "../groups/kafka/core/limits.ts";
+export * from "../cluster/replica/limits.ts";
+export * from "../cluster/transport/limits.ts";
+
+/** Waiting servers contact each other at this interval to form a cluster, with this timeout. */
+export const bootstrapPauseMs = 300;
+export const bootstrapCallTimeoutMs = 2_000;
+/** The number of servers in a new cluster. More can be added later. */
+export const bootstrapExpectMax = 99;
+/** The interval of checks for servers to add or to promote. */
+export const reconcileIntervalMs = 200;
+/** The interval at which the leader checks for permanently lost servers. */
+export const autopilotIntervalMs = 10_000;
+/** The minimum time without a message before a server is considered permanently lost. */
+export const autopilotRemoveAfterMsMin = 60_000;
+/** A learner is promoted only if it sent a message within this time. */
+export const promotedSilentMs = 1_000;
+/** After this time without a leader, a server ends waiting reads with `NOT_LEADER`. */
+export const leaderlessWaitMsMax = 10_000;
+/** After this time without a leader, a voter answers reads from what it has, even if it is behind. */
+export const leaderlessReadsAfterMs = 3_000;
+/** A follower that needs this long to get what the leader has committed is not ready, and refuses reads. */
+export const readLagMsMax = 1_000;
+/** The interval at which a follower measures that. The three times above are multiples of it. */
+export const readinessTickMs = 250;
+/** The voters to which a stopping leader tries to transfer leadership, and the timeout for each. */
+export const transferAttemptsMax = 2;
+export const transferTimeoutMs = 750;
+/** How long the transfer of an operator tries again. Below `controlTimeoutMs`, because a follower may forward it. */
+export const transferMsMax = 8_000;
+/** The interval at which it checks for a voter that can take over, while there is none. */
+export const transferPauseMs = 100;
+
+/** Connections on the health port. Kubelets and metrics collectors are few. */
+export const healthConnectionsMax = 256;
+/** Lines without effect that are logged individually. */
+export const policyWarningsMax = 20;
+
+/** The maximum duration of a graceful leave when the server stops. */
+export const leaveTimeoutMs = 5_000;
+
+/** Attempts to find the leader for an operator's command if the leader changes meanwhile. */
+export const controlAttemptsMax = 3;
+/** Commands that a follower has at the leader, and those that wait. The leader continues one that has timed out, and accepts 64. */
+export const forwardedCommandsMax = 32;
+export const forwardedCommandsWaitingMax = 1_024;
+/** The time that a removed server waits to learn of its removal from the peers it contacts. */
+export const ownRemovalToldMsMax = 3_000;
+/** The time that the leader waits for a server to confirm its departure before removing it. */
+export const appendDrainAskedMsMax = 3_000;
+/** The time after which a server accepts appends again if its removal did not take place. */
+export const appendDrainMsMax = 10_000;
+
+/** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
+export const retentionTotalSegmentsMin = 4;
+/** The least `local-bytes`, in segments: the open one, those that wait for their upload, and fetched ones. */
+export const localSegmentsMin = 8;
+/** The status warns above this multiple of `local-bytes`. A segment or two more are usual during appends. */
+export const localBytesExcessRatio = 1.5;
+
+/** Calls of workers that a follower has at the leader, which accepts 64. */
+export const forwardedWorkCallsMax = 32;
+/** A longer request counts as several calls, and a longer answer is fetched in pieces. */
+export const forwardedWorkCallBytes: number = 128 * 1024;
+/** The size of such a piece, and the number under way. */
+export const forwardedWorkPieceBytes: number = 1024 * 1024;
+export const forwardedWorkPiecesMax = 2;
+/** The answers that the leader keeps for one follower. Only large records reach this. */
+export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
+/** Further calls that wait for their turn. */
+export const forwardedWorkWaitingMax = 40_000;
+/** Polls that wait on a follower. */
+export const heldPollsMax = 20_000;
+/** The interval at which one of them asks the leader for each group. Without a lag, only each fourth time. */
+export const pollRepeatMs = 250;
+export const idlePollTicks = 4;
+/** The time that the call of a worker waits for a new leader. */
+export const workLeaderWaitMs = 2_000;
+
+/** The range of `archive-interval`. Each upload is two requests, which a store bills. */
+export const archiveIntervalMsMin = 10;
+export const archiveIntervalMsMax = 3_600_000;
+/** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
+export const archiveHandOverMsMax = 1_000;
+export const archiveFlushMsMax = 10_000;
+/** The time that a start with `archive-restore` waits to learn whether it has lost its archive. */
+export const archiveAdmissionMsMax = 5_000;
+
+/** How long the status of a follower waits for that of the leader, and how old that may be. */
+export const leaderStatusWaitMs = 200;
+export const leaderStatusAgeMsMax = 3_000;
+/** The part of the time in which requests for the status may update the gauges of groups. */
+export const statusGroupsTimeRatio = 0.01;
+/** How long a request waits for that update. Below `leaderStatusWaitMs`, because followers wait for it too. */
+export const statusGroupsWaitMs = 100;
+/** Warnings about slow and rejected appends cover this time, in steps of this interval. */
+export const statusWindowMs = 300_000;
+export const statusSampleIntervalMs = 30_000;
+/** What a limit has dropped stays in the status for longer, because its client may notice it late. */
+export const statusDropsWindowMs = 3_600_000;
+/** `limit.reached` is logged once in this time for a limit and a subject, and for so many subjects. */
+export const limitLogIntervalMs = 60_000;
+export const limitSubjectsLoggedMax = 20;
+/** From these values on, the status has a warning. Most are those of `deploy/prometheus-rules.yaml`. */
+export const memberSilentMs = 2_000;
+export const memberBehindEntries = 10_000;
+export const diskLowBytes = 2e9;
+export const slowAppendMs = 500;
+export const slowFsyncMs = 250;
+export const slowRatio = 0.01;
+export const slowCountMin = 5;
+export const certificateWarningMs: number = 14 * 86_400_000;
+export const archiveLateMs = 60_000;
+export const compactionLateMs = 3_600_000;
+export const consumerStuckMs = 900_000;
+/** Twice the default timeout of Kafka's producers. */
+export const transactionLongMs = 120_000;
+
+/** The configurable ranges for compaction. Positions in the table of keys have 28 bits. */
+export const compactionIntervalMsMin = 10;
+export const compactionIntervalMsMax = 3_600_000;
+export const keyTableBytesLowest = 1_024;
+export const keyTableBytesHighest: number = 2 ** 30;
+
+/** An answer to `ListTransactions` stays below gRPC's default limit of 4 MiB. */
+export const listedTransactionsMax = 500;
+export const listedTransactionPartitionsMax = 20;
+/** Settings for the timeouts of Kafka's clients: 24 days. Their requests and Node's timers have 31 bits. */
+export const kafkaTimeoutSettingMsMax: number = 24 * 24 * 60 * 60 * 1000;

@@ -1,0 +1,392 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { hearing } from "../../../test/support/heard.ts";
+import { ProglogError, reportLimit } from "#base";
+import type { ArchiveStatus, ClusterMember, ClusterStatus, Observer, Tiering } from "#base";
+import { completeConfig } from "../config/config.ts";
+import * as limits from "../limits.ts";
+import { startObservation } from "../observation.ts";
+import { LeaderStatus } from "./leader-status.ts";
+import { Readings } from "./readings.ts";
+import { ServerReport } from "./server-report.ts";
+import type { ServerReportDeps } from "./server-report.ts";
+import { differencesOf, warningsOf } from "./warnings.ts";
+import type { ServerFacts } from "./warnings.ts";
+
+const GiB = 2 ** 30;
+const DAY_S = 86_400;
+
+function member(name: string, matchedIndex = 20_000, silentMs = 0): ClusterMember {
+  const isLeader = name === "a";
+  return { name, replicaId: 1, role: "voter", isLeader, rpcAddress: "", matchedIndex, silentMs };
+}
+
+const STORAGE = { topics: 1, partitions: 1, sizeBytes: 0, retentionTotalBytes: 0 };
+const HEALTHY: ClusterStatus = {
+  clusterName: "c",
+  clusterId: "c",
+  answeredBy: "a",
+  leader: "a",
+  term: 1,
+  commitIndex: 20_000,
+  lastIndex: 20_000,
+  lowest: 0,
+  next: 0,
+  retention: { retentionBytes: 0, retentionMs: 0 },
+  storage: STORAGE,
+  damaged: false,
+  members: [member("a"), member("b")],
+};
+const ARCHIVE: ArchiveStatus = {
+  location: "x",
+  state: "archiving",
+  archivedIndex: 1,
+  lagMs: 69_000,
+  problem: null,
+};
+
+/** A server that exports no metrics. */
+function server() {
+  const config = completeConfig({ telemetry: false, archiveInterval: 10_000 });
+  const clock = new ManualClock();
+  const { observer: also, events } = hearing();
+  const { observer, read, limitLog } = startObservation(config, "a", { observer: also }, clock);
+  const facts: ServerFacts = {
+    config,
+    readiness: { ready: true },
+    space: { freeBytes: 100 * GiB, reserveBytes: GiB / 8 },
+    readings: new Readings(read, clock),
+    get reached() {
+      return limitLog.recent();
+    },
+    nowMs: 0,
+  };
+  const said = (status: Partial<ClusterStatus> = {}, more: Partial<ServerFacts> = {}): string =>
+    warningsOf({ ...HEALTHY, ...status }, { ...facts, ...more })
+      .map(({ severity, code, message }) => `${severity} ${code}: ${message}`)
+      .join("\n");
+  return { observer, read, clock, facts, said, events };
+}
+
+describe("a limit that is reached", () => {
+  test("is counted each time, and logged once a minute for each subject", () => {
+    const { observer, read, clock, events } = server();
+    for (const subject of ["ann", "ann", "bob", "ann"]) reportLimit(observer, "searches", subject);
+    reportLimit(observer, "backups", "");
+    clock.advance(limits.limitLogIntervalMs);
+    reportLimit(observer, "searches", "ann");
+    assert.deepEqual(
+      events.map(({ event, fields: { limit, subject, omitted } }) => [
+        event,
+        limit,
+        subject,
+        omitted,
+      ]),
+      [
+        ["limit.reached", "searches", "ann", undefined],
+        ["limit.reached", "searches", "bob", 1],
+        ["limit.reached", "backups", "anonymous", undefined],
+        ["limit.reached", "searches", "ann", 1],
+      ],
+    );
+    const counts = read("limit_reached_total").map(({ labels, value }) => [labels["limit"], value]);
+    const { searches, backups, calls } = Object.fromEntries(counts) as Record<string, number>;
+    assert.deepEqual([searches, backups, calls], [5, 1, 0]);
+    events.forEach(({ fields }) => assert.match(String(fields["remedy"]), /^\w.+\.$/));
+  });
+
+  test("is logged for a limited number of subjects", () => {
+    const { observer, events } = server();
+    for (let at = 0; at < 1_000; at++) reportLimit(observer, "calls", `device-${at}`);
+    assert.equal(events.length, limits.limitSubjectsLoggedMax);
+  });
+
+  test("is in the first status that is asked for, and a drop stays longer than a refusal", () => {
+    const { observer, clock, said } = server();
+    clock.advance(DAY_S * 1_000);
+    reportLimit(observer, "transactional_ids", "ann", "nightly");
+    for (const subject of ["ann", "bob"]) reportLimit(observer, "searches", subject);
+    const dropped =
+      "warning limit-reached: a has dropped 1 item in the last hours at the limit transactional_ids, most recently of the client ann.";
+    const rejected =
+      "warning limit-reached: a has rejected 2 requests in the last minutes at the limit searches, most recently of the client bob.";
+    assert.equal(said(), `${dropped}\n${rejected}`);
+    clock.advance(limits.statusWindowMs + 1);
+    assert.equal(said(), dropped);
+    clock.advance(limits.statusDropsWindowMs);
+    assert.equal(said(), "");
+  });
+});
+
+function measure(observer: Observer, name: string, count: number, seconds: number): void {
+  for (let at = 0; at < count; at++) observer.measure(name, seconds);
+}
+
+describe("warnings", () => {
+  test("of the cluster, the disk and the archive", () => {
+    const { said, facts } = server();
+    const space = (freeBytes: number) => ({ space: { freeBytes, reserveBytes: GiB / 8 } });
+    const readiness = { ready: false, reason: "the server is catching up" } as const;
+    assert.equal(
+      said({ archive: ARCHIVE, members: [member("b", 10_000, 1_999)] }, space(2 * GiB)),
+      "",
+    );
+    assert.match(said({ leader: "" }, { readiness }), /^critical no-leader: a knows no leader.*$/);
+    assert.match(said({ leader: "b" }, { readiness }), /^warning not-ready: a .*catching up\.$/);
+    assert.match(
+      said({ members: [member("b", 0, 180_000)] }),
+      /^warning member-silent: b .* 3 minutes.*$/,
+    );
+    assert.match(said({ members: [member("b", 9_999)] }), /member-behind: b is 10,001 entries/);
+    assert.match(said({ damaged: true }), /^warning repairing: a /);
+    assert.match(said({}, space(GiB)), /^warning disk-low: .* 1\.0 GiB free\. Below 128 MiB/);
+    assert.match(said({}, space(0)), /^critical disk-full: .*$/);
+    assert.match(said({}, space(512 * 1024)), / 512 KiB free/);
+    assert.match(
+      said({}, { config: { ...facts.config, fsync: "relaxed", archiveInterval: 1 } }),
+      /fsync-relaxed/,
+    );
+    assert.match(said({ archive: { ...ARCHIVE, lagMs: 71_000 } }), /archive-behind: .* 71 seconds/);
+    const failing = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
+    assert.match(said({ archive: failing }), /^warning archive-failing: .*: no route\.$/);
+    assert.match(said({ archive: { ...failing, state: "stopped" } }), /^critical archive-stopped/);
+    assert.match(
+      said({ archive: { ...failing, state: "archiving" } }),
+      /^critical archive-damaged/,
+    );
+    const problem = "packs/1 in the archive s3://a is frozen: InvalidObjectState";
+    for (const state of ["archiving", "stopped"] as const)
+      assert.match(said({ archive: { ...failing, state, problem } }), /^critical archive-frozen/);
+  });
+
+  describe("of a tiered server", () => {
+    const counts = { lostSegments: 0, fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchMs: 0 };
+    const tiered = (localGiB: number, changes: Partial<Tiering> = {}, archive = ARCHIVE) => {
+      const sizes = { limitBytes: 8 * GiB, localBytes: localGiB * GiB, coldBytes: 900 * GiB };
+      const tiering = { ...counts, ...sizes, ...changes };
+      return { ...HEALTHY, storage: { ...STORAGE, tiering }, archive };
+    };
+    const DOWN = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
+    const FOLLOWS = { answeredBy: "b", archive: { ...ARCHIVE, state: "standby" } } as const;
+    const adviceOf = (code: string, status: ClusterStatus, facts: ServerFacts): string =>
+      warningsOf(status, facts).find((each) => each.code === code)?.advice ?? "";
+
+    test("name the cause of a full disk, and never a retention", () => {
+      const cases: readonly (readonly [ClusterStatus, ClusterStatus | undefined, RegExp])[] = [
+        [tiered(20, {}, DOWN), undefined, /make its store work again/],
+        [tiered(9, {}, { ...DOWN, state: "stopped" }), undefined, /make its store work again/],
+        [tiered(7), undefined, /too small for its local-bytes/],
+        [tiered(7, { coldBytes: 0 }), undefined, /too small for its local-bytes/],
+        [tiered(20, { limitBytes: 0 }), undefined, /downloads all its cold records/],
+        [{ ...tiered(9), ...FOLLOWS }, tiered(9, {}, DOWN), /make its store work again/],
+        [{ ...tiered(20), ...FOLLOWS }, undefined, /the leader's status/],
+        [{ ...tiered(20), ...FOLLOWS }, HEALTHY, /the leader has no archive/],
+        [{ ...HEALTHY, ...FOLLOWS }, tiered(7), /--local-bytes as the leader has/],
+        [{ ...HEALTHY, archive: ARCHIVE }, undefined, /only in the archive with --local-bytes/],
+      ];
+      for (const [code, freeBytes] of [
+        ["disk-full", 0],
+        ["disk-low", GiB],
+      ] as const) {
+        const facts = { ...server().facts, space: { freeBytes, reserveBytes: GiB / 8 } };
+        for (const [status, ofLeader, expected] of cases) {
+          const advice = adviceOf(code, status, { ...facts, ofLeader });
+          assert.match(advice, expected);
+          assert.doesNotMatch(advice, /retention|fewer records/);
+        }
+        assert.match(adviceOf(code, HEALTHY, facts), /--retention-total-bytes/);
+      }
+    });
+
+    test("protect the last copy", () => {
+      const { observer, facts } = server();
+      observer.count("log_scrub_damaged_ranges_total", 1);
+      observer.gauge("consumer_state_damaged", 1);
+      const damaged = tiered(7, { lostSegments: 1 }, { ...ARCHIVE, problem: "a pack is missing" });
+      for (const code of ["damage", "cold-records-lost", "archive-damaged"])
+        assert.match(adviceOf(code, damaged, facts), /may have the last copy/, code);
+      assert.match(adviceOf("consumer-state-damaged", damaged, facts), /transfer-leader.*--force/);
+      const stopped = tiered(7, {}, { ...DOWN, state: "stopped" });
+      assert.match(adviceOf("archive-stopped", stopped, facts), /keep the location/);
+      const limited = { ...HEALTHY, storage: { ...STORAGE, retentionTotalBytes: GiB } };
+      assert.match([...differencesOf(tiered(7), limited)][0]?.advice ?? "", /counts cold records/);
+      assert.doesNotMatch(adviceOf("damage", HEALTHY, facts), /archive/);
+    });
+  });
+
+  const gauges: readonly (readonly [string, Record<string, string>, number, number, RegExp])[] = [
+    [
+      "tls_certificate_not_after_timestamp_seconds",
+      { files: "peer_tls", kind: "authority" },
+      14 * DAY_S,
+      3 * DAY_S,
+      /^warning certificate-expires: .*--peer-tls-ca-file .* 3 days/,
+    ],
+    [
+      "tls_certificate_not_after_timestamp_seconds",
+      { files: "server_tls", kind: "certificate" },
+      15 * DAY_S,
+      -1,
+      /^critical certificate-expired: .*--server-tls-cert-file/,
+    ],
+    ["policy_reload_failed", {}, 0, 1, /reload-failed: .*access list/],
+    ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
+    ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waited 2 hours/],
+    ["transaction_oldest_age_seconds", {}, 120, 185, /transaction-open: .*open for 3 minutes/],
+    ["table_used_ratio", { table: "partitions" }, 0.79, 0.85, /85 % of the table partitions/],
+    [
+      "consumer_group_dead_records",
+      { group: "g", topic: "t" },
+      0,
+      1,
+      /g has 1 dead letter of t\.$/,
+    ],
+    [
+      "consumer_group_oldest_age_seconds",
+      { group: "g", topic: "t" },
+      900,
+      960,
+      /stuck: .*16 minutes/,
+    ],
+  ];
+  for (const [name, labels, good, bad, expected] of gauges) {
+    test(`of ${name} at ${bad}, but not at ${good}`, () => {
+      const { observer, said } = server();
+      observer.gauge(name, good, labels);
+      assert.equal(said(), "");
+      observer.gauge(name, bad, labels);
+      assert.match(said(), expected);
+    });
+  }
+
+  test("of slow and rejected appends end after some minutes", () => {
+    const { observer, clock, said } = server();
+    measure(observer, "append_duration_seconds", 990, 0.5);
+    measure(observer, "append_duration_seconds", 10, 0.6);
+    assert.equal(said(), "");
+    measure(observer, "append_duration_seconds", 1, 60);
+    assert.match(said(), /^warning appends-slow: 11 of the last 1,001 appends/);
+    measure(observer, "log_fsync_duration_seconds", 5, 0.3);
+    observer.count("append_failures_total", 3, { code: "RESOURCE_EXHAUSTED" });
+    clock.advance(limits.statusSampleIntervalMs);
+    assert.match(said(), /^warning appends-refused: a has rejected 3 .*\nwarning fsync-slow: .*$/);
+    clock.advance(limits.statusWindowMs);
+    assert.equal(said(), "");
+  });
+
+  test("of pages that can use a browser's certificate", () => {
+    const { said, facts } = server();
+    const of = (serverTlsCaFile: string, origin: string): string =>
+      said({}, { config: { ...facts.config, serverTlsCaFile, httpAllowOrigin: [origin] } });
+    assert.match(of("ca.pem", "*"), /^warning any-origin: a /);
+    assert.deepEqual([of("", "*"), of("ca.pem", "https://shop.example")], ["", ""]);
+  });
+
+  test("of settings that differ from the leader's", () => {
+    const codes = (own: Partial<ClusterStatus>): string[] =>
+      [...differencesOf({ ...HEALTHY, ...own }, HEALTHY)].map(({ code }) => code);
+    assert.deepEqual(codes({}), []);
+    const storage = { ...STORAGE, retentionTotalBytes: 1 };
+    assert.deepEqual(codes({ storage, archive: ARCHIVE }), [
+      "retention-differs",
+      "archive-differs",
+    ]);
+  });
+});
+
+describe("the leader's status on a follower", () => {
+  function follower() {
+    const calls: { resolve(status: ClusterStatus): void; reject(error: Error): void }[] = [];
+    const clock = new ManualClock();
+    const ask = (): Promise<ClusterStatus> =>
+      new Promise((resolve, reject) => calls.push({ resolve, reject }));
+    return { calls, clock, leader: new LeaderStatus(ask, clock) };
+  }
+
+  test("a leader that stops answering delays one request briefly, and gets one call", async () => {
+    const { calls, clock, leader } = follower();
+    const first = leader.refresh(HEALTHY);
+    calls[0]?.resolve(HEALTHY);
+    await first;
+    const second = leader.refresh(HEALTHY);
+    clock.advance(limits.leaderStatusWaitMs);
+    await second;
+    await leader.refresh(HEALTHY);
+    assert.deepEqual([calls.length, leader.of(HEALTHY)], [2, HEALTHY]);
+    const next = { ...HEALTHY, leader: "b", answeredBy: "b", term: 2 };
+    assert.equal(leader.of(next), undefined);
+    assert.equal(leader.of({ ...HEALTHY, term: 2 }), undefined);
+    clock.advance(limits.leaderStatusAgeMsMax);
+    assert.equal(leader.of(HEALTHY), undefined);
+
+    const third = leader.refresh(next);
+    calls[2]?.resolve(next);
+    await third;
+    calls[1]?.reject(new ProglogError("DEADLINE_EXCEEDED", "too late"));
+    await new Promise(setImmediate);
+    assert.equal(leader.of(next), next);
+  });
+
+  test("the follower's own answer is not taken for the leader's", async () => {
+    const { calls, leader } = follower();
+    const asked = leader.refresh(HEALTHY);
+    calls[0]?.resolve({ ...HEALTHY, answeredBy: "b" });
+    await asked;
+    assert.equal(leader.of(HEALTHY), undefined);
+  });
+});
+
+describe("the report of a server", () => {
+  function report(own: ClusterStatus, updateGroups: (observer: Observer) => Promise<void>) {
+    const { observer, read, clock, facts } = server();
+    const replica = {
+      leader: { name: "a" },
+      term: 1,
+      decides: own.answeredBy === "a",
+      highWatermark: 7,
+      topicTable: { appliedRecords: 5 },
+      appends: { reportTables: () => undefined },
+      compaction: { collect: () => undefined },
+    };
+    const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
+    const control = { ask: () => Promise.resolve(ofLeader), ownStatus: () => Promise.resolve(own) };
+    const deps = {
+      config: facts.config,
+      status: facts,
+      log: { space: facts.space, admission: () => undefined },
+      cluster: { control, replica },
+      updateGroups: () => updateGroups(observer),
+      read,
+      reached: () => [],
+      clock,
+    };
+    return { made: new ServerReport(deps as unknown as ServerReportDeps), replica, clock };
+  }
+
+  test("has the present warnings of groups, and does not wait long for them", async () => {
+    const counts = [3, 0];
+    const { made, clock } = report(HEALTHY, async (observer) => {
+      const count = counts.shift();
+      await new Promise((resolve) => count === undefined || setImmediate(resolve));
+      observer.gauge("consumer_group_dead_records", count, { group: "g", topic: "t" });
+    });
+    const codes = async (): Promise<string> =>
+      (await made.warnings(HEALTHY)).map(({ code }) => code).join();
+    assert.deepEqual([await codes(), await codes()], ["dead-letters", ""]);
+    const slow = codes();
+    clock.advance(limits.statusGroupsWaitMs);
+    assert.equal(await slow, "");
+  });
+
+  test("of a follower has the leader's figures, and counts records since its own start", async () => {
+    const { made, replica } = report({ ...HEALTHY, answeredBy: "b" }, () => assert.fail());
+    replica.highWatermark += 2;
+    const { members, archive, warnings, activity } = await made.status();
+    assert.deepEqual(
+      [members.map(({ behindEntries }) => behindEntries), archive, activity.appendedRecords],
+      [[0, 10], ARCHIVE, 2],
+    );
+    assert.equal(warnings.map(({ code }) => code).join(), "archive-differs");
+  });
+});

@@ -1,0 +1,53 @@
+/**
+ * # api/codecs: the wire formats
+ *
+ * The definitions of `proto/log/v1/log.proto` and `proto/cluster/v1/cluster.proto` for servers and
+ * clients: the methods with their paths, the codecs of the messages, and the mapping of each error
+ * code to a gRPC status, an HTTP status and `google.rpc` details, in both directions.
+ *
+ * The messages of records and batches have hand-written codecs. A record passes through a server as
+ * views of the received buffers, and is copied once into the buffer that is sent. Infrequent
+ * messages use the generated code (`gen/`), against which the hand-written codecs are tested too.
+ *
+ * The JSON form of records is here too, because the HTTP API and the command line share it.
+ *
+ * Invariants:
+ *
+ * - For any bytes, a decoder returns a value or throws a `ProglogError` with `INVALID_ARGUMENT`.
+ * - Offsets are exact: a number up to 2^53−1, a bigint above.
+ * - Unknown fields are ignored.
+ * - Every error code has a gRPC status and an HTTP status.
+ *
+ * Not in this folder: the implementation of the methods (`grpc`, `http`), and the calls (`clients/node`).
+ */
+export { decodeBase64, encodeBase64 } from "./base64.ts";
+export * from "./backup-codec.ts";
+export * from "./batch-codec.ts";
+export { defaultRetentionOf } from "./default-retention.ts";
+export { recordToJsonPieces } from "./record-json-pieces.ts";
+export * from "./log-info-codec.ts";
+export * from "./consume-codec.ts";
+export * from "./error-details.ts";
+export * from "./produce-groups-codec.ts";
+export * from "./health-codec.ts";
+export * from "./json.ts";
+export * from "./methods.ts";
+export { bytesOf, CONTROL_METHODS, wordOf } from "./plain.ts";
+export * from "./produce-codec.ts";
+export {
+  readHeaderKey,
+  readRecord,
+  readRecordFields,
+  readRecordLine,
+  RECORD_FIELDS,
+  recordToJson,
+  startOfRecord,
+} from "./record-json.ts";
+export * from "./search-codec.ts";
+export * from "./status.ts";
+export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
+export * from "./topic-codec.ts";
+export * from "./schedule-codec.ts";
+export * from "./whole-topic-codec.ts";
+export * from "./work-request-codec.ts";
+export * from "./work-response-codec.ts";

@@ -1,0 +1,100 @@
+import type { MethodDefinition } from "@grpc/grpc-js";
+import { mapMethods } from "#api/methods";
+import type { ControlMethodName } from "#api/methods";
+import {
+  file_cluster_v1_cluster,
+  file_log_v1_log,
+  FileDescriptorProtoSchema,
+  toBinary,
+} from "./schemas.ts";
+
+export const LOG_SERVICE = "log.v1.Log";
+export const CLUSTER_SERVICE = "cluster.v1.Cluster";
+
+export type LogMethodName =
+  | "Produce"
+  | "Consume"
+  | "ConsumeStream"
+  | "ProduceStream"
+  | "GetServers"
+  | "ProduceBatches"
+  | "ConsumeBatches"
+  | "ConsumeTopic"
+  | "CreateProducer"
+  | "GetOffsets"
+  | "ProduceGroups"
+  | "ProduceAll"
+  | "ListTopics"
+  | "Work"
+  | "WorkStream"
+  | "Schedule"
+  | "Search";
+
+/**
+ * A method whose messages are bytes. The caller and the handler encode and decode them. So the
+ * server does not decode what it only forwards, one encoded record can be sent to many readers, and
+ * malformed requests get this server's errors instead of those of grpc-js.
+ */
+export type LogMethod = MethodDefinition<Buffer, Buffer>;
+
+const asItIs = (bytes: Buffer): Buffer => bytes;
+
+function method(
+  name: string,
+  requestStream: boolean,
+  responseStream: boolean,
+  service: string = LOG_SERVICE,
+): LogMethod {
+  return {
+    path: `/${service}/${name}`,
+    originalName: name,
+    requestStream,
+    responseStream,
+    requestSerialize: asItIs,
+    requestDeserialize: asItIs,
+    responseSerialize: asItIs,
+    responseDeserialize: asItIs,
+  };
+}
+
+/** The methods of `log.v1.Log`, for `server.addService` and `client.makeUnaryRequest`. */
+export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.freeze({
+  Produce: method("Produce", false, false),
+  Consume: method("Consume", false, false),
+  ConsumeStream: method("ConsumeStream", false, true),
+  ProduceStream: method("ProduceStream", true, true),
+  GetServers: method("GetServers", false, false),
+  ProduceBatches: method("ProduceBatches", true, true),
+  ConsumeBatches: method("ConsumeBatches", false, true),
+  CreateProducer: method("CreateProducer", false, false),
+  GetOffsets: method("GetOffsets", false, false),
+  ProduceGroups: method("ProduceGroups", true, true),
+  ProduceAll: method("ProduceAll", false, false),
+  ListTopics: method("ListTopics", false, false),
+  Work: method("Work", false, false),
+  WorkStream: method("WorkStream", true, true),
+  Search: method("Search", false, false),
+  Schedule: method("Schedule", false, false),
+  ConsumeTopic: method("ConsumeTopic", false, true),
+});
+
+/** The methods of `cluster.v1.Cluster`. */
+export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = Object.freeze(
+  mapMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
+);
+
+/** The method of `cluster.v1.Backups`. */
+export const BACKUP_METHODS: Readonly<Record<"Backup", LogMethod>> = Object.freeze({
+  Backup: method("Backup", true, true, "cluster.v1.Backups"),
+});
+
+/** The methods of all services, whose names are distinct. */
+export const METHODS: Readonly<Record<LogMethodName | ControlMethodName | "Backup", LogMethod>> =
+  Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS, ...BACKUP_METHODS });
+
+/** The serialized descriptors of `log.proto` and `cluster.proto`, for gRPC's reflection. */
+export function fileDescriptors(): Buffer[] {
+  return [file_log_v1_log, file_cluster_v1_cluster].map(({ proto }) =>
+    Buffer.from(toBinary(FileDescriptorProtoSchema, proto)),
+  );
+}
