@@ -5,6 +5,7 @@ import { argv } from "node:process";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import type { handleBidiStreamingCall, handleUnaryCall } from "@grpc/grpc-js";
 import { LOG_METHODS } from "../../src/api/codecs/index.ts";
+import * as baseLimits from "../../src/base/limits.ts";
 import * as limits from "../../src/protocols/grpc/limits.ts";
 import { widenWindows } from "../../src/protocols/grpc/server.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
@@ -16,7 +17,7 @@ import { answerParent } from "./answer-parent.ts";
  * with `node:http`.
  */
 const server = new Server({
-  "grpc.max_receive_message_length": limits.grpcMessageBytesMax,
+  "grpc.max_receive_message_length": baseLimits.grpcMessageBytesMax,
   "grpc.max_concurrent_streams": limits.connectionStreamsMax,
   "grpc.enable_channelz": 0,
 });

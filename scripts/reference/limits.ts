@@ -1,5 +1,13 @@
 import { groupLanesMax } from "../../src/groups/consumers/core/limits.ts";
-import * as limits from "../../test/support/limits.ts";
+import * as agentLimits from "../../src/agent/limits.ts";
+import * as baseLimits from "../../src/base/limits.ts";
+import * as gossipLimits from "../../src/cluster/gossip/limits.ts";
+import * as replicaLimits from "../../src/cluster/replica/limits.ts";
+import * as grpcLimits from "../../src/protocols/grpc/limits.ts";
+import * as httpLimits from "../../src/protocols/http/limits.ts";
+import * as authLimits from "../../src/server/auth/limits.ts";
+import * as serviceLimits from "../../src/server/service/limits.ts";
+import * as logLimits from "../../src/storage/log/limits.ts";
 import { table } from "./markdown.ts";
 
 const DAY_MS = 86_400_000;
@@ -26,58 +34,61 @@ export function limitTable(): string {
     [
       [
         "a record with its key and headers, except as described below",
-        bytes(limits.recordBytesMax),
+        bytes(baseLimits.recordBytesMax),
       ],
-      ["headers of a record", count(limits.recordHeadersMax)],
+      ["headers of a record", count(baseLimits.recordHeadersMax)],
       [
         "a batch as sent; records in a batch",
-        `${bytes(limits.batchBytesMax)}; ${count(limits.batchRecordsMax)}`,
+        `${bytes(baseLimits.batchBytesMax)}; ${count(baseLimits.batchRecordsMax)}`,
       ],
       [
         "a gzip batch after decompression, when it is appended",
-        bytes(limits.inflatedBatchBytesMax),
+        bytes(baseLimits.inflatedBatchBytesMax),
       ],
       [
         "a compressed batch after decompression, when it is read",
-        bytes(limits.readableBatchBytesMax),
+        bytes(baseLimits.readableBatchBytesMax),
       ],
-      ["records in one `POST /v1/records`", count(limits.httpRecordsMax)],
+      ["records in one `POST /v1/records`", count(httpLimits.httpRecordsMax)],
       [
         "the body of an HTTP request; that of a worker",
-        `${bytes(limits.httpBodyBytesMax)}; ${bytes((limits.httpBodyBytesMax / limits.recordBytesMax) * limits.largeRecordBytesMax)}`,
+        `${bytes(httpLimits.httpBodyBytesMax)}; ${bytes((httpLimits.httpBodyBytesMax / baseLimits.recordBytesMax) * baseLimits.largeRecordBytesMax)}`,
       ],
-      ["the name of a producer", bytes(limits.producerNameBytesMax)],
-      ["idempotent producers that a log remembers", count(limits.producersMax)],
+      ["the name of a producer", bytes(baseLimits.producerNameBytesMax)],
+      ["idempotent producers that a log remembers", count(replicaLimits.producersMax)],
       [
         "appends that a server has accepted and not answered",
-        `${bytes(limits.proposalsBytesMax)} or ${count(limits.proposalsMax)}`,
+        `${bytes(baseLimits.proposalsBytesMax)} or ${count(replicaLimits.proposalsMax)}`,
       ],
       [
         "memory for requests and unread answers of all clients; on small machines a share of the memory",
-        bytes(limits.callersBytesMax),
+        bytes(serviceLimits.callersBytesMax),
       ],
-      ["connections on one port", count(limits.connectionsMax)],
+      ["connections on one port", count(baseLimits.connectionsMax)],
       [
         "calls at the same time: on one connection; in one server",
-        `${count(limits.connectionStreamsMax)}; ${count(limits.callsMax)}`,
+        `${count(grpcLimits.connectionStreamsMax)}; ${count(serviceLimits.callsMax)}`,
       ],
-      ["reads that wait for new records on one server", count(limits.tailWaitersMax)],
-      ["time for a complete HTTP request", seconds(limits.httpRequestTimeoutMs)],
+      ["reads that wait for new records on one server", count(serviceLimits.tailWaitersMax)],
+      ["time for a complete HTTP request", seconds(httpLimits.httpRequestTimeoutMs)],
       [
         "free disk space below which appends are rejected; with larger segments, the size of one segment",
-        bytes(limits.freeBytesMin),
+        bytes(logLimits.freeBytesMin),
       ],
       [
         "size of a segment",
-        `${bytes(limits.segmentBytesMin)} to ${bytes(limits.segmentBytesHighest)}`,
+        `${bytes(baseLimits.segmentBytesMin)} to ${bytes(baseLimits.segmentBytesHighest)}`,
       ],
-      ["members of a cluster that gossip can know", count(limits.gossipMembersMax)],
-      ["servers in `--bootstrap-expect`", count(limits.bootstrapExpectMax)],
-      ["shortest `--autopilot-remove-after`", seconds(limits.autopilotRemoveAfterMsMin)],
-      ["a user event of `proglog members event`: name and data", bytes(limits.gossipEventBytesMax)],
-      ["the configuration file", bytes(limits.configFileBytesMax)],
-      ["lines of an access list", count(limits.policyLinesMax)],
-      ["time for running calls to complete after SIGTERM", seconds(limits.drainTimeoutMs)],
+      ["members of a cluster that gossip can know", count(gossipLimits.gossipMembersMax)],
+      ["servers in `--bootstrap-expect`", count(agentLimits.bootstrapExpectMax)],
+      ["shortest `--autopilot-remove-after`", seconds(agentLimits.autopilotRemoveAfterMsMin)],
+      [
+        "a user event of `proglog members event`: name and data",
+        bytes(baseLimits.gossipEventBytesMax),
+      ],
+      ["the configuration file", bytes(authLimits.configFileBytesMax)],
+      ["lines of an access list", count(authLimits.policyLinesMax)],
+      ["time for running calls to complete after SIGTERM", seconds(serviceLimits.drainTimeoutMs)],
     ],
   );
 }
@@ -86,11 +97,11 @@ export function consumerLimitTable(): string {
   return table(
     ["limit", "value"],
     [
-      ["`concurrency` of a worker", count(limits.workLeasesMax)],
-      ["`leaseMs`", `${seconds(limits.leaseMsMin)} to ${seconds(limits.leaseMsMax)}`],
-      ["the delay of `postpone`", `${count(limits.laneDelayMsMax / DAY_MS)} days`],
-      ["outputs of one record", count(limits.workOutputsMax)],
-      ["size of these outputs together", bytes(limits.workOutputsBytesMax)],
+      ["`concurrency` of a worker", count(baseLimits.workLeasesMax)],
+      ["`leaseMs`", `${seconds(baseLimits.leaseMsMin)} to ${seconds(baseLimits.leaseMsMax)}`],
+      ["the delay of `postpone`", `${count(baseLimits.laneDelayMsMax / DAY_MS)} days`],
+      ["outputs of one record", count(baseLimits.workOutputsMax)],
+      ["size of these outputs together", bytes(baseLimits.workOutputsBytesMax)],
       ["keys of a group that are in work, stuck or postponed", count(groupLanesMax)],
     ],
   );

@@ -21,7 +21,7 @@ import {
 import type { VoteFacts } from "../checkers/index.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";
-import * as limits from "../limits.ts";
+import * as raftLimits from "../../src/cluster/raft/limits.ts";
 import { damageDisk } from "./damage.ts";
 import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 
@@ -124,11 +124,11 @@ export abstract class DiskMachine extends Machine {
   /** Heartbeats and elections take the same time whatever the length of a tick. */
   protected get timing(): ReplicaTiming {
     const { tickMs } = this.site.swarm;
-    const per = limits.tickMs / tickMs;
+    const per = raftLimits.tickMs / tickMs;
     return {
       tickMs,
-      heartbeatTicks: Math.round(limits.heartbeatTicks * per),
-      electionTimeoutTicks: Math.round(limits.electionTimeoutTicks * per),
+      heartbeatTicks: Math.round(raftLimits.heartbeatTicks * per),
+      electionTimeoutTicks: Math.round(raftLimits.electionTimeoutTicks * per),
     };
   }
 

@@ -1,7 +1,7 @@
 import type { Duplex } from "node:stream";
 import { Quota, reportLimit } from "#base";
 import type { Observer } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 
 /** The connections of clients on all ports, from the moment at which their subject is known. */
 export class ConnectionShares {
@@ -12,7 +12,7 @@ export class ConnectionShares {
   readonly #awaitingLogin = new Set<Duplex>();
 
   constructor(connectionsMax: number, observer: Observer) {
-    this.#quota = new Quota(connectionsMax, limits.clientShareOfFree);
+    this.#quota = new Quota(connectionsMax, baseLimits.clientShareOfFree);
     this.#observer = observer;
   }
 

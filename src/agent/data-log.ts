@@ -10,7 +10,7 @@ import type { ReplicaOptions } from "#cluster/replica";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./dependencies.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 
 /** Has the id of the cluster from whose archive a new server has filled its log. */
 export const PREPARED_FOR_FILE = "prepared-for";
@@ -22,7 +22,7 @@ export type DataLogSettings = Pick<
 
 /** For a command that opens a directory without the settings of its server. */
 export function offlineSettings(dataDir: string): DataLogSettings {
-  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
+  const sizes = { segmentBytes: baseLimits.segmentBytesMax, scrubBytesPerSecond: 0 };
   return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
 }
 

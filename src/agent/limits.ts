@@ -1,8 +1,3 @@
-export * from "../server/auth/limits.ts";
-export * from "../groups/kafka/core/limits.ts";
-export * from "../cluster/replica/limits.ts";
-export * from "../cluster/transport/limits.ts";
-
 /** Waiting servers contact each other at this interval to form a cluster, with this timeout. */
 export const bootstrapPauseMs = 300;
 export const bootstrapCallTimeoutMs = 2_000;

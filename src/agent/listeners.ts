@@ -22,6 +22,7 @@ import { explainTakenAddress, KAFKA_PORT } from "./config/settings.ts";
 import type { AgentConfig, SettingName } from "./config/settings.ts";
 import { isLoopback, parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
+import * as baseLimits from "../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Security } from "./security.ts";
 
@@ -102,7 +103,7 @@ export class Listeners {
     this.#security = options.security;
     this.#peers = options.peers;
     this.#groups = options.groups;
-    const connectionsMax = Math.min(processSlots().max, limits.connectionsMax);
+    const connectionsMax = Math.min(processSlots().max, baseLimits.connectionsMax);
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, name, observer, calls, control, kafkaOf } = options;
     const { gate } = options.security;

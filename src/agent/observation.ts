@@ -4,7 +4,7 @@ import { startTelemetry } from "#server/telemetry";
 import type { LineSink, Telemetry, TelemetryOptions } from "#server/telemetry";
 import { LOOPBACK_INCOMPLETE } from "#cluster/transport";
 import type { AgentConfig } from "./config/settings.ts";
-import * as limits from "./limits.ts";
+import * as replicaLimits from "../cluster/replica/limits.ts";
 import { LimitLog } from "./report/limit-log.ts";
 
 /** Options for logs, metrics and traces that are not settings. */
@@ -134,9 +134,9 @@ export class AppendSpans {
     }
   }
 
-  /** Returns the span of `begin`, or undefined if `limits.tracedAppendsMax` appends are already traced. */
+  /** Returns the span of `begin`, or undefined if `replicaLimits.tracedAppendsMax` appends are already traced. */
   begin(begin: () => Span | undefined): Span | undefined {
-    if (this.#open.size >= limits.tracedAppendsMax) return undefined;
+    if (this.#open.size >= replicaLimits.tracedAppendsMax) return undefined;
     const span = begin();
     if (span === undefined) return undefined;
     const append = { span, startedAtMs: this.#clock.now() };

@@ -1,6 +1,6 @@
 /**
- * The limits that several folders share. Each folder has its own in its `limits.ts`, and passes these
- * on. Every queue, buffer and retry has a limit, with the unit at the end of its name, and a reason.
+ * The limits that several folders share. Each folder has its own in its `limits.ts`. Every queue,
+ * buffer and retry has a limit, with the unit at the end of its name, and a reason.
  */
 import { assert } from "./assert.ts";
 

@@ -17,7 +17,7 @@ import {
 import { connect } from "#clients/node";
 import type { Client, ClientTls, ConnectOptions, Position, Topic } from "#clients/node";
 import { CONNECTION_OPTIONS } from "./help.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context } from "./run.ts";
 import { pathVariable, typedPath, variable } from "./user-input.ts";
@@ -220,9 +220,9 @@ export async function connectToFollow(
   await using first = connectTo(context, options, address);
   await first.offsets({ signal: context.signal });
   const retry = {
-    attemptsMax: limits.followRetryAttemptsMax,
-    delayMsMin: limits.retryDelayMsMin,
-    delayMsMax: limits.retryDelayMsMax,
+    attemptsMax: baseLimits.followRetryAttemptsMax,
+    delayMsMin: baseLimits.retryDelayMsMin,
+    delayMsMax: baseLimits.retryDelayMsMax,
   };
   return connect(address, { ...connectOptionsOf(context, options), retry });
 }

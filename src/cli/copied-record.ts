@@ -10,7 +10,7 @@ import {
 } from "#base";
 import type { RecordInput } from "#base";
 import { encodeLz4, openBatch } from "#storage/compression";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
@@ -25,7 +25,7 @@ export function toAppend<R extends RecordInput>(record: R): R {
 /** Whether a record has more bytes or headers than a topic takes by default. */
 export function isOversized(record: RecordInput): boolean {
   const headers = record.headers?.length ?? 0;
-  return recordBytes(record) > limits.recordBytesMax || headers > limits.recordHeadersMax;
+  return recordBytes(record) > baseLimits.recordBytesMax || headers > baseLimits.recordHeadersMax;
 }
 
 /**
@@ -35,16 +35,19 @@ export function isOversized(record: RecordInput): boolean {
 export function oversizedBatch(
   record: RecordInput,
   place: string,
-  recordLimit: number = limits.recordBytesMax,
+  recordLimit: number = baseLimits.recordBytesMax,
 ): Uint8Array {
   const bytes = recordBytes(record);
   const headers = record.headers?.length ?? 0;
   const builder = new BatchBuilder({ bytesMax: Infinity });
   builder.addChecked(record, Date.now());
   const plain = builder.finish();
-  if (bytes <= recordLimit && headers <= limits.recordHeadersMax) return plain;
+  if (bytes <= recordLimit && headers <= baseLimits.recordHeadersMax) return plain;
   const records = plain.subarray(BATCH_OVERHEAD_BYTES);
-  if (records.length <= limits.readableBatchBytesMax && headers <= limits.readableHeadersMax) {
+  if (
+    records.length <= baseLimits.readableBatchBytesMax &&
+    headers <= baseLimits.readableHeadersMax
+  ) {
     const batch = replaceRecords(plain, encodeLz4(records), BATCH_CODEC.lz4);
     if (batch.length <= batchLimitOf(recordLimit)) return batch;
   }

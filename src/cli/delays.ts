@@ -11,6 +11,7 @@ import type {
   WholeTopic,
 } from "#clients/node";
 import { moment } from "./client-options.ts";
+import * as baseLimits from "../base/limits.ts";
 import * as limits from "./limits.ts";
 import { withUnit } from "./operator.ts";
 import { notice } from "./output/notice.ts";
@@ -86,7 +87,8 @@ export async function produceScheduled(
       failed.signal.throwIfAborted();
       calls.push(send(record, ++count));
       bytes += recordBytes(record);
-      if (bytes < limits.recordBytesMax && calls.length < limits.scheduleChangesMax) continue;
+      if (bytes < baseLimits.recordBytesMax && calls.length < baseLimits.scheduleChangesMax)
+        continue;
       await Promise.all([...calls.splice(0), out.flush()]);
       bytes = 0;
     }

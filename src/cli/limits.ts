@@ -1,7 +1,4 @@
-import { partitionsMax, topicSettingsBytesMax } from "../api/codecs/limits.ts";
-
-export * from "../api/codecs/limits.ts";
-export * from "../server/auth/limits.ts";
+import { partitionsMax, topicSettingsBytesMax } from "../base/limits.ts";
 
 /** The time to write the last log lines when the process stops. */
 export const lastLinesTimeoutMs = 2_000;

@@ -1,10 +1,10 @@
 import { ProglogError, textChunks } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 /** The longest JSON line of a record: each byte can become an escape of six characters. */
-export const JSON_LINE_BYTES_MAX: number = 6 * limits.recordBytesMax + 64 * 1024;
+export const JSON_LINE_BYTES_MAX: number = 6 * baseLimits.recordBytesMax + 64 * 1024;
 /** Initial size of the buffer for an incomplete line. */
 const BEGINNING_BYTES_MIN = 1024;
 

@@ -11,7 +11,7 @@ import {
 import { connect } from "#clients/node";
 import { FakeLogServer } from "../clients/node/testing/fake-log-server.ts";
 import { oversizedBatch } from "./copied-record.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../base/limits.ts";
 import { PartitionMirror } from "./mirror/partition-mirror.ts";
 
 async function valuesAt(address: string): Promise<string[]> {
@@ -233,7 +233,7 @@ test("the same log as source and target is an error", { timeout: 30_000 }, async
 test("a failed append before an oversized record is an error", async () => {
   await using from = await FakeLogServer.start();
   await using to = await FakeLogServer.start();
-  const batch = oversizedBatch({ value: new Uint8Array(limits.recordBytesMax + 1) }, "it");
+  const batch = oversizedBatch({ value: new Uint8Array(baseLimits.recordBytesMax + 1) }, "it");
   from.add("a");
   from.addBatch(batch);
   to.onBatch = (each) => {

@@ -10,6 +10,8 @@ import { gzipSync } from "node:zlib";
 import { CommandSender } from "../../src/agent/cluster/command-sender.ts";
 import { ConnectionShares } from "../../src/agent/connection-shares.ts";
 import * as agentLimits from "../../src/agent/limits.ts";
+import * as baseLimits from "../../src/base/limits.ts";
+import * as authLimits from "../../src/server/auth/limits.ts";
 import { HeldPolls } from "../../src/agent/work/held-polls.ts";
 import { WorkSender } from "../../src/agent/work/work-link.ts";
 import { encodeWorkResponse } from "../../src/api/codecs/index.ts";
@@ -223,7 +225,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
         Object.assign(keys, { iterations: 1 });
       }
       const passwords = new Passwords({ value, version: 1, onChange: () => ignore }, observer);
-      const order = await new Order().race(agentLimits.passwordChecksWaitingMax, (subject) => {
+      const order = await new Order().race(authLimits.passwordChecksWaitingMax, (subject) => {
         const login = passwords.begin("PLAIN").next(bytes(`\0${subject}\0b`));
         if (subject === "bob") return login;
         return login.catch((caught: unknown) => {
@@ -464,7 +466,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const load = times(2_000, () => order.note("alice", send("alice")));
       await assert.rejects(send("alice"), FULL);
       await send("bob");
-      clock.advance(agentLimits.controlTimeoutMs);
+      clock.advance(baseLimits.controlTimeoutMs);
       for (const answer of slow) answer();
       await Promise.all(load);
       await nextTurn();

@@ -8,7 +8,7 @@ import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
 import { systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
-import * as limits from "../support/limits.ts";
+import * as baseLimits from "../../src/base/limits.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { runCli } from "../support/server.ts";
 
@@ -45,7 +45,7 @@ function hurryRetention(t: TestContext): void {
   t.mock.method(systemClock, "after", (ms: number, task: () => void) => {
     // Time limits of the same length must stay.
     const isPass =
-      ms === limits.retentionIntervalMs && /Retention\.start/.test(new Error().stack ?? "");
+      ms === baseLimits.retentionIntervalMs && /Retention\.start/.test(new Error().stack ?? "");
     return after(isPass ? 20 : ms, task);
   });
 }

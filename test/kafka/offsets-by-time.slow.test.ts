@@ -29,6 +29,7 @@ import { ClusterLog, ReplicaPartition } from "../../src/cluster/replica/cluster-
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
 import { firstAtTime, processMeter } from "../../src/server/service/index.ts";
 import type { PartitionReader } from "../../src/server/service/index.ts";
+import * as baseLimits from "../../src/base/limits.ts";
 import * as limits from "../../src/server/service/limits.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
@@ -232,7 +233,7 @@ test("a search that runs out of time fails, and the next one continues", async (
   const partitions = [{ partitionIndex: 0, committedOffset: 0, committedMetadata: "" }];
   const topics = [{ name: "copied", partitions }];
   await subject.kafka.ask(OFFSET_COMMIT, 2, { groupId: "billing", topics });
-  readMs = 0.45 * limits.controlTimeoutMs;
+  readMs = 0.45 * baseLimits.controlTimeoutMs;
   const { stdout, stderr } = await runCli([
     ...["group", "reset", "billing", "--topic", "copied", "--to", new Date(185).toISOString()],
     ...["--address", subject.server.address],

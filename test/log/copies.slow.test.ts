@@ -20,7 +20,7 @@ import {
   withoutRemoved,
 } from "../../src/storage/log/index.ts";
 import type { CompactionStep, Log, LogOptions } from "../../src/storage/log/index.ts";
-import { topicStateBytesMax } from "../../src/storage/log/limits.ts";
+import { topicStateBytesMax } from "../../src/base/limits.ts";
 import { COMPACT, CopyRig, keyedBatch, PLACE, readAllRecords, readsOf } from "./copy-rig.ts";
 import { compactByHand } from "./rounds.ts";
 import { TransactionRig } from "./transaction-rig.ts";

@@ -7,6 +7,7 @@ import { heldEntries, seededRandom } from "../../src/base/index.ts";
 import { openLog } from "../../src/clients/embedded/index.ts";
 import type { EmbeddedLog } from "../../src/clients/embedded/index.ts";
 import { offsetsOf } from "../../src/storage/log/index.ts";
+import * as baseLimits from "../../src/base/limits.ts";
 import * as limits from "../../src/storage/log/limits.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -138,7 +139,7 @@ test("a read loads one large entry at a time, and counts it", async () => {
   const disk = new FaultDisk({ random: seededRandom(1) });
   const options = { disk, clock: new ManualClock(), tailCacheBytesMax: 0, freeBytesMin: 0 };
   await using log = await openLog("/data", options);
-  const bytes = limits.entryPayloadBytesMax;
+  const bytes = baseLimits.entryPayloadBytesMax;
   await log.createTopic("small", { settings: { "max.message.bytes": String(bytes) } });
   for (const size of [1, bytes, 1, bytes, bytes]) {
     await log.topic("small").append([{ value: new Uint8Array(size) }]);

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { NO_MEMBERS } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { FENCE_BYTES } from "../../src/storage/log/index.ts";
+import * as raftLimits from "../../src/cluster/raft/limits.ts";
 import * as limits from "../../src/cluster/replica/limits.ts";
 import { Cluster, DIRECTORY } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
@@ -485,7 +486,7 @@ describe("members (A14, D14)", () => {
     }
     assert.equal(refusals[0], refusals[1], "the same error with the same message");
     cluster.crash(lost);
-    await cluster.run(limits.replacedSilentMs + 2 * limits.tickMs);
+    await cluster.run(limits.replacedSilentMs + 2 * raftLimits.tickMs);
     const asTheLeader = leader.running.members.addLearner({ ...leader.member, replicaId: 78 });
     await assert.rejects(cluster.wait(asTheLeader), { code: "CONFIGURATION" }, "it lives");
     const fresh = await cluster.join(member);

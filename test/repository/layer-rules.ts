@@ -148,7 +148,7 @@ export function layerOf(path: string): string {
 
 /**
  * Imports that violate the table or bypass a folder's index.ts. Tests may import anything,
- * and a `limits.ts` passes on those of lower folders.
+ * and a limit is imported from the `limits.ts` that defines it.
  */
 export function findLayerViolations(sources: readonly Source[]): string[] {
   return sources.filter((source) => !isTest(source.path)).flatMap(violationsOf);
@@ -171,8 +171,7 @@ function violationsOf(source: Source): string[] {
     if (!target.startsWith("src/") || !allowed.includes(other)) {
       return [`${source.path}: "${layer}" may not import "${other}"`];
     }
-    const passesLimits = [source.path, target].every((path) => path.endsWith("/limits.ts"));
-    return passesLimits ||
+    return target.endsWith("/limits.ts") ||
       (layer === "sim" ? target === `src/${other}/index.ts` : specifier === `#${other}`)
       ? []
       : [

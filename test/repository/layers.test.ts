@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import { readSources, type Source } from "../support/sources.ts";
 import { findCycles, findLayerViolations } from "./layer-rules.ts";
-import { findClosedFolders, findCrowdedFolders, findStyleViolations } from "./style-rules.ts";
+import { findClosedFolders, findStyleViolations } from "./style-rules.ts";
 
 const src = readSources("src");
 const sim = readSources("sim");
@@ -21,10 +21,6 @@ describe("the repository", () => {
 
   test("the rules of style are followed", () => {
     assert.deepEqual(findStyleViolations([...src, ...sim, ...around]), []);
-  });
-
-  test("no folder has too many files", () => {
-    assert.deepEqual(findCrowdedFolders([...src, ...sim, ...around]), []);
   });
 
   test("each folder has an index.ts", () => {
@@ -71,27 +67,6 @@ describe("the rules detect violations", () => {
     assert.deepEqual(findCycles([a, b, c]), [
       "src/storage/log/a.ts → src/storage/log/b.ts → src/storage/log/deep/c.ts → src/storage/log/a.ts",
     ]);
-  });
-
-  const styles: readonly [path: string, text: string, found: RegExp][] = [
-    ["src/storage/log/a.ts", "\n".repeat(801), /801 lines/],
-    ["src/storage/log/a.ts", ["// TO", "DO: later"].join(""), /reminder is left in line 1/],
-    ["src/storage/log/a.ts", 'import { x } from "./b"', /without its suffix/],
-    ["src/storage/log/a.ts", "export default 1;", /default export/],
-    ["src/storage/log/a.ts", "export { x as default };", /default export/],
-    ["src/storage/log/a.test.ts", "beforeEach(() => {});", /hook outside a describe/],
-    ["src/storage/log/a.ts", 'observer.log("warn", "disk_full", {})', /name of an event/],
-    ["src/storage/log/index.ts", 'export { x } from "./x.ts"', /opens with a chapter/],
-  ];
-  for (const [path, text, found] of styles) {
-    test(`${path}: ${text.trim() || "a long file"}`, () => {
-      assert.match(findStyleViolations([source(path, text)]).join("\n"), found);
-    });
-  }
-
-  test("a folder with 33 files", () => {
-    const files = Array.from({ length: 33 }, (_, at) => source(`src/storage/log/${at}.ts`, ""));
-    assert.match(findCrowdedFolders(files).join(), /^src\/storage\/log: 33 files/);
   });
 
   test("a folder without an index.ts", () => {

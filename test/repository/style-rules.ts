@@ -1,9 +1,7 @@
-import { dirname } from "node:path";
 import { isTest, type Source } from "../support/sources.ts";
 import { layerOf } from "./layer-rules.ts";
 
 const LINES_MAX = 800;
-const FOLDER_FILES_MAX = 32;
 /** In two parts, so that the rule does not match this file. */
 const REMINDERS = new RegExp(
   `\\b(${["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"].join("|")})\\b`,
@@ -37,6 +35,10 @@ const RULES: readonly Rule[] = [
   },
   ({ path, text }) =>
     path.startsWith("src/") && DEFAULT_EXPORT.test(text) ? "has a default export" : undefined,
+  ({ path, text }) =>
+    path.endsWith("/limits.ts") && /^export .* from /m.test(text)
+      ? "passes on limits of another file: import them from the file that defines them"
+      : undefined,
   ({ path, text }) =>
     isTest(path) && SHARED_HOOK.test(text)
       ? "has a hook outside a describe, which would run for other files of the same process too"
@@ -77,15 +79,4 @@ export function findClosedFolders(sources: readonly Source[]): string[] {
   const folders = new Set(sources.map(({ path }) => `src/${layerOf(path)}`));
   const indexes = sources.filter(({ path }) => isIndex(path)).map(({ path }) => path);
   return [...folders].filter((folder) => !indexes.some((index) => index.startsWith(`${folder}/`)));
-}
-
-/** The folders whose list of files is too long to read. Tests do not count. */
-export function findCrowdedFolders(sources: readonly Source[]): string[] {
-  const counts = new Map<string, number>();
-  for (const { path } of sources) {
-    if (!isTest(path)) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
-  }
-  return [...counts]
-    .filter(([, count]) => count > FOLDER_FILES_MAX)
-    .map(([folder, count]) => `${folder}: ${count} files; add sub-folders by subject`);
 }

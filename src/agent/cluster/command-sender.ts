@@ -1,6 +1,7 @@
 import { limitError, reported, Semaphore } from "#base";
 import type { Clock, ConfigurationMember, Observer, ProglogError } from "#base";
 import type { PeerCalls } from "#cluster/transport";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** Sends a follower's commands to the leader. A limited number runs at a time, and subjects take turns. */
@@ -16,7 +17,7 @@ export class CommandSender {
     this.#observer = observer;
   }
 
-  /** Rejects like `PeerCalls.call`. A command that gets no turn within `limits.controlTimeoutMs` is never sent. */
+  /** Rejects like `PeerCalls.call`. A command that gets no turn within `baseLimits.controlTimeoutMs` is never sent. */
   send(
     leader: ConfigurationMember,
     payload: Uint8Array,
@@ -33,7 +34,7 @@ export class CommandSender {
         refuse();
         return;
       }
-      const cancelRefusal = this.#clock.after(limits.controlTimeoutMs, refuse);
+      const cancelRefusal = this.#clock.after(baseLimits.controlTimeoutMs, refuse);
       const exchange = async (): Promise<void> => {
         cancelRefusal();
         if (!isRefused) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));

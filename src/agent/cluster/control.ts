@@ -23,7 +23,8 @@ import type { CallAccess, Caller, ClusterControl, Gate, Handlers } from "#server
 import type { PeerCalls } from "#cluster/transport";
 import type { MembersSeen } from "../dependencies.ts";
 import type { Eraser } from "../erasure/eraser.ts";
-import { erasureTimeoutMs } from "../erasure/limits.ts";
+import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { tieringOf } from "../report/tiering.ts";
 import type { AppendDrain } from "./append-drain.ts";
@@ -224,7 +225,7 @@ export class AgentControl implements ClusterControl {
       request: encodeRequest({ ...request, log }),
       caller,
     });
-    const timeoutMs = slow ? erasureTimeoutMs : limits.controlTimeoutMs;
+    const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
     const answer = this.#sender.send(leader, payload, access?.caller.subject ?? creator, timeoutMs);
     return decodeResponse(
       await answer.catch((caught: unknown) => {

@@ -2,6 +2,7 @@ import { membersOf, ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
+import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 /**
@@ -70,7 +71,7 @@ export function answeringFollowers({
 }: Replica): readonly ConfigurationMember[] {
   return membersOf(status.configuration).filter(
     ({ replicaId }) =>
-      replicaId !== ownId && members.silentMs(replicaId) < limits.peerStoppingMsMax,
+      replicaId !== ownId && members.silentMs(replicaId) < transportLimits.peerStoppingMsMax,
   );
 }
 

@@ -5,7 +5,7 @@ import type { DataDirectory } from "#storage/log";
 import type { PeerMessage, Replica } from "#cluster/replica";
 import { dialPlain, Mux } from "#cluster/transport";
 import { ManualClock, PeerServer, until } from "../../cluster/transport/testing/peer-server.ts";
-import * as limits from "../limits.ts";
+import * as transportLimits from "../../cluster/transport/limits.ts";
 import type { Security } from "../security.ts";
 import { Links } from "./links.ts";
 import { PeerAddresses } from "./peer-addresses.ts";
@@ -173,6 +173,6 @@ test("two servers that accept and then close each other's connections pause befo
   for (let turn = 0; turn < 500; turn++) await new Promise(setImmediate);
   assert.ok(dials <= 2 * channels, `${dials} dials while no time passed`);
   const before = dials;
-  clock.advance(limits.peerRetryMsMax);
+  clock.advance(transportLimits.peerRetryMsMax);
   await until(() => dials > before);
 });

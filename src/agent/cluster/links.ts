@@ -33,7 +33,7 @@ import type {
 } from "#cluster/transport";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts, PeerSecurity } from "../dependencies.ts";
-import * as limits from "../limits.ts";
+import * as transportLimits from "../../cluster/transport/limits.ts";
 import type { PeerAddresses } from "./peer-addresses.ts";
 
 interface LinksOptions {
@@ -168,7 +168,7 @@ export class Links {
   }
 
   #noteLevel({ replicaId, featureLevelMax }: PeerIdentity): void {
-    if (this.#levels.size >= limits.peerConnectionsMax) this.#levels.clear();
+    if (this.#levels.size >= transportLimits.peerConnectionsMax) this.#levels.clear();
     this.#levels.set(replicaId, featureLevelMax);
   }
 

@@ -1,7 +1,7 @@
 import { labelsBy, membersOf } from "#base";
 import type { Observer } from "#base";
 import type { Replica } from "#cluster/replica";
-import * as limits from "../limits.ts";
+import * as replicaLimits from "../../cluster/replica/limits.ts";
 
 const ROLE = labelsBy("role");
 const ROLES = ["follower", "preCandidate", "candidate", "leader"] as const;
@@ -57,7 +57,7 @@ export class ClusterMetrics {
     const { voters } = status.configuration;
     return voters.filter(
       ({ replicaId }) =>
-        replicaId !== ownId && members.missedMs(replicaId) >= limits.replacedSilentMs,
+        replicaId !== ownId && members.missedMs(replicaId) >= replicaLimits.replacedSilentMs,
     ).length;
   }
 

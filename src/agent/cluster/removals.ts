@@ -2,6 +2,7 @@ import { Deferred, LAST_COPY_ADVICE, membersOf, ProglogError, sleep } from "#bas
 import type { Clock, ConfigurationMember } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { Hello, HelloAnswer, Refused } from "#cluster/transport";
+import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 const REMOVED = "this server was removed from its cluster";
@@ -135,7 +136,7 @@ export class Removals {
 function remember(ids: Set<number>, replicaId: number): void {
   ids.add(replicaId);
   const [oldest] = ids;
-  if (ids.size > limits.peersLearnedMax && oldest !== undefined) ids.delete(oldest);
+  if (ids.size > transportLimits.peersLearnedMax && oldest !== undefined) ids.delete(oldest);
 }
 
 /**

@@ -6,7 +6,7 @@ import { ENTRY_TYPE, silentObserver } from "#base";
 import type { Labels } from "#base";
 import { encodeTopicChange, TopicTable } from "#storage/log";
 import type { TopicChange } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { TopicMetrics } from "./topic-metrics.ts";
 
 function change(topics: TopicTable, index: number, request: TopicChange): void {
@@ -23,19 +23,19 @@ test("the oldest partitions have metrics, and others follow when a topic is dele
     if (value === undefined) shown.delete(topic);
     else shown.set(topic, value);
     // A metric has no room for more series.
-    assert.ok(shown.size <= limits.metricSeriesMax);
+    assert.ok(shown.size <= baseLimits.metricSeriesMax);
   };
   const metrics = new TopicMetrics(() => topics, { ...silentObserver, gauge });
 
-  for (let index = 1; index <= limits.metricSeriesMax + 2; index++) {
+  for (let index = 1; index <= baseLimits.metricSeriesMax + 2; index++) {
     change(topics, index, { kind: "create", name: `t${index}`, partitions: 1, settings: {} });
   }
   metrics.collect();
-  assert.equal(shown.size, limits.metricSeriesMax);
-  assert.ok(shown.has("t1") && !shown.has(`t${limits.metricSeriesMax + 1}`));
+  assert.equal(shown.size, baseLimits.metricSeriesMax);
+  assert.ok(shown.has("t1") && !shown.has(`t${baseLimits.metricSeriesMax + 1}`));
 
   change(topics, 1_000, { kind: "delete", topicId: 1 });
   metrics.collect();
-  assert.equal(shown.size, limits.metricSeriesMax);
-  assert.ok(!shown.has("t1") && shown.has(`t${limits.metricSeriesMax + 1}`));
+  assert.equal(shown.size, baseLimits.metricSeriesMax);
+  assert.ok(!shown.has("t1") && shown.has(`t${baseLimits.metricSeriesMax + 1}`));
 });

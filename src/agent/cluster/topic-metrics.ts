@@ -1,6 +1,6 @@
 import type { Labels, Observer } from "#base";
 import type { Partition, TopicTable } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 interface Shown {
   readonly labels: Labels;
@@ -56,7 +56,7 @@ function* oldestPartitions({ all }: TopicTable): Generator<Partition> {
   let count = 0;
   for (const topic of all) {
     for (const partition of topic.partitions) {
-      if (count++ === limits.metricSeriesMax) return;
+      if (count++ === baseLimits.metricSeriesMax) return;
       yield partition;
     }
   }

@@ -11,7 +11,7 @@ import {
   ProglogError,
   zeroKeepsAll,
 } from "#base";
-import * as limits from "../limits.ts";
+import * as authLimits from "../../server/auth/limits.ts";
 import { conflictsOf } from "./conflicts.ts";
 import { keyOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig, SettingName } from "./settings.ts";
@@ -136,8 +136,8 @@ async function readConfigFile(file: string): Promise<unknown> {
   let content: Buffer;
   try {
     const { size } = await stat(file);
-    if (size > limits.configFileBytesMax) {
-      throw new Error(`it has ${size} bytes; at most ${limits.configFileBytesMax} are allowed`);
+    if (size > authLimits.configFileBytesMax) {
+      throw new Error(`it has ${size} bytes; at most ${authLimits.configFileBytesMax} are allowed`);
     }
     content = await readFile(file);
   } catch (cause) {

@@ -1,6 +1,11 @@
 import { hostname } from "node:os";
 import { DEFAULT_PARTITIONS, ProglogError } from "#base";
 import type { LogLevel } from "#base";
+import * as baseLimits from "../../base/limits.ts";
+import * as raftLimits from "../../cluster/raft/limits.ts";
+import * as replicaLimits from "../../cluster/replica/limits.ts";
+import * as groupLimits from "../../groups/kafka/core/limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import * as limits from "../limits.ts";
 import { defaultDataDir } from "./default-data-dir.ts";
 import * as values from "./values.ts";
@@ -215,7 +220,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<number>",
     description:
       "partitions of a topic that a Kafka client creates on first use, or without stating their number",
-    schema: values.positiveCount(limits.topicPartitionsMax),
+    schema: values.positiveCount(baseLimits.topicPartitionsMax),
     fallback: () => DEFAULT_PARTITIONS,
   },
   kafkaTopicRetentionMs: retention(
@@ -230,21 +235,21 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<duration>",
     description: "wait for further members before a new Kafka consumer group gets its partitions",
     schema: values.duration,
-    fallback: () => limits.groupInitialDelayMs,
+    fallback: () => groupLimits.groupInitialDelayMs,
     fallbackText: "3s",
   },
   kafkaSessionTimeoutMin: {
     argument: "<duration>",
     description: "shortest session.timeout.ms that a Kafka consumer may ask for",
     schema: values.durationBetween(1, limits.kafkaTimeoutSettingMsMax),
-    fallback: () => limits.groupSessionMsMin,
+    fallback: () => groupLimits.groupSessionMsMin,
     fallbackText: "6s",
   },
   kafkaSessionTimeoutMax: {
     argument: "<duration>",
     description: "longest session.timeout.ms that a Kafka consumer may ask for",
     schema: values.durationBetween(1, limits.kafkaTimeoutSettingMsMax),
-    fallback: () => limits.groupSessionMsMax,
+    fallback: () => groupLimits.groupSessionMsMax,
     fallbackText: "30m",
   },
   kafkaTransactionTimeoutMax: {
@@ -253,7 +258,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "longest transaction.timeout.ms that a Kafka producer may ask for; an open transaction can " +
       "hold back readers and retention for so long",
     schema: values.durationBetween(1_000, limits.kafkaTimeoutSettingMsMax),
-    fallback: () => limits.transactionTimeoutMsMax,
+    fallback: () => baseLimits.transactionTimeoutMsMax,
     fallbackText: "15m",
   },
   console: flag("serve the console, a web page for topics, records and groups, under /console"),
@@ -341,7 +346,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<number>",
     description:
       "with --autopilot-remove-after, never remove a server if fewer voters than this would remain",
-    schema: values.count(limits.raftMembersMax),
+    schema: values.count(raftLimits.raftMembersMax),
     fallback: () => 3,
   },
   advertiseRpcAddr: optionalAddress(
@@ -397,8 +402,8 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   segmentBytes: size(
     "size at which a segment file is closed and the next one begins",
-    limits.segmentBytesMax,
-    values.bytes(limits.segmentBytesMin, limits.segmentBytesHighest),
+    baseLimits.segmentBytesMax,
+    values.bytes(baseLimits.segmentBytesMin, baseLimits.segmentBytesHighest),
   ),
   retentionBytes: retention(
     "size",
@@ -417,23 +422,23 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   scrubBytesPerSecond: size(
     "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",
-    limits.scrubBytesPerSecond,
+    logLimits.scrubBytesPerSecond,
   ),
   catchUpBytesPerSecond: size(
     "bytes per second that the leader reads for each server that is behind; 0: no limit",
-    limits.catchUpBytesPerSecond,
+    replicaLimits.catchUpBytesPerSecond,
   ),
   compactionInterval: {
     argument: "<duration>",
     description: "time between two searches for partitions to compact",
     schema: values.durationBetween(limits.compactionIntervalMsMin, limits.compactionIntervalMsMax),
     withoutUnit: "warn",
-    fallback: () => limits.compaction.intervalMs,
+    fallback: () => replicaLimits.compaction.intervalMs,
     fallbackText: "10s",
   },
   compactionBytesPerSecond: size(
     "bytes per second that compaction writes; 0: no limit",
-    limits.compaction.bytesPerSecond,
+    replicaLimits.compaction.bytesPerSecond,
   ),
   compactionExtraBytesPerHour: size(
     "what compaction may copy of each topic beyond four times its appends; 0: no limit",
@@ -441,7 +446,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   compactionKeyTableBytes: size(
     "memory for the keys of a partition; with less, compaction reads it more often",
-    limits.compaction.keyTableBytesMax,
+    replicaLimits.compaction.keyTableBytesMax,
     values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
   ),
   archive: {

@@ -1,6 +1,3 @@
-export { erasedRangesMax } from "#storage/log";
-export { erasureTimeoutMs } from "../../api/codecs/limits.ts";
-
 const MiB = 1024 * 1024;
 
 /** One read of a search. */

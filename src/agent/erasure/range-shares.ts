@@ -1,6 +1,6 @@
 /** Shares the ranges of erased records that the log can remember between the administrators of topics. */
 import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
-import * as limits from "./limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 
 /** Whether the client that asks for an erasure may administer a topic. */
 export type Administers = (topic: string) => boolean;
@@ -29,7 +29,7 @@ export class RangeShares {
     }
     // An administrator of the cluster has the share of the one topic. Otherwise, other teams could use it up.
     const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
-    const quota = new Quota(limits.erasedRangesMax);
+    const quota = new Quota(logLimits.erasedRangesMax);
     for (const [id, count] of counts) {
       const name = table.withId(id)?.name ?? this.#names.get(id);
       if (name !== undefined) this.#names.set(id, name);

@@ -13,6 +13,8 @@ import { placeOfError } from "#groups/consumers/driver";
 import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import { Batches } from "./batches.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import * as limits from "./limits.ts";
 import { mayHaveLetters, testsOf } from "./sought.ts";
 import type { Sought } from "./sought.ts";
@@ -162,7 +164,7 @@ export class Search {
     const payload = Buffer.from(JSON.stringify(this.#sought));
     let answer: PeerAnswer;
     try {
-      const options = { signal, timeoutMs: limits.erasureTimeoutMs };
+      const options = { signal, timeoutMs: apiLimits.erasureTimeoutMs };
       const bytes = await calls.call(member, "findRemoved", payload, options);
       answer = JSON.parse(Buffer.from(bytes).toString()) as PeerAnswer;
     } catch (error) {
@@ -266,12 +268,12 @@ export class Search {
       if (from < left.to) this.readable.add({ ...left, from, index: 0 });
     }
     if (!this.#isFull) return;
-    const message = `the records are in more than ${limits.erasedRangesMax} ranges of offsets, and a log cannot remember so many: erase wider ranges by their offsets`;
+    const message = `the records are in more than ${logLimits.erasedRangesMax} ranges of offsets, and a log cannot remember so many: erase wider ranges by their offsets`;
     throw limitError("erased_ranges", message, { details: { retryable: "false" } });
   }
 
   get #isFull(): boolean {
-    return this.found.count > limits.erasedRangesMax;
+    return this.found.count > logLimits.erasedRangesMax;
   }
 
   #noteUnreadable({ topicId, partition }: PartitionId, { message }: ProglogError): void {

@@ -6,6 +6,7 @@
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { AgentConfig } from "../config/settings.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Readiness } from "../status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
@@ -291,7 +292,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
 /** Only the leader has these gauges. */
 function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
-    if (value < limits.tableNearlyFullRatio) continue;
+    if (value < baseLimits.tableNearlyFullRatio) continue;
     const table = labels["table"] ?? "";
     yield warning(
       "table-nearly-full",

@@ -30,6 +30,7 @@ import type {
 import { isPoll } from "#server/service";
 import type { WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 const WHOLE = 0;
@@ -131,7 +132,7 @@ export class WorkSender {
     payload: Buffer,
   ): Promise<Buffer> {
     const { member, replaced: signal } = leader;
-    const options = { timeoutMs: limits.forwardTimeoutMs, signal };
+    const options = { timeoutMs: baseLimits.forwardTimeoutMs, signal };
     try {
       return asBuffer(await this.#calls.call(member, method, payload, options));
     } catch (caught) {
@@ -204,7 +205,9 @@ export class WorkReceiver {
         "too many large records wait for this server: repeat the call, or call the leader",
       );
     }
-    const cancelExpiry = this.#clock.after(limits.forwardTimeoutMs, () => this.#drop(from, ticket));
+    const cancelExpiry = this.#clock.after(baseLimits.forwardTimeoutMs, () =>
+      this.#drop(from, ticket),
+    );
     this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
     // The follower has no more calls than these, so it has given up the oldest.
     const [oldest = ticket] = answers.keys();

@@ -21,6 +21,7 @@ import type { AppendGate, OlderServers, Replica } from "#cluster/replica";
 import { isPoll } from "#server/service";
 import type { Topics, WorkCaller, WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
+import * as replicaLimits from "../../cluster/replica/limits.ts";
 import * as limits from "../limits.ts";
 import { HeldPolls } from "./held-polls.ts";
 import type { HeldPoll } from "./held-polls.ts";
@@ -184,7 +185,7 @@ export class WorkRouter implements WorkControl {
     const former = this.#leader;
     if (member?.replicaId === former?.member.replicaId) return;
     // A leader that has handed over still answers. One that is cut off would hold the calls for seconds.
-    if (former !== undefined) clock.after(limits.leaderWaitMs, former.replace);
+    if (former !== undefined) clock.after(replicaLimits.leaderWaitMs, former.replace);
     const controller = new AbortController();
     setMaxListeners(0, controller.signal);
     this.#leader = member && {

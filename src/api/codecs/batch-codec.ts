@@ -1,7 +1,7 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
 import { invalid, type ProglogError } from "#base";
 import type { AppendAnswer } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,
@@ -100,8 +100,8 @@ export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined 
   const requests: Buffer[] = [];
   do {
     if (!isAtSeveral()) throw misplacedSeveral();
-    if (requests.push(reader.bytes() as Buffer) > limits.severalBatchesMax) {
-      throw invalid(`a message has more than ${limits.severalBatchesMax} requests`);
+    if (requests.push(reader.bytes() as Buffer) > baseLimits.severalBatchesMax) {
+      throw invalid(`a message has more than ${baseLimits.severalBatchesMax} requests`);
     }
   } while (reader.next());
   return requests;
@@ -161,8 +161,8 @@ function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) =
   while (reader.next()) {
     if (reader.field === 1) messages.push(decodeOne(reader.bytes()));
     else reader.skip();
-    if (messages.length > limits.appendPartsMax)
-      throw invalid(`a message has more than ${limits.appendPartsMax} batches`);
+    if (messages.length > baseLimits.appendPartsMax)
+      throw invalid(`a message has more than ${baseLimits.appendPartsMax} batches`);
   }
   return messages;
 }

@@ -1,6 +1,7 @@
 import { Metadata } from "@grpc/grpc-js";
 import { outOfRangeMessage, ProglogError } from "#base";
 import type { ErrorDetails } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import {
   encodeFields,
@@ -86,7 +87,7 @@ export function hasErrorInfo(caught: unknown): boolean {
  * percent-encoding throws for them.
  */
 function headerText(text: string): string {
-  return Buffer.from(text.slice(0, limits.errorTextCharsMax)).toString("utf8");
+  return Buffer.from(text.slice(0, baseLimits.errorTextCharsMax)).toString("utf8");
 }
 
 /**

@@ -1,7 +1,5 @@
 import { recordHeadersMax } from "../../base/limits.ts";
 
-export * from "../../base/limits.ts";
-
 const KiB = 1024;
 
 /** Requests in one ProduceGroups message. */

@@ -11,7 +11,7 @@ import type {
   Plain,
 } from "#api/methods";
 import { describe } from "./json.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { decode, encode } from "./messages.ts";
 import type { Decoded } from "./messages.ts";
 import * as wire from "./schemas.ts";
@@ -153,8 +153,8 @@ function whole(field: Field, value: unknown, max: number): number {
 export function bytesOf(field: Field, value: unknown): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : value;
   if (!ArrayBuffer.isView(bytes)) throw wrong(field, "a text or bytes", describe(value));
-  if (bytes.byteLength <= limits.recordBytesMax) return bytes as Uint8Array;
-  const text = `"${field.json}" has ${bytes.byteLength} bytes, and a record has at most ${limits.recordBytesMax}`;
+  if (bytes.byteLength <= baseLimits.recordBytesMax) return bytes as Uint8Array;
+  const text = `"${field.json}" has ${bytes.byteLength} bytes, and a record has at most ${baseLimits.recordBytesMax}`;
   throw invalid(text);
 }
 
@@ -181,7 +181,7 @@ function positionToWire(field: Field, to: unknown): Plain {
 
 function positionFromWire(field: Field, to: WirePosition): unknown {
   if (to.case === "offset") return to.value;
-  if (to.case === "timestampMs") return new Date(Math.min(to.value, limits.dateMsMax));
+  if (to.case === "timestampMs") return new Date(Math.min(to.value, baseLimits.dateMsMax));
   const position = POSITIONS[(to.value ?? 0) - 1];
   if (position === undefined) throw missing(field);
   return position;

@@ -24,6 +24,7 @@ import {
   refuseUnknownFields,
 } from "./json.ts";
 import type { JsonObject } from "./json.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 export const RECORD_FIELDS: readonly string[] = [
@@ -52,7 +53,7 @@ const MARK = Buffer.from("\ufeff");
 export function readRecordLine(
   line: Uint8Array,
   place: string,
-  headersMax: number = limits.recordHeadersMax,
+  headersMax: number = baseLimits.recordHeadersMax,
 ): RecordInput | undefined {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const start = startOfRecord(bytes, 0);
@@ -60,7 +61,7 @@ export function readRecordLine(
   if (bytes[start] === OPEN_LIST) {
     throw invalid(`${place} is a list: each line must be one record, as a JSON object`);
   }
-  const marksMax = limits.jsonMarksMax * (headersMax / limits.recordHeadersMax);
+  const marksMax = limits.jsonMarksMax * (headersMax / baseLimits.recordHeadersMax);
   const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, place, marksMax);
   return readRecord(json, place, headersMax);
 }
@@ -88,7 +89,7 @@ export function readRecord(value: unknown, place: string, headersMax?: number): 
 export function readRecordFields(
   object: JsonObject,
   place: string,
-  headersMax: number = limits.recordHeadersMax,
+  headersMax: number = baseLimits.recordHeadersMax,
 ): RecordInput {
   const value = readBytes(object, "value", place);
   if (value === undefined) throw invalid(`${place} has neither "value" nor "value_base64"`);

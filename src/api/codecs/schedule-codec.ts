@@ -1,7 +1,7 @@
 /** The codecs of `log.v1.Schedule`. The bytes of records are views of the message. */
 import { DEFAULT_TOPIC, rejected } from "#base";
 import type { ScheduleChange, ScheduleRequest, ScheduleResult } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,
@@ -84,8 +84,8 @@ export function decodeScheduleRequest(bytes: Uint8Array): ScheduleRequest {
     if (reader.field === 10) request.topic = reader.text() || DEFAULT_TOPIC;
     else if (reader.field === 21) request.create = reader.bool();
     else if (reader.field !== 1) reader.skip();
-    else if (request.changes.push(readChange(reader.message())) > limits.scheduleChangesMax) {
-      throw rejected(`a call can have ${limits.scheduleChangesMax} changes: use several calls`);
+    else if (request.changes.push(readChange(reader.message())) > baseLimits.scheduleChangesMax) {
+      throw rejected(`a call can have ${baseLimits.scheduleChangesMax} changes: use several calls`);
     }
   }
   return request;

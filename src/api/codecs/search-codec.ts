@@ -8,7 +8,7 @@ import type {
   SearchPage,
   SearchRequest,
 } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { decode, encode } from "./messages.ts";
 import type { Decoded, Encodable } from "./messages.ts";
 import { RecordSchema, SearchRequestSchema, SearchResponseSchema } from "./schemas.ts";
@@ -30,15 +30,15 @@ export function encodeSearchRequest(request: SearchRequest): Buffer {
     fields: request.fields.map((field) => (SEARCH_FIELDS.indexOf(field) + 1) as 1 | 2 | 3),
     from: encodeBound(request.from),
     to: encodeBound(request.to),
-    maxRecords: Math.min(request.limit, limits.searchRecordsMax),
+    maxRecords: Math.min(request.limit, baseLimits.searchRecordsMax),
     maxRecordBytes: request.recordBytesMax,
   });
 }
 
 export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
   // The generated code would take long for a list of two million offsets.
-  if (bytes.length > limits.searchRequestBytesMax) {
-    throw invalid(`a search request has at most ${limits.searchRequestBytesMax} bytes`);
+  if (bytes.length > baseLimits.searchRequestBytesMax) {
+    throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const message = decode(SearchRequestSchema, bytes);
   const { log, text, ignoreCase, newestFirst, allPartitions, partition } = message;

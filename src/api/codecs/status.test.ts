@@ -13,7 +13,7 @@ import {
   toServiceError,
   WIRE_STATUS,
 } from "./index.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { encodeFields } from "./protobuf.ts";
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
@@ -71,7 +71,7 @@ test("text that a header cannot hold is shortened and made well-formed", () => {
   });
   const sent = toServiceError(error);
   assert.doesNotThrow(() => encodeURI(sent.details));
-  assert.ok(sent.details.length <= limits.errorTextCharsMax);
+  assert.ok(sent.details.length <= baseLimits.errorTextCharsMax);
   assert.ok((sent.metadata.get(STATUS_DETAILS_HEADER)[0] as Buffer).length < 8_192);
 });
 

@@ -2,7 +2,7 @@
 import { invalid } from "#base";
 import { decodeConsumeBatchResponse } from "./batch-codec.ts";
 import type { ConsumeBatchResponse } from "./batch-codec.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import type { TopicOffsets } from "./log-info-codec.ts";
 import {
   lengthDelimitedSize,
@@ -48,7 +48,7 @@ export function decodeConsumeTopicRequest(bytes: Uint8Array): ConsumeTopicReques
   const lists: [number[], number[], number[]] = [[], [], []];
   const target = noTarget();
   let decode = false;
-  const max = limits.topicPartitionsMax;
+  const max = baseLimits.topicPartitionsMax;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     const list = lists[reader.field - 1];

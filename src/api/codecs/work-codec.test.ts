@@ -13,7 +13,7 @@ import {
   WorkSettings_Order,
 } from "./gen/log/v1/log_pb.ts";
 import * as api from "./index.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 const RUNS = { numRuns: 60, seed: 44 };
 const INVALID = { code: "INVALID_ARGUMENT" };
@@ -188,14 +188,14 @@ test("the fields and enums of Work have the meanings of the proto file", () => {
 test("a call with too many results, outputs or offsets is refused while it is decoded", () => {
   const output = { topic: "t", record: { value: null } };
   const calls = (extra: number): Partial<WorkRequest>[] => [
-    { results: Array.from({ length: limits.workResultsMax + extra }, () => DONE) },
+    { results: Array.from({ length: baseLimits.workResultsMax + extra }, () => DONE) },
     {
-      results: [1 + extra, limits.workOutputsMax - 1].map((length) => ({
+      results: [1 + extra, baseLimits.workOutputsMax - 1].map((length) => ({
         ...DONE,
         outputs: Array.from({ length }, () => output),
       })),
     },
-    { settings: { from: Array.from({ length: limits.topicPartitionsMax + extra }, () => 1) } },
+    { settings: { from: Array.from({ length: baseLimits.topicPartitionsMax + extra }, () => 1) } },
   ];
   for (const call of calls(0)) api.decodeWorkRequest(api.encodeWorkRequest({ ...CALL, ...call }));
   for (const call of calls(1)) {

@@ -11,7 +11,7 @@ import type {
   WorkResult,
   WorkSettings,
 } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import {
   doubleFieldSize,
   lengthDelimitedSize,
@@ -68,13 +68,13 @@ export function decodeWorkRequest(bytes: Uint8Array): WorkRequest {
     waitMs: 0,
     settings,
   };
-  let outputsLeft: number = limits.workOutputsMax;
+  let outputsLeft: number = baseLimits.workOutputsMax;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     const { field } = reader;
     if (field === 4) {
-      if (results.length === limits.workResultsMax) {
-        throw tooManyInWork("results", limits.workResultsMax);
+      if (results.length === baseLimits.workResultsMax) {
+        throw tooManyInWork("results", baseLimits.workResultsMax);
       }
       const result = readResult(reader.message(), outputsLeft);
       outputsLeft -= result.outputs?.length ?? 0;
@@ -110,7 +110,7 @@ function readResult(reader: ProtoReader, outputsLeft: number): WorkResult {
     else if (field === 5) error = reader.text() || undefined;
     else if (field === 6) {
       outputs ??= [];
-      if (outputs.length === outputsLeft) throw tooManyInWork("outputs", limits.workOutputsMax);
+      if (outputs.length === outputsLeft) throw tooManyInWork("outputs", baseLimits.workOutputsMax);
       outputs.push(readOutput(reader.message()));
     } else reader.skip();
   }
@@ -191,10 +191,11 @@ function orderOf(number: number): ConsumerOrder | undefined {
 function readOffsets(reader: ProtoReader): number[] {
   const offsets: number[] = [];
   while (reader.next()) {
-    if (reader.field === 1) reader.safeUint64s("from_offsets", offsets, limits.topicPartitionsMax);
+    if (reader.field === 1)
+      reader.safeUint64s("from_offsets", offsets, baseLimits.topicPartitionsMax);
     else reader.skip();
-    if (offsets.length > limits.topicPartitionsMax) {
-      throw tooManyInWork("offsets to begin at", limits.topicPartitionsMax);
+    if (offsets.length > baseLimits.topicPartitionsMax) {
+      throw tooManyInWork("offsets to begin at", baseLimits.topicPartitionsMax);
     }
   }
   return offsets;

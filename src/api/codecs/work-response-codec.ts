@@ -2,7 +2,7 @@
 import { invalid, ProglogError } from "#base";
 import type { GroupWait, HeldRange, Lease, LeasedRecord, WorkRefusal, WorkResponse } from "#base";
 import { messageOf } from "./error-details.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { decode, encode } from "./messages.ts";
 import {
   lengthDelimitedSize,
@@ -85,10 +85,10 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
   while (reader.next()) {
     const { field } = reader;
     if (field === 1) {
-      checkRoom(leases, limits.workLeasesMax, "leases");
+      checkRoom(leases, baseLimits.workLeasesMax, "leases");
       leases.push(readLease(reader.message()));
     } else if (field === 2) {
-      checkRoom(refused, limits.workResultsMax, "refusals");
+      checkRoom(refused, baseLimits.workResultsMax, "refusals");
       refused.push(decodeRefusal(reader.bytes()));
     } else if (field === 3) lagRecords = reader.safeUint64("lag_records");
     else if (field === 4) heldBack = decode(HeldBackSchema, reader.bytes()).ranges;
@@ -120,7 +120,7 @@ function readLease(reader: ProtoReader): Lease {
   while (reader.next()) {
     const { field } = reader;
     if (field === 5) {
-      checkRoom(records, limits.runRecordsMax, "records in a lease");
+      checkRoom(records, baseLimits.runRecordsMax, "records in a lease");
       const fields = emptyRecord();
       readRecord(reader.message(), fields);
       const { offset, term, timestampMs, key, value, headers = [] } = fields;

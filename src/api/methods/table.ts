@@ -1,7 +1,7 @@
 /** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
 import { checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
-import { letterRangesMax } from "./limits.ts";
+import { letterRangesMax } from "../../base/limits.ts";
 
 export type ControlMethodName = keyof ControlMethods;
 

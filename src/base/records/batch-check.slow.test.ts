@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { compressed } from "../../../test/support/compressed.ts";
-import * as limits from "../../../test/support/limits.ts";
+import { inflatedPieceBytes } from "../../storage/compression/limits.ts";
+import * as baseLimits from "../limits.ts";
 import { inflateBounded } from "#storage/compression";
 import {
   BATCH_OVERHEAD_BYTES,
@@ -164,7 +165,7 @@ test("each rule of a record has its own error message", () => {
 });
 
 test("sizes are limited", () => {
-  const { batchBytesMax, batchRecordsMax, recordBytesMax } = limits;
+  const { batchBytesMax, batchRecordsMax, recordBytesMax } = baseLimits;
   const two = (valueBytes: number): Uint8Array =>
     encodeBatch([{ value: letters(recordBytesMax) }, { value: letters(valueBytes) }], { nowMs: 1 });
   const half = recordBytesMax / 2;
@@ -192,7 +193,7 @@ test("sizes are limited", () => {
     () => validateBatch(withRecords(1, recordOf(recordBytesMax - 2, ...fields))),
     refusal("RECORD_TOO_LARGE"),
   );
-  const headerCount = limits.recordHeadersMax + 1;
+  const headerCount = baseLimits.recordHeadersMax + 1;
   const headers = [
     0,
     0,
@@ -211,8 +212,8 @@ test("sizes are limited", () => {
 });
 
 test("excessive compression is refused before decompression, and invalid gzip data as corrupt", () => {
-  const bomb = withRecords(1, gzipSync(new Uint8Array(limits.inflatedBatchBytesMax + 1)), 1);
-  assert.ok(bomb.length < limits.batchBytesMax);
+  const bomb = withRecords(1, gzipSync(new Uint8Array(baseLimits.inflatedBatchBytesMax + 1)), 1);
+  assert.ok(bomb.length < baseLimits.batchBytesMax);
   assert.throws(
     () => validateBatch(bomb, INFLATE),
     refusal("BATCH_TOO_LARGE", /bytes after decompression/),
@@ -313,7 +314,7 @@ test("missing and additional records are corrupt", () => {
 
 test("a record of maximum size is accepted, and a larger one is refused as soon as it is complete", () => {
   const batch = encodeBatch([{ value: null }], { nowMs: 1 });
-  const { recordBytesMax, inflatedPieceBytes } = limits;
+  const { recordBytesMax } = baseLimits;
   const judged = (records: Uint8Array): string =>
     codeOf(() => checkInPieces(batch, records, inflatedPieceBytes));
   assert.equal(judged(recordOf(recordBytesMax)), "");

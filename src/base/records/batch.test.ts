@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import * as limits from "../../../test/support/limits.ts";
+import * as baseLimits from "../limits.ts";
 import { withoutRecords } from "../../../test/support/removed-records.ts";
 import { inflateBounded } from "#storage/compression";
 import {
@@ -124,9 +124,9 @@ test("a builder creates successive batches and reports when one is full", () => 
 
 test("the number of records in a batch is limited", () => {
   const builder = new BatchBuilder();
-  for (let i = 0; i < limits.batchRecordsMax; i++) assert.ok(builder.add({ value: null }, NOW));
+  for (let i = 0; i < baseLimits.batchRecordsMax; i++) assert.ok(builder.add({ value: null }, NOW));
   assert.ok(!builder.add({ value: null }, NOW));
-  assert.equal(builder.count, limits.batchRecordsMax);
+  assert.equal(builder.count, baseLimits.batchRecordsMax);
 });
 
 test("the size of a record is known before it is copied", () => {
@@ -144,7 +144,7 @@ test("an invalid record is refused, and the batch is unchanged", () => {
   const refuse = (record: RecordInput, code: ErrorCode): void => {
     assert.throws(() => builder.add(record, NOW), refused(code));
   };
-  const most = limits.recordBytesMax;
+  const most = baseLimits.recordBytesMax;
   assert.ok(builder.add({ value: new Uint8Array(most - 4), key: new Uint8Array(4) }, NOW));
   const size = builder.size;
   refuse({ value: new Uint8Array(most - 3), key: new Uint8Array(4) }, "RECORD_TOO_LARGE");
@@ -154,7 +154,7 @@ test("an invalid record is refused, and the batch is unchanged", () => {
   );
   refuse({ value: null, timestampMs: -1 }, "INVALID_ARGUMENT");
   refuse({ value: null, timestampMs: 1.5 }, "INVALID_ARGUMENT");
-  const many = new Array(limits.recordHeadersMax + 1).fill({ key: "", value: null });
+  const many = new Array(baseLimits.recordHeadersMax + 1).fill({ key: "", value: null });
   refuse({ value: null, headers: many as [] }, "INVALID_ARGUMENT");
   assert.equal(builder.size, size);
   assert.equal(decodeBatch(builder.finish()).length, 1);
@@ -172,7 +172,7 @@ test("a stamp that is out of range is refused", () => {
 });
 
 test("records that do not fit into one batch are refused", () => {
-  const large = { value: new Uint8Array(limits.recordBytesMax) };
+  const large = { value: new Uint8Array(baseLimits.recordBytesMax) };
   assert.throws(() => encodeBatch([large, large], { nowMs: NOW }), refused("BATCH_TOO_LARGE"));
 });
 

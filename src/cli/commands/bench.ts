@@ -4,7 +4,7 @@ import { ProglogError } from "#base";
 import type { Client } from "#clients/node";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
 import type { Progress } from "../output/terminal.ts";
 import type { Context, Run } from "../run.ts";
@@ -47,10 +47,10 @@ async function bench(context: Context, options: BenchOptions): Promise<void> {
   const { out, json, signal, terminal } = context;
   const { records, size } = options;
   const address = addressOf(context, options);
-  if (size > limits.recordBytesMax) {
+  if (size > baseLimits.recordBytesMax) {
     throw new ProglogError(
       "RECORD_TOO_LARGE",
-      `--size ${size} is too large: a record has at most ${limits.recordBytesMax} bytes`,
+      `--size ${size} is too large: a record has at most ${baseLimits.recordBytesMax} bytes`,
     );
   }
   await using client = connectTo(context, options);

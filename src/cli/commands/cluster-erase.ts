@@ -5,7 +5,7 @@ import { decodeBase64 } from "#api/codecs";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "#base";
 import { wholeNumber } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
-import * as limits from "../limits.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
 import { addPartitionOptions, findPartition } from "../one-partition.ts";
 import { subcommandsOf } from "../operator.ts";
 import type { OperatorContext } from "../operator.ts";
@@ -46,7 +46,7 @@ export function defineErase(parent: Command, run: Run): void {
     );
   addPartitionOptions(command);
   // The server may read a whole topic.
-  const timeoutSeconds = limits.erasureTimeoutMs / 1_000;
+  const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
   command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
   command.setOptionValueWithSource("timeout", timeoutSeconds, "default");
 }

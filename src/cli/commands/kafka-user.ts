@@ -5,7 +5,7 @@ import type { Readable } from "node:stream";
 import type { Command } from "commander";
 import { userLine } from "#server/auth";
 import { invalid, ProglogError } from "#base";
-import * as limits from "../limits.ts";
+import * as authLimits from "../../server/auth/limits.ts";
 import { readTextLines } from "../lines.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 
@@ -33,15 +33,15 @@ async function readPassword(context: Context): Promise<string> {
   // Terminals send them for keys such as the arrows.
   if (/\p{Cc}/u.test(password)) throw invalid("the password has a control character");
   if (password === "") throw invalid("the password is empty");
-  if (Buffer.byteLength(password) > limits.passwordBytesMax) {
-    throw invalid(`the password has more than ${limits.passwordBytesMax} bytes`);
+  if (Buffer.byteLength(password) > authLimits.passwordBytesMax) {
+    throw invalid(`the password has more than ${authLimits.passwordBytesMax} bytes`);
   }
   return password;
 }
 
 async function readOnlyLine(stdin: Readable): Promise<string> {
   const lines: string[] = [];
-  for await (const line of readTextLines(stdin, "standard input", limits.passwordBytesMax)) {
+  for await (const line of readTextLines(stdin, "standard input", authLimits.passwordBytesMax)) {
     lines.push(Buffer.from(line).toString());
     if (lines.length > 1) throw invalid("standard input has more than one line");
   }

@@ -3,7 +3,7 @@ import { IpcClient, parseAddress } from "#agent";
 import type { IpcMember } from "#agent";
 import { asMeant, formatAddress, misconfigured, ProglogError } from "#base";
 import { timeoutOption } from "../client-options.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { variable } from "../user-input.ts";
@@ -39,7 +39,7 @@ export function define(command: Command, run: Run): void {
     .argument("<name>", "name of the event")
     .argument(
       "[payload]",
-      `data of the event; with the name at most ${limits.gossipEventBytesMax} bytes`,
+      `data of the event; with the name at most ${baseLimits.gossipEventBytesMax} bytes`,
       "",
     )
     .option("--no-coalesce", "deliver each event, even if several have the same name");

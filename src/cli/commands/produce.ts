@@ -27,7 +27,7 @@ import {
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
 import { addDelayOptions, type DelayChoice, produceScheduled, scheduleOf } from "../delays.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines, watchLineEnds } from "../lines.ts";
 import { notice, noticeOnce } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
@@ -52,8 +52,8 @@ interface ProduceOptions extends ClientOptions, PartitionsChoice, DelayChoice {
 const WARN_OF_SILENCE_MS = 2_000;
 
 const LINE_BYTES_MAX: Readonly<Record<Format, number>> = {
-  value: limits.recordBytesMax,
-  base64: 2 * limits.recordBytesMax,
+  value: baseLimits.recordBytesMax,
+  base64: 2 * baseLimits.recordBytesMax,
   json: JSON_LINE_BYTES_MAX,
 };
 
@@ -113,7 +113,7 @@ export function define(command: Command, run: Run): void {
 
 function recordSize(text: string): number {
   const bytes = parseWithUnit(text, BYTE_UNITS) ?? NaN;
-  if (bytes >= limits.recordBytesMax && bytes <= limits.largeRecordBytesMax) return bytes;
+  if (bytes >= baseLimits.recordBytesMax && bytes <= baseLimits.largeRecordBytesMax) return bytes;
   throw new InvalidArgumentError("Give a size from 1MiB to 16MiB, like 10MB or 10000000.");
 }
 
@@ -224,8 +224,10 @@ async function* recordsOf(
       "the input has only CR as line ends, so it is read as one line: convert it with tr '\\r' '\\n'",
     ),
   );
-  const { format, recordBytesMax = limits.recordBytesMax } = options;
-  const lineBytesMax = Math.ceil(LINE_BYTES_MAX[format] * (recordBytesMax / limits.recordBytesMax));
+  const { format, recordBytesMax = baseLimits.recordBytesMax } = options;
+  const lineBytesMax = Math.ceil(
+    LINE_BYTES_MAX[format] * (recordBytesMax / baseLimits.recordBytesMax),
+  );
   const advice = sizeAdvice(recordBytesMax + 1, "--record-bytes-max");
   for await (const line of readTextLines(input, "standard input", lineBytesMax, advice)) {
     lineNumber += 1;

@@ -4,7 +4,7 @@ import { pause, ProglogError } from "#base";
 import type { Client, ServerListing } from "#clients/node";
 import { addClientOptions, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
 
@@ -70,7 +70,7 @@ async function untilComplete(
       const sentence = `servers of the cluster: ${servers.length} (${ids}), ${missing}`;
       throw new ProglogError("UNAVAILABLE", sentence);
     }
-    await pause(limits.retryDelayMsMax, signal);
+    await pause(baseLimits.retryDelayMsMax, signal);
   }
 }
 

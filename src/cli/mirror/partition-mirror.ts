@@ -17,6 +17,7 @@ import type { TopicPartition } from "#base";
 import type { Producer, RecordsOptions } from "#clients/node";
 import { cursorIn, openBatch } from "#storage/compression";
 import { isOversized, oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
@@ -93,7 +94,7 @@ export class PartitionMirror {
     };
     const addGapTo = async (end: number): Promise<void> => {
       while (taken < end)
-        await addPiece(gapBatch(0, Math.min(end - taken, limits.batchRecordsMax)));
+        await addPiece(gapBatch(0, Math.min(end - taken, baseLimits.batchRecordsMax)));
     };
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
@@ -155,7 +156,7 @@ function isPiece(batch: Uint8Array, from: number): boolean {
 export function producerNameOf({ topic, partition }: TopicPartition): string {
   if (topic === DEFAULT_TOPIC) return "mirror";
   const name = `mirror/${partition}/${topic}`;
-  if (name.length <= limits.producerNameBytesMax) return name;
+  if (name.length <= baseLimits.producerNameBytesMax) return name;
   return `mirror/${partition}/${createHash("sha256").update(topic).digest("hex")}`;
 }
 

@@ -1,5 +1,6 @@
 import { batchBaseOffset, batchEndOffset, isGapBatch, pause, ProglogError } from "#base";
 import type { Topic } from "#clients/node";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { endOf } from "../topic-shape.ts";
 
@@ -49,7 +50,7 @@ export class Pieces {
         // An attempt without an answer may have appended them.
         const isRepeated = code === "OFFSET_MISMATCH" && attempt > 1;
         if (isRepeated && (await endOf(this.#target, signal)) === end) break;
-        if (!retryable || attempt >= limits.followRetryAttemptsMax) throw caught;
+        if (!retryable || attempt >= baseLimits.followRetryAttemptsMax) throw caught;
         await pause(limits.mirrorPollMs, signal);
       }
     }

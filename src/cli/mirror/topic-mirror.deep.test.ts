@@ -8,6 +8,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import { connect } from "#clients/node";
 import { oversizedBatch } from "../copied-record.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 test("mirror, export and import copy more partitions than take turns, and an oversized record", async (t) => {
@@ -23,7 +24,7 @@ test("mirror, export and import copy more partitions than take turns, and an ove
       return { topic: "orders", partition, records: [{ value: `in ${partition}` }] };
     }),
   );
-  const large = oversizedBatch({ value: Buffer.alloc(3 * limits.recordBytesMax, "x") }, "it");
+  const large = oversizedBatch({ value: Buffer.alloc(3 * baseLimits.recordBytesMax, "x") }, "it");
   await client.topic("orders", { partition: 63 }).produceBatches([large], 1);
   await client.topic("orders", { partition: 63 }).produce({ value: "after" });
   const exported = async (address: string): Promise<string> =>

@@ -6,6 +6,7 @@ import { beginCli, runCli, startServer } from "../../../test/support/server.ts";
 import type { TopicSettings } from "#base";
 import { connect } from "#clients/node";
 import type { Client } from "#clients/node";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { producerNameOf } from "./partition-mirror.ts";
 
@@ -143,8 +144,8 @@ test("mirror follows added partitions, also those that take turns", async (t) =>
 
 test("the longest name of a topic gives valid and different names of producers", () => {
   const names = ["a", "b"].map((end) =>
-    producerNameOf({ topic: end.padStart(limits.topicNameCharsMax, "x"), partition: 1_023 }),
+    producerNameOf({ topic: end.padStart(baseLimits.topicNameCharsMax, "x"), partition: 1_023 }),
   );
   assert.notEqual(names[0], names[1]);
-  assert.ok(names.every(({ length }) => length <= limits.producerNameBytesMax));
+  assert.ok(names.every(({ length }) => length <= baseLimits.producerNameBytesMax));
 });

@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import { invalid, onAbort, pause, ProglogError } from "#base";
 import type { PartitionInfo, TopicInfo } from "#base";
 import type { Client } from "#clients/node";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
@@ -209,7 +210,7 @@ export class TopicMirror {
       } catch (error) {
         // Like the streams, this outlasts the restart of a server. A turn finds its start again.
         failures += 1;
-        if (!ProglogError.from(error).retryable || failures > limits.followRetryAttemptsMax)
+        if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax)
           throw error;
       }
       await pause(limits.mirrorPollMs, signal);

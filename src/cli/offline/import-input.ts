@@ -4,6 +4,7 @@ import { batchSizeAt, invalid, ProglogError, validateBatchHeader } from "#base";
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";
 import { toAppend, watchOrigins } from "../copied-record.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
 import type { Context } from "../run.ts";
@@ -46,7 +47,7 @@ export async function* jsonItems(
 ): AsyncGenerator<ImportItem> {
   let takesOversized = isTopic;
   const lineBytesMax = (): number =>
-    takesOversized ? limits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
+    takesOversized ? baseLimits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
   const watch = watchOrigins(context);
   let lineNumber = 0;
   for await (const line of readTextLines(chunks, name, lineBytesMax)) {
@@ -58,7 +59,7 @@ export async function* jsonItems(
       yield readMark(line, place);
       continue;
     }
-    const headersMax = takesOversized ? limits.readableHeadersMax : limits.recordHeadersMax;
+    const headersMax = takesOversized ? baseLimits.readableHeadersMax : baseLimits.recordHeadersMax;
     const isMixed = watch(line, place);
     const record = readRecordLine(line, place, headersMax);
     if (record !== undefined) yield { record, offset: isMixed ? undefined : offsetIn(line) };
@@ -91,7 +92,7 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
         yield readMark(item, BETWEEN_BATCHES);
         continue;
       }
-      validateBatchHeader(item, false, limits.largeRecordBytesMax);
+      validateBatchHeader(item, false, baseLimits.largeRecordBytesMax);
       const cursor = await openBatch(item);
       while (cursor.next()) yield { record: toAppend(cursor.record()), offset: cursor.offset };
     }
@@ -113,7 +114,7 @@ function firstItemBytes(bytes: Buffer): number {
     return size;
   }
   const size = 12 + bytes.readInt32BE(8);
-  if (size > limits.largeBatchBytesMax || size <= 12) {
+  if (size > baseLimits.largeBatchBytesMax || size <= 12) {
     throw new ProglogError(
       "CORRUPT_BATCH",
       `a batch has an impossible size, ${size} bytes: the input is not from log export --format batches`,

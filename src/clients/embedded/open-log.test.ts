@@ -9,7 +9,7 @@ import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
 import { openDataDirectory } from "../../storage/log/directory/data-directory.ts";
 import { Log } from "../../storage/log/log.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
 
@@ -136,7 +136,7 @@ test("uncommitted records can be truncated after a retention pass; committed one
     async (log, directory) => {
       await log.append([{ value: encode("a") }]);
       await log.append([{ value: encode("b") }]);
-      clock.advance(limits.retentionIntervalMs);
+      clock.advance(baseLimits.retentionIntervalMs);
       for (let turn = 0; turn < 100 && log.engine.lastIndex === 2; turn++) {
         await new Promise((resolve) => setImmediate(resolve));
       }

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { systemClock } from "#base";
 import type { Clock, RecordInput } from "#base";
-import * as limits from "./limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
 
@@ -41,7 +41,7 @@ async function offsetsOf(log: Pick<EmbeddedLog, "records">): Promise<number[]> {
 /** The pause before the first segment is rewritten takes no time. */
 const hasty: Clock = {
   ...systemClock,
-  after: (ms, callback) => systemClock.after(ms === limits.reclaimPauseMs ? 0 : ms, callback),
+  after: (ms, callback) => systemClock.after(ms === logLimits.reclaimPauseMs ? 0 : ms, callback),
 };
 
 /** Resolves when a segment is being rewritten. */

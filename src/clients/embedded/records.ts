@@ -20,7 +20,7 @@ import {
 } from "#base";
 import { cursorIn, openBatch } from "#storage/compression";
 import type { PartitionReads, ReadBatchesOptions } from "#storage/log";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { warn, warnings } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
@@ -94,7 +94,7 @@ export abstract class EmbeddedRecords {
    * their offsets and times, and have neither key nor value nor headers. Without `to`, erases one
    * record. When it resolves, no reader gets the content any more. It leaves the disk in the background
    * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that were
-   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges. A
+   * never appended, and `RESOURCE_EXHAUSTED` above `erasedRangesMax` ranges. A
    * batch that cannot be decoded is erased only as a whole.
    */
   abstract erase(from: number, to?: number): Promise<void>;
@@ -118,7 +118,7 @@ export abstract class EmbeddedRecords {
   /** Returns RecordBatches from an offset or a time up to the current end. */
   async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
     warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
-    const { maxBytes = limits.readChunkBytes, signal } = options;
+    const { maxBytes = baseLimits.readChunkBytes, signal } = options;
     const found = this.#find();
     const ends = partitionEnds(found);
     const limitOffset = found.stableOffset;

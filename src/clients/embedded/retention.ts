@@ -8,7 +8,7 @@ import {
   REMOVALS_MAX,
 } from "#storage/log";
 import type { LogStart, Removal } from "#storage/log";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
 /** Deletes old records of an embedded log, by its options and by the settings of its topics. */
@@ -29,7 +29,7 @@ export class EmbeddedRetention {
     // During a truncation, the table of topics can be empty for a moment.
     const isNeeded = this.#hasRule || log.topics.size > 0 || log.isTruncating;
     if (isClosed || !isNeeded || this.#cancel !== undefined) return;
-    this.#cancel = clock.after(limits.retentionIntervalMs, () => {
+    this.#cancel = clock.after(baseLimits.retentionIntervalMs, () => {
       void this.#writer
         .inTurn(() => this.#pass())
         // A failure of the log is reported by the next append.

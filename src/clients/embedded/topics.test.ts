@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
 import type { EmbeddedRecords } from "./records.ts";
@@ -206,7 +206,7 @@ test("topics are kept as their settings say, without an option of the log", asyn
       await log.createTopic("kept");
       await put(log.topic("kept"), "a");
       await fill(log.topic("short"));
-      clock.advance(limits.retentionIntervalMs);
+      clock.advance(baseLimits.retentionIntervalMs);
       // Changes run one after another, so this waits for the retention pass.
       await log.truncateFront(0);
       const { lowestOffset } = log.topic("short");

@@ -32,7 +32,7 @@ import {
   tryErasure,
 } from "#storage/log";
 import type { Log, Partition, Removal, TopicChange } from "#storage/log";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
 import type { EmbeddedRetention } from "./retention.ts";
@@ -242,7 +242,7 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
   if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
   // Only servers write such entries, so appends that are not durable yet have none.
   for (let index = fromIndex; index <= log.syncedIndex;) {
-    const entries = await log.readEntries(index, { maxBytes: limits.readChunkBytes });
+    const entries = await log.readEntries(index, { maxBytes: baseLimits.readChunkBytes });
     for (const { type } of entries) {
       const what = FINAL_ENTRIES.get(type);
       if (what === undefined) continue;
@@ -292,7 +292,7 @@ class TopicRecords extends EmbeddedRecords {
       if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
       stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
       const payload = encodeParts([{ topicId, partition, batch }]);
-      if (batch.length > limits.batchBytesMax)
+      if (batch.length > baseLimits.batchBytesMax)
         this.#writer.raiseLevel(LARGE_RECORDS_LEVEL, appendedAt);
       this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });
       return { baseOffset };

@@ -9,6 +9,8 @@ import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { AnyConnectOptions } from "./options.ts";
 import { ProduceGroups } from "./produce/produce-groups.ts";
@@ -54,8 +56,9 @@ export class Calls {
     this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
-    this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
-    this.slowTimeoutMs = options.timeoutMs === undefined ? limits.erasureTimeoutMs : this.timeoutMs;
+    this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, baseLimits.timerMsMax);
+    this.slowTimeoutMs =
+      options.timeoutMs === undefined ? apiLimits.erasureTimeoutMs : this.timeoutMs;
     this.retry = options.retry ?? DEFAULT_RETRY;
     this.followRetry = options.retry ?? FOLLOW_RETRY;
   }

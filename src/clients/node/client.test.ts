@@ -9,7 +9,7 @@ import { inspect } from "node:util";
 import { decodeConsumeRequest } from "#api/codecs";
 import { type ErrorCode, ProglogError, type RecordInput } from "#base";
 import { type Client, connect, type ConnectOptions, type RecordsOptions } from "./index.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
 import { untilTurn } from "../../../test/support/until.ts";
 
@@ -69,7 +69,7 @@ test("errors have a code, details, and say whether to retry", () =>
     const elsewhere = client.produce({ value: null }, { expectedOffset: 7 });
     await assert.rejects(elsewhere, refused("OFFSET_MISMATCH", false));
     await client.produce({ value: null }, { expectedOffset: 2 });
-    const large = { value: Buffer.alloc(limits.recordBytesMax + 1) };
+    const large = { value: Buffer.alloc(baseLimits.recordBytesMax + 1) };
     await assert.rejects(client.produce(large), refused("RECORD_TOO_LARGE", false));
     assert.equal(server.calls.get("Produce"), 2, "the size is checked before anything is sent");
   }));
@@ -156,7 +156,7 @@ test("invalid arguments are rejected before anything is sent, and named", () =>
       client.records(word).next(),
       /"from" must be "start", "end", an offset or a Date/,
     );
-    const large = { value: Buffer.alloc(limits.recordBytesMax + 1) };
+    const large = { value: Buffer.alloc(baseLimits.recordBytesMax + 1) };
     for (const produce of [client.produce(large), producer.send(large)]) {
       await assert.rejects(produce, { code: "RECORD_TOO_LARGE", notAppended: true });
     }

@@ -5,6 +5,8 @@ import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
 import { Connection, wasRefused } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
 
@@ -30,7 +32,7 @@ export class ClusterClient implements AsyncDisposable {
     this.#log = ownTopic(options);
     this.#connection = new Connection(address, options);
     this.#timeoutMs = options.timeoutMs ?? limits.callTimeoutMs;
-    this.#erasureTimeoutMs = options.timeoutMs ?? limits.erasureTimeoutMs;
+    this.#erasureTimeoutMs = options.timeoutMs ?? apiLimits.erasureTimeoutMs;
   }
 
   /** Without `partitions`, a new topic gets one, and an existing one keeps its number. */
@@ -74,7 +76,7 @@ export class ClusterClient implements AsyncDisposable {
 
   /** The source of `proglog backup`. It needs the permission `backup`, and ends with this client. */
   backupReader(): BackupReader {
-    return new BackupReader(this.#connection, Math.min(this.#timeoutMs, limits.timerMsMax));
+    return new BackupReader(this.#connection, Math.min(this.#timeoutMs, baseLimits.timerMsMax));
   }
 
   close(): void {

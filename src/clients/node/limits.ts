@@ -1,7 +1,5 @@
 import { readableBatchBytesMax, readableHeadersMax } from "../../base/limits.ts";
 
-export * from "../../api/codecs/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

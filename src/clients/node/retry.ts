@@ -1,4 +1,5 @@
 import { backoffMs, pause, ProglogError } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** How a client retries. */
@@ -15,15 +16,15 @@ export interface RetryPolicy {
 }
 
 export const DEFAULT_RETRY: RetryPolicy = {
-  attemptsMax: limits.retryAttemptsMax,
-  delayMsMin: limits.retryDelayMsMin,
-  delayMsMax: limits.retryDelayMsMax,
+  attemptsMax: baseLimits.retryAttemptsMax,
+  delayMsMin: baseLimits.retryDelayMsMin,
+  delayMsMax: baseLimits.retryDelayMsMax,
 };
 
 /** Enough attempts to continue after a restart of the servers. */
 export const FOLLOW_RETRY: RetryPolicy = {
   ...DEFAULT_RETRY,
-  attemptsMax: limits.followRetryAttemptsMax,
+  attemptsMax: baseLimits.followRetryAttemptsMax,
 };
 
 /**

@@ -8,6 +8,7 @@ import { ServerCredentials } from "@grpc/grpc-js";
 import { createAuthority, issueCertificate, type KeyPairPem } from "#server/auth";
 import { ProglogError } from "#base";
 import { type Client, connect, type ConnectOptions } from "./index.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { RetryBudget } from "./retry.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
@@ -61,7 +62,7 @@ describe("records that are too large, or deleted", () => {
     withServer(async (server, client) => {
       await using producer = client.producer();
       await producer.send({ value: Buffer.from("before") });
-      const large = producer.send({ value: Buffer.alloc(limits.recordBytesMax + 1) });
+      const large = producer.send({ value: Buffer.alloc(baseLimits.recordBytesMax + 1) });
       await assert.rejects(large, { code: "RECORD_TOO_LARGE" });
       await producer.send({ value: Buffer.from("after") });
       await producer.flush();

@@ -1,5 +1,3 @@
-export * from "../../base/limits.ts";
-
 const KiB = 1024;
 
 /** The size of a gossip packet, as in memberlist. It is not fragmented in any network. */

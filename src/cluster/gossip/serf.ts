@@ -2,6 +2,7 @@ import { ProglogError } from "#base";
 import type { Context } from "./context.ts";
 import { LamportClock } from "./lamport.ts";
 import { Leave } from "./leave.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Alive, SerfMessage, SerfState, Tags, UserEvent } from "./message.ts";
@@ -192,8 +193,8 @@ export class Serf implements StatesListener {
 
   userEvent(name: string, payload: Uint8Array, coalesce: boolean): void {
     const bytes = new TextEncoder().encode(name).length + payload.length;
-    if (bytes > limits.gossipEventBytesMax) {
-      const sentence = `an event takes ${bytes} bytes; at most ${limits.gossipEventBytesMax} are allowed`;
+    if (bytes > baseLimits.gossipEventBytesMax) {
+      const sentence = `an event takes ${bytes} bytes; at most ${baseLimits.gossipEventBytesMax} are allowed`;
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }
     const time = this.clocks.events.increment();

@@ -1,5 +1,3 @@
-export * from "../gossip/limits.ts";
-
 const MiB = 1024 * 1024;
 
 /** Queued events per subscriber. The oldest are dropped, which is reported. */

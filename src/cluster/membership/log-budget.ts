@@ -1,4 +1,5 @@
 import type { Clock, Fields, LogLevel, Observer } from "#base";
+import * as gossipLimits from "../gossip/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
@@ -32,7 +33,7 @@ export class LogBudget {
 
   #fill(): void {
     const now = this.#clock.monotonic();
-    const more = (now - this.#filledAt) / limits.gossipComplaintIntervalMs;
+    const more = (now - this.#filledAt) / gossipLimits.gossipComplaintIntervalMs;
     this.#left = Math.min(limits.memberLinesMax, this.#left + more);
     this.#filledAt = now;
   }

@@ -1,5 +1,3 @@
-export * from "../../base/limits.ts";
-
 /** The timing of Raft. */
 export const tickMs = 10;
 export const heartbeatTicks = 5;

@@ -2,7 +2,7 @@
 import { assert } from "#base";
 import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import { jointCommitted, jointVote } from "./members/quorum.ts";
 import type { Progress } from "./progress.ts";
@@ -34,7 +34,8 @@ export function sendAppend(
   if (entries === "unavailable") return false;
   if (entries === "compacted") return sendSnapshot(core, progress, to);
   // A probe is repeated after each heartbeat, and a large entry can take longer than that to arrive.
-  if (progress.state === "probe" && bytesOf(entries) > limits.entryPayloadBytesMax) entries = [];
+  if (progress.state === "probe" && bytesOf(entries) > baseLimits.entryPayloadBytesMax)
+    entries = [];
   if (entries.length === 0 && !evenEmpty) return false;
 
   core.send({

@@ -1,6 +1,6 @@
 import { ProglogError } from "#base";
 import type { Configuration, ConfigurationMember } from "#base";
-import * as limits from "./limits.ts";
+import * as raftLimits from "../raft/limits.ts";
 
 /** A proposed cluster: its id and initial members. */
 export interface Proposal {
@@ -124,7 +124,7 @@ export function decodeProposal(bytes: Uint8Array): Proposal {
 function proposalOf(value: unknown): Proposal {
   const { clusterId, proposer, members } = (value ?? {}) as Partial<Record<string, unknown>>;
   if (typeof clusterId !== "string" || !/^[0-9a-f]{32}$/.test(clusterId)) throw malformed();
-  if (!Array.isArray(members) || members.length > limits.raftMembersMax) throw malformed();
+  if (!Array.isArray(members) || members.length > raftLimits.raftMembersMax) throw malformed();
   return { clusterId, proposer: memberOf(proposer), members: members.map(memberOf) };
 }
 

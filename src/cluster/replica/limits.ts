@@ -1,8 +1,5 @@
 import { batchBytesMax, largeBatchBytesMax } from "../../base/limits.ts";
 
-export * from "../../storage/log/limits.ts";
-export * from "../raft/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as limits from "../../agent/limits.ts";
+import * as replicaLimits from "./limits.ts";
 import { NO_MEMBERS, systemClock } from "#base";
 import type { Configuration } from "#base";
 import type { Consensus } from "./consensus/consensus.ts";
@@ -39,6 +40,6 @@ test("a learner that is slightly behind keeps pace; one that falls further behin
   learner.perMs = 0.5;
   assert.ok(!looked().includes(true));
   learner.perMs = 1;
-  learner.delayMs = 2 * limits.promotedBehindMs;
+  learner.delayMs = 2 * replicaLimits.promotedBehindMs;
   assert.ok(!looked().includes(true));
 });

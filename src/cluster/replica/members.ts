@@ -2,6 +2,8 @@ import { encodeConfiguration, membersOf, ProglogError, withFields } from "#base"
 import type { Clock, Configuration, ConfigurationMember } from "#base";
 import type { ConfigurationOperation, ReplicaId } from "#cluster/raft";
 import type { Consensus } from "./consensus/consensus.ts";
+import * as logLimits from "../../storage/log/limits.ts";
+import * as raftLimits from "../raft/limits.ts";
 import * as limits from "./limits.ts";
 import type { PeerEntries } from "./peer-entries.ts";
 
@@ -173,12 +175,12 @@ export class Members {
     const voters = [...this.#all(), added];
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
     const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
-    if (voters.length > limits.raftMembersMax) {
+    if (voters.length > raftLimits.raftMembersMax) {
       throw refused(`${voters.length} members are more than a cluster can have`);
     }
-    if (length <= limits.configurationBytesMax) return;
+    if (length <= logLimits.configurationBytesMax) return;
     throw refused(
-      `the list of ${voters.length} members takes more than ${limits.configurationBytesMax / 2} bytes: use shorter names`,
+      `the list of ${voters.length} members takes more than ${logLimits.configurationBytesMax / 2} bytes: use shorter names`,
     );
   }
 

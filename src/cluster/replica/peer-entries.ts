@@ -5,6 +5,7 @@ import type { IndexRange, ReplicaEntries } from "#storage/log";
 import type { Consensus } from "./consensus/consensus.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 export interface PeerEntriesDeps {
@@ -75,7 +76,7 @@ export class PeerEntries {
   ask(to: ReplicaId, fromIndex: number, toIndex: number, bytes: number): Promise<Answer> {
     const { peers, name: log, replicaId: from, clock } = this.#deps;
     if (this.#isClosed) return Promise.resolve(undefined);
-    const seconds = Math.min(bytes, limits.largeEntryBytesMax) / limits.repairBytesPerSecondMin;
+    const seconds = Math.min(bytes, baseLimits.largeEntryBytesMax) / limits.repairBytesPerSecondMin;
     const timeoutMs = limits.repairTimeoutMs + 1_000 * Math.max(0, Math.floor(seconds));
     const request = ++this.#requests;
     return new Promise((resolve) => {
@@ -157,7 +158,7 @@ export class PeerEntries {
   #unanswered(needsMoreTime: boolean): ProglogError {
     if (needsMoreTime) {
       const grownBytes = 2 * this.#expectedBytes + limits.repairBytesPerSecondMin;
-      this.#expectedBytes = Math.min(grownBytes, limits.largeEntryBytesMax);
+      this.#expectedBytes = Math.min(grownBytes, baseLimits.largeEntryBytesMax);
     }
     const message = "the other servers have not yet sent entries that the archive has lost";
     return new ProglogError("UNAVAILABLE", message);
@@ -225,7 +226,7 @@ export class PeerEntries {
     const { log, consensus } = this.#deps;
     const toIndex = Math.min(lastIndex, consensus.agreedIndex);
     if (fromIndex < log.firstIndex || fromIndex > toIndex) return [];
-    return log.readEntries(fromIndex, { maxBytes: limits.raftMessageBytesMax, toIndex });
+    return log.readEntries(fromIndex, { maxBytes: baseLimits.raftMessageBytesMax, toIndex });
   }
 
   /** The first of these entries that are intact on this disk. */

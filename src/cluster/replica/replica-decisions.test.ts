@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeBatch } from "#base";
 import type { AppendAnswer, AppendStream, RecordInput } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { bytesOf, isPending, offsets, record, rejects, startFixture } from "./testing/harness.ts";
 
 // --- idempotence ----------------------------------------------------------------------------------
@@ -268,11 +268,11 @@ test("invalid arguments are refused on arrival", async () => {
     replica.appendBatch(encodeBatch([record], { nowMs: 1 }), {
       stamp: { id: 1, epoch: 0, sequence: 0 },
     }),
-    replica.createProducer("x".repeat(limits.producerNameBytesMax + 1)),
+    replica.createProducer("x".repeat(baseLimits.producerNameBytesMax + 1)),
     replica.createProducer("\ud800"),
   ];
   for (const append of bad) await rejects(append, "INVALID_ARGUMENT", true);
-  const value = new Uint8Array(limits.recordBytesMax + 1);
+  const value = new Uint8Array(baseLimits.recordBytesMax + 1);
   await rejects(replica.append({ value }), "RECORD_TOO_LARGE", true);
   const batch = encodeBatch([record], { nowMs: 1 });
   batch[batch.length - 1] = 99;

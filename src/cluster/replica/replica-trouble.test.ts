@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { ProglogError } from "#base";
 import type { AppendAnswer, AppendStream, ConfigurationMember } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
@@ -143,9 +144,9 @@ test("with a full disk at the start, the first entry is delayed, not the start",
 test("too many pending appends are refused, by bytes and by number, until some are answered", async () => {
   const { log, replica } = await startFixture();
   log.automatic = false;
-  const value = new Uint8Array(limits.recordBytesMax);
+  const value = new Uint8Array(baseLimits.recordBytesMax);
   const waiting: Promise<AppendAnswer>[] = [];
-  for (let bytes = 0; bytes + value.length < limits.proposalsBytesMax; bytes += value.length) {
+  for (let bytes = 0; bytes + value.length < baseLimits.proposalsBytesMax; bytes += value.length) {
     waiting.push(replica.append({ value }));
   }
   await rejects(replica.append({ value }), "RESOURCE_EXHAUSTED", true);

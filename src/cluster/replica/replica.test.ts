@@ -5,6 +5,8 @@ import { decodeBatch, encodeBatch, readBatchHeader, silentObserver } from "#base
 import type { Configuration } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import type { CommitLog } from "../../agent/commit-log.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import * as limits from "./limits.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
@@ -180,11 +182,12 @@ test("records with a stamp or an expected offset get their own batch, and the or
 
 test("batches and groups stay within their limits", async () => {
   const { log, replica } = await startFixture();
-  const value = new Uint8Array(limits.recordBytesMax);
+  const value = new Uint8Array(baseLimits.recordBytesMax);
   const appends = Array.from({ length: 9 }, () => replica.append({ value }));
   const before = log.syncCount;
   assert.deepEqual(offsets(await Promise.all(appends)), [0, 1, 2, 3, 4, 5, 6, 7, 8]);
-  for (const entry of recordEntries(log)) assert.ok(entry.payload.length <= limits.batchBytesMax);
+  for (const entry of recordEntries(log))
+    assert.ok(entry.payload.length <= baseLimits.batchBytesMax);
   assert.equal(log.syncCount - before, 3, "three records of 1 MiB fit below 4 MiB");
 });
 
@@ -276,8 +279,8 @@ test("a time reached only by uncommitted records has no offset", async () => {
 
 test("after a record dated years ahead by a wrong clock, later records have correct timestamps", async () => {
   const { clock, replica } = await startFixture();
-  const rightMs = limits.clockMsMin + 1_000;
-  clock.ms = rightMs + 20 * limits.clockErrorMsMin;
+  const rightMs = logLimits.clockMsMin + 1_000;
+  clock.ms = rightMs + 20 * logLimits.clockErrorMsMin;
   await replica.append(record);
   clock.ms = rightMs;
   assert.equal((await replica.append(record)).timestampMs, rightMs);
@@ -333,13 +336,13 @@ test("retention runs periodically and continues unfinished deletions", async () 
   const { log, clock, replica } = await startFixture();
   await replica.append(record);
   const passes = log.startedAt.length;
-  clock.advance(limits.retentionIntervalMs);
+  clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   assert.equal(log.startedAt.length, passes, "nothing to do");
 
   log.planned = { ...log.control.logStart, offset: 1 };
   log.segmentsLeft = 3;
-  clock.advance(limits.retentionIntervalMs);
+  clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   await afterTurn();
   assert.equal(replica.lowestOffset, 1);
@@ -347,11 +350,11 @@ test("retention runs periodically and continues unfinished deletions", async () 
 
   log.planned = undefined;
   log.segmentsLeft = 0;
-  clock.advance(limits.retentionIntervalMs);
+  clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   await afterTurn();
   assert.equal(log.startedAt.length, passes + 3, "the rest of the same log start");
-  clock.advance(limits.retentionIntervalMs);
+  clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   assert.equal(log.startedAt.length, passes + 3);
 });

@@ -57,6 +57,7 @@ import { Compaction } from "./compaction/compaction.ts";
 import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
 import type { ReplicaPorts } from "./dependencies.ts";
+import * as raftLimits from "../raft/limits.ts";
 import * as limits from "./limits.ts";
 import { ReadRounds } from "./linearizable-reads.ts";
 import { Members } from "./members.ts";
@@ -756,6 +757,6 @@ function portsOf(options: ReplicaOptions): ReplicaPorts {
 }
 
 function timingOf({ timing }: ReplicaOptions): ReplicaTiming {
-  const { tickMs, heartbeatTicks, electionTimeoutTicks } = limits;
+  const { tickMs, heartbeatTicks, electionTimeoutTicks } = raftLimits;
   return { tickMs, heartbeatTicks, electionTimeoutTicks, ...timing };
 }

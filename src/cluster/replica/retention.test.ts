@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { silentObserver } from "#base";
 import { decodeRemovals } from "#storage/log";
 import type { PartitionId } from "#storage/log";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { Retention } from "./retention.ts";
 import type { RetentionDeps } from "./retention.ts";
 import { FakeClock } from "./testing/harness.ts";
@@ -40,7 +40,7 @@ test("the removals of a partition wait for the end of its round of compaction", 
   };
   new Retention(deps as unknown as RetentionDeps).start();
   const pass = async (): Promise<string[]> => {
-    clock.advance(limits.retentionIntervalMs);
+    clock.advance(baseLimits.retentionIntervalMs);
     await nextTurn();
     return removed.splice(0);
   };

@@ -4,7 +4,7 @@ import { emptiedTopics, encodeRemovals, removalOfAll, REMOVALS_MAX } from "#stor
 import type { Erasure, LogStart, PartitionRecords, Removal } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import type { ReplicaLog } from "./dependencies.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
 import type { TotalRetentionDeps } from "./total-retention.ts";
@@ -45,7 +45,7 @@ export class Retention {
 
   /** Applies the rule every `retentionIntervalMs`. */
   start(): void {
-    this.#cancel = this.#clock.after(limits.retentionIntervalMs, () => void this.#pass());
+    this.#cancel = this.#clock.after(baseLimits.retentionIntervalMs, () => void this.#pass());
   }
 
   stop(): void {

@@ -3,7 +3,8 @@ import type { Observer } from "#base";
 import { topicsUsedRatio } from "./appends/topic-creators.ts";
 import type { TopicCreators } from "./appends/topic-creators.ts";
 import type { ReplicaLog } from "./dependencies.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 export interface TableReportsDeps {
@@ -37,7 +38,7 @@ export class TableReports {
     this.#partitions.report(
       isLeading ? topicsUsedRatio(log.topics) : undefined,
       () => creators.largest(),
-      (subject) => creators.countOf(subject) / limits.partitionsMax,
+      (subject) => creators.countOf(subject) / baseLimits.partitionsMax,
     );
     this.#batches.report(
       isLeading ? batchesUsage.usedRatio : undefined,
@@ -45,9 +46,9 @@ export class TableReports {
       (subject) => batchesUsage.ratioOf(subject),
     );
     const { count } = log.topics.erasures;
-    this.#erasures.report(isLeading ? count / limits.erasedRangesMax : undefined);
+    this.#erasures.report(isLeading ? count / logLimits.erasedRangesMax : undefined);
     const { openBytes, isEmpty } = log.topics.transactions;
-    const bytesMax = limits.openTransactionsBytesMax;
+    const bytesMax = baseLimits.openTransactionsBytesMax;
     this.#transactions.report(
       isLeading && !isEmpty ? openBytes.total / bytesMax : undefined,
       () => openBytes.largest,

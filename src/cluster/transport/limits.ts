@@ -1,9 +1,6 @@
 import { gossipMembersMax } from "../gossip/limits.ts";
 import { raftMembersMax } from "../raft/limits.ts";
 
-export * from "../gossip/limits.ts";
-export * from "../raft/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

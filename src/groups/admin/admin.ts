@@ -9,6 +9,8 @@ import { unknownGroup } from "./errors.ts";
 import { ELEMENT_BYTES } from "./group-source.ts";
 import type { Answered, Asked, GroupCommand, GroupCommands, GroupSource } from "./group-source.ts";
 import { KafkaSource } from "./kafka-source.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { listReaders } from "./readers.ts";
@@ -63,7 +65,7 @@ export class GroupAdmin {
       let seen = 0;
       for (const source of all) {
         for (const name of source.names) {
-          if (++seen % limits.groupElementsPerTurn === 0) await nextTurn();
+          if (++seen % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
           if (!page.accepts(name) || !source.isListed(name)) continue;
           const summary = sort === "name" ? undefined : await source.summary(name);
           page.add({ name, source, summary, value: summary ? GROUP_SORTS[sort](summary) : 0 });
@@ -130,7 +132,7 @@ export class GroupAdmin {
   ): Promise<Answer> {
     const { topics, kafka, consumers, decodeAssignment } = this.#options;
     // A server that forwards the command gives up, and offsets must not change after it has said so.
-    const searchEndMs = performance.now() + limits.controlTimeoutMs * SEARCH_TIME_SHARE;
+    const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_SHARE;
     // A former leader does not have the latest commits.
     await topics.readBarrier();
     const { table, damage } = await consumersOf(consumers);

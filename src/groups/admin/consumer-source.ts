@@ -12,6 +12,7 @@ import type {
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
 import { AnswerBudget } from "./group-source.ts";
 import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 
@@ -45,7 +46,7 @@ export class ConsumerSource implements GroupSource {
   async summary(name: string): Promise<GroupSummary | undefined> {
     const groups: ConsumerSummary[] = [];
     for (const topic of this.#visibleTopics(name)) {
-      if (++this.#steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      if (++this.#steps % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
       const group = this.#table.summary({ group: name, topic });
       if (group !== undefined) groups.push(group);
     }
@@ -81,7 +82,7 @@ export class ConsumerSource implements GroupSource {
     const lanesMax = Math.ceil(limits.groupLanesShownMax / permitted.length);
     const groups: ConsumerDescription[] = [];
     for (const topic of permitted) {
-      if (++this.#steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      if (++this.#steps % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
       const group = this.#table.describe({ group: name, topic }, lanesMax);
       if (group !== undefined) groups.push(group);
     }

@@ -1,7 +1,7 @@
 /** The errors of commands about consumer groups. */
 import { type ErrorCode, type ErrorDetails, nearest, ProglogError } from "#base";
 import { GROUP_ERROR } from "#groups/kafka/core";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 /** More groups, and longer names, are not compared with an unknown name, because it takes too long. */
 const COMPARED_MAX = 200;
@@ -119,7 +119,7 @@ function listed(topics: readonly string[]): string {
 }
 
 function shortened(name: string): string {
-  return name.slice(0, limits.topicNameCharsMax);
+  return name.slice(0, baseLimits.topicNameCharsMax);
 }
 
 function quoted(name: string): string {

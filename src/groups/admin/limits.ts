@@ -1,5 +1,3 @@
-export * from "../kafka/driver/limits.ts";
-
 /** Consumer groups in one answer to an operator, and partitions of one group. */
 export const groupsListedMax = 1_000;
 export const groupPartitionsShownMax = 10_000;

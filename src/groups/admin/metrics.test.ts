@@ -8,6 +8,8 @@ import { GroupTable } from "#groups/kafka/core";
 import { decodeAssignment } from "#protocols/kafka";
 import type { ConsumerSummary, ConsumerTable, Topics } from "#server/service";
 import { GroupMetrics } from "./metrics.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 
 const END = 1_000;
@@ -48,7 +50,7 @@ function metricsOf(state: { table: GroupTable | undefined }, consumers?: Consume
     if (value === undefined) seriesOf(name).delete(key);
     else seriesOf(name).set(key, value);
     // A metric has no room for more series.
-    assert.ok(seriesOf(name).size <= limits.metricSeriesMax);
+    assert.ok(seriesOf(name).size <= baseLimits.metricSeriesMax);
   };
   const metrics = new GroupMetrics({
     decodeAssignment,
@@ -69,7 +71,7 @@ test("the lag of other groups does not displace dead letters or a stuck record",
     oldestAgeMs: 5,
   };
   const groups = new Map<string, Partial<ConsumerSummary>>();
-  for (let at = 0; at < 2 * limits.groupLagSeriesMax; at++) groups.set(`busy${at}`, well);
+  for (let at = 0; at < 2 * baseLimits.groupLagSeriesMax; at++) groups.set(`busy${at}`, well);
   groups.set("dead", { ...well, lagRecords: 0, deadRecords: 2 });
   groups.set("stuck", { ...well, lagRecords: 1, waitingLanes: 1, oldestAgeMs: 90_000 });
   const consumers = {
@@ -79,7 +81,7 @@ test("the lag of other groups does not displace dead letters or a stuck record",
   } as unknown as ConsumerTable;
   const { shown, seriesOf, metrics } = metricsOf({ table: undefined }, consumers);
   await metrics.update();
-  assert.deepEqual([shown.size, shown.has("stuck orders")], [limits.groupLagSeriesMax, false]);
+  assert.deepEqual([shown.size, shown.has("stuck orders")], [baseLimits.groupLagSeriesMax, false]);
   assert.equal(seriesOf("consumer_group_dead_records").get("dead orders"), 2);
   assert.equal(seriesOf("consumer_group_waiting_lanes").get("stuck orders"), 1);
   assert.equal(seriesOf("consumer_group_oldest_age_seconds").get("stuck orders"), 90);
@@ -109,15 +111,15 @@ describe("the lag of consumer groups", () => {
   test("is reported for those with the largest one, if there are too many", async () => {
     const table = new GroupTable();
     const { shown, metrics } = metricsOf({ table });
-    const count = 2 * limits.groupLagSeriesMax + 50;
+    const count = 2 * baseLimits.groupLagSeriesMax + 50;
     for (let lag = 0; lag < count; lag++) commit(table, `g${lag}`, [END - lag]);
     await metrics.update();
-    assert.equal(shown.size, limits.groupLagSeriesMax);
-    assert.equal(Math.min(...shown.values()), count - limits.groupLagSeriesMax);
+    assert.equal(shown.size, baseLimits.groupLagSeriesMax);
+    assert.equal(Math.min(...shown.values()), count - baseLimits.groupLagSeriesMax);
     // Another group replaces the one with the smallest lag.
     commit(table, "g0", [0]);
     await metrics.update();
-    assert.deepEqual([shown.size, shown.get("g0 orders")], [limits.groupLagSeriesMax, END]);
+    assert.deepEqual([shown.size, shown.get("g0 orders")], [baseLimits.groupLagSeriesMax, END]);
   });
 
   test("is one sum for names that differ after the part in the label", async () => {
@@ -132,7 +134,7 @@ describe("the lag of consumer groups", () => {
   test("lets other work run between the steps", async () => {
     const table = new GroupTable();
     const { metrics } = metricsOf({ table });
-    const offsets = Array.from({ length: 5 * limits.groupElementsPerTurn }, () => 0);
+    const offsets = Array.from({ length: 5 * coordinatorLimits.groupElementsPerTurn }, () => 0);
     commit(table, "readers", offsets);
     let turns = 0;
     let isOver = false;

@@ -4,6 +4,8 @@ import type { Labels, Observer } from "#base";
 import { byText } from "#groups/kafka/core";
 import type { GroupTable } from "#groups/kafka/core";
 import type { ConsumerControl, ConsumerSummary, ConsumerTable, Topics } from "#server/service";
+import * as baseLimits from "../../base/limits.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
@@ -68,7 +70,7 @@ export class GroupMetrics {
     const kafka = options.table();
     const consumers = options.consumers.table;
     const largest = Object.fromEntries(
-      NAMES.map((name) => [name, new Firsts<Sample>(limits.groupLagSeriesMax, byValue)]),
+      NAMES.map((name) => [name, new Firsts<Sample>(baseLimits.groupLagSeriesMax, byValue)]),
     ) as Largest;
     if (kafka !== undefined) await this.#addKafka(kafka, largest.consumer_group_lag_records);
     if (consumers !== undefined) await addConsumers(consumers, largest);
@@ -110,7 +112,7 @@ async function addConsumers(table: ConsumerTable, largest: Largest): Promise<voi
   let steps = 0;
   for (const group of table.names) {
     for (const topic of table.topicsOf(group)) {
-      if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
+      if (++steps % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
       const summary = table.summary({ group, topic });
       if (summary === undefined) continue;
       for (const name of NUMBERS) largest[name].add({ group, topic, value: GAUGES[name](summary) });

@@ -4,7 +4,7 @@ import type { GroupPartition as ShownPartition, TopicPartition } from "#base";
 import { CONSUMER, partitionsIn } from "#groups/kafka/core";
 import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/core";
 import type { Topics } from "#server/service";
-import * as limits from "./limits.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 
 /** The partitions in the assignment of a member; of a malformed one, those before the fault. */
 export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
@@ -83,7 +83,7 @@ export class ProgressReader {
   }
 
   #isTurnOver(): boolean {
-    return ++this.#steps % limits.groupElementsPerTurn === 0;
+    return ++this.#steps % coordinatorLimits.groupElementsPerTurn === 0;
   }
 
   /** Undefined if there is no such partition. */

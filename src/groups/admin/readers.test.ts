@@ -4,7 +4,7 @@ import type { TopicState } from "#base";
 import { GroupAdmin } from "./admin.ts";
 import type { GroupAdminOptions } from "./admin.ts";
 import type { GroupSource } from "./group-source.ts";
-import { groupElementsPerTurn } from "./limits.ts";
+import { groupElementsPerTurn } from "../kafka/driver/limits.ts";
 import { listReaders } from "./readers.ts";
 
 test("hidden groups are checked once each, in several turns, and leave no trace", async () => {

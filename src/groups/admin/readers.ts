@@ -5,6 +5,7 @@ import type { TopicReader, TopicReaders, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
 import { AnswerBudget } from "./group-source.ts";
 import type { GroupSource } from "./group-source.ts";
+import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 
 interface Reader {
@@ -35,7 +36,7 @@ export async function listReaders(
     let count = 0;
     for (const source of sources) {
       for (const group of source.readersOf(topic)) {
-        if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
+        if (++steps % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
         if (!isListed(source, group)) continue;
         first.add({ topic, group, source });
         count += 1;
@@ -60,7 +61,7 @@ async function withLags(found: readonly Reader[]): Promise<TopicReader[]> {
     lagsOf.set(group, lags);
     const lagRecords = lags.get(topic.name) ?? 0;
     readers.push({ topic: topic.name, group, kind: source.kind, lagRecords });
-    if (readers.length % limits.groupElementsPerTurn === 0) await nextTurn();
+    if (readers.length % coordinatorLimits.groupElementsPerTurn === 0) await nextTurn();
   }
   return readers;
 }

@@ -7,7 +7,7 @@ import type { CallAccess, Gate } from "#server/service";
 import type { GrpcConnections } from "./connections.ts";
 import { InterceptedCall } from "./intercepted-call.ts";
 import type { Interceptor, Next, Status } from "./intercepted-call.ts";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import type { OpenCall } from "./open-call.ts";
 
 /** Checks the permission of each call, and ends open calls when it is revoked. */
@@ -132,7 +132,10 @@ class RevocableStream extends InterceptedCall {
   #revoke(error: ProglogError): void {
     const stream = this.#stream;
     super.sendStatus(statusOf(error));
-    const timer = setTimeout(() => stream.close(constants.NGHTTP2_CANCEL), limits.revokedLingerMs);
+    const timer = setTimeout(
+      () => stream.close(constants.NGHTTP2_CANCEL),
+      serviceLimits.revokedLingerMs,
+    );
     stream.once("close", () => clearTimeout(timer));
   }
 }

@@ -3,6 +3,7 @@ import type { Duplex } from "node:stream";
 import { CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import { AnswerRoom } from "#server/service";
 import type { Account, Caller } from "#server/service";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
 /** Totals of a connection: bytes, chunks of requests, and calls. */
@@ -177,7 +178,7 @@ export class GrpcConnection {
       this.#asked = false;
       this.#pinged = undefined;
     } else if (this.#pinged !== undefined) {
-      return nowMs - this.#pinged.atMs > limits.keepaliveTimeoutMs;
+      return nowMs - this.#pinged.atMs > serviceLimits.keepaliveTimeoutMs;
     } else if (!this.#asked) {
       this.#ping(nowMs);
     }

@@ -17,6 +17,7 @@ import type { StreamEvent, StreamReceiver } from "#protocols/http";
 import { processMeter } from "#server/service";
 import type { Caller, Gate, Meter } from "#server/service";
 import { GrpcConnection } from "./connection.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { attachCall, OpenCall } from "./open-call.ts";
 
@@ -335,7 +336,8 @@ function limitDeadline(headers: IncomingHttpHeaders): void {
   const { "grpc-timeout": timeout } = headers;
   if (typeof timeout !== "string") return;
   const [, count = "", unit = ""] = /^(\d+)([HMSm])$/.exec(timeout) ?? [];
-  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > limits.timerMsMax) delete headers["grpc-timeout"];
+  if (Number(count) * (MS_BY_UNIT[unit] ?? 0) > baseLimits.timerMsMax)
+    delete headers["grpc-timeout"];
 }
 
 function ignore(): void {

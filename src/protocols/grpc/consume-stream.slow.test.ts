@@ -12,7 +12,8 @@ import {
 } from "../../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import * as api from "#api/codecs";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 
 async function turnsUntil(condition: () => boolean): Promise<void> {
   for (let turn = 0; turn < 10_000 && !condition(); turn++) await new Promise(setImmediate);
@@ -83,7 +84,7 @@ test("a deadline ends a waiting stream and frees its place", async () => {
 test("a slow reader pauses its own stream only, within the limits", async () => {
   const log = new MemoryCommitLog();
   await using server = await LogServer.start(log);
-  const value = Buffer.alloc(limits.recordBytesMax / 4);
+  const value = Buffer.alloc(baseLimits.recordBytesMax / 4);
   let encoded = 0;
   const count = 200;
   for (let i = 0; i < count; i++) await log.append({ value });
@@ -110,7 +111,7 @@ test("a slow reader pauses its own stream only, within the limits", async () => 
   // The client does not read: the data stays in the buffers of the stream and the windows of the
   // connection.
   const buffered = encoded * value.length;
-  assert.ok(buffered <= 2 * limits.streamBufferBytesMax, String(buffered));
+  assert.ok(buffered <= 2 * serviceLimits.streamBufferBytesMax, String(buffered));
 
   const other = server.client().serverStream("ConsumeStream", consumeRequest(count - 1));
   other.on("error", () => undefined);
@@ -127,7 +128,7 @@ test("a slow reader pauses its own stream only, within the limits", async () => 
 test("a reader that disconnects leaves nothing behind, whether it was slow or waiting", async () => {
   const log = new MemoryCommitLog();
   await using server = await LogServer.start(log);
-  for (let i = 0; i < 20; i++) await log.append({ value: Buffer.alloc(limits.recordBytesMax) });
+  for (let i = 0; i < 20; i++) await log.append({ value: Buffer.alloc(baseLimits.recordBytesMax) });
   const client = server.client();
   for (const offset of [0, 20]) {
     const stream = client.serverStream("ConsumeStream", consumeRequest(offset));

@@ -4,7 +4,7 @@ import { AnswerPlace, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import { openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
@@ -98,7 +98,7 @@ export class CallSink implements TailSink {
     // The call's buffer limits the number of messages, not their bytes.
     if (this.#call.writableLength === 0) this.#bytes = 0;
     this.#bytes += chunk.length;
-    const isFull = this.#bytes >= limits.streamBufferBytesMax;
+    const isFull = this.#bytes >= serviceLimits.streamBufferBytesMax;
     const isShort = this.#bytes <= SHORT_BYTES_MAX;
     const room = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
     if (isFull) return false;

@@ -12,14 +12,14 @@ import { startServer } from "../../../test/support/server.ts";
 import { issueCertificate } from "#server/auth";
 import { processMeter } from "../../server/service/memory/meter.ts";
 import { HealthServer } from "./health-server.ts";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 
 test("a probe is answered while the process refuses other calls", async () => {
   const health = new HealthServer({ readiness: () => ({ ready: true }) });
   const listener = createServer((socket) => health.accept(socket)).listen(0, "127.0.0.1");
   await once(listener, "listening");
   const client = new LogClient(`127.0.0.1:${(listener.address() as AddressInfo).port}`);
-  processMeter().changeCalls("", limits.callsMax, 0);
+  processMeter().changeCalls("", serviceLimits.callsMax, 0);
   try {
     const answer = await new Promise<Buffer | undefined>((resolve, reject) => {
       client.grpc.makeUnaryRequest(
@@ -32,7 +32,7 @@ test("a probe is answered while the process refuses other calls", async () => {
     });
     assert.deepEqual(answer, Buffer.from([8, 1]));
   } finally {
-    processMeter().changeCalls("", -limits.callsMax, 0);
+    processMeter().changeCalls("", -serviceLimits.callsMax, 0);
     client.close();
     health.close();
     listener.close();

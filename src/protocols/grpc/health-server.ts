@@ -9,6 +9,7 @@ import type { OpenRequest, OriginOptions, Readiness } from "#protocols/http";
 import { Meter } from "#server/service";
 import { GrpcConnections } from "./connections.ts";
 import { Health } from "./health.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
@@ -26,7 +27,7 @@ export interface HealthServerOptions {
   readonly metrics?: (() => string | Promise<string>) | undefined;
   /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the own address. */
   readonly origins?: OriginOptions | undefined;
-  /** Idle connections are closed after this time. Default: `limits.handshakeTimeoutMs`. */
+  /** Idle connections are closed after this time. Default: `baseLimits.handshakeTimeoutMs`. */
   readonly silenceMsMax?: number | undefined;
   /** Receives an event for each connection that is closed because it exceeds a limit. */
   readonly observer?: Observer | undefined;
@@ -46,7 +47,7 @@ export class HealthServer {
   readonly #health = new Health(false, [STARTUP, ...READINESS, LIVENESS]);
 
   constructor(options: HealthServerOptions) {
-    const { silenceMsMax = limits.handshakeTimeoutMs, observer } = options;
+    const { silenceMsMax = baseLimits.handshakeTimeoutMs, observer } = options;
     this.#options = options;
     this.#originCheck = new OriginCheck(
       options.origins ?? { allowedOrigins: [], allowedHosts: [] },

@@ -1,5 +1,3 @@
-export * from "../../server/service/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

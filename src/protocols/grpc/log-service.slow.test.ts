@@ -12,7 +12,7 @@ import {
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import * as api from "#api/codecs";
 import { encodeBatch, ProglogError, splitBatches, decodeBatch } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 test("a produced record can be consumed", async () => {
   await using server = await LogServer.start(new MemoryCommitLog());
@@ -163,7 +163,7 @@ test("offsets, servers, producers", async () => {
   const create = (name: string): Promise<Buffer> =>
     client.unary("CreateProducer", api.encodeCreateProducerRequest({ name, log: "" }));
   assert.deepEqual(api.decodeCreateProducerResponse(await create("p")), { id: 1, epoch: 0 });
-  await assert.rejects(create("x".repeat(limits.producerNameBytesMax + 1)), {
+  await assert.rejects(create("x".repeat(baseLimits.producerNameBytesMax + 1)), {
     code: "INVALID_ARGUMENT",
   });
 });
@@ -207,12 +207,16 @@ test("a record at the limit is accepted, one above it is rejected, and a frame f
   const client = server.client();
   const ofSize = (size: number): Buffer =>
     produceRequest("", { record: { value: Buffer.alloc(size, "x") } });
-  await client.unary("Produce", ofSize(limits.recordBytesMax));
-  await assert.rejects(client.unary("Produce", ofSize(limits.recordBytesMax + 1)), {
+  await client.unary("Produce", ofSize(baseLimits.recordBytesMax));
+  await assert.rejects(client.unary("Produce", ofSize(baseLimits.recordBytesMax + 1)), {
     code: "RECORD_TOO_LARGE",
     notAppended: true,
   });
-  for (const size of [1.1 * limits.recordBytesMax, limits.grpcMessageBytesMax, 30 * 2 ** 20]) {
+  for (const size of [
+    1.1 * baseLimits.recordBytesMax,
+    baseLimits.grpcMessageBytesMax,
+    30 * 2 ** 20,
+  ]) {
     const error = await client
       .unary("Produce", ofSize(Math.floor(size)))
       .catch((caught: unknown) => caught);
@@ -221,7 +225,9 @@ test("a record at the limit is accepted, one above it is rejected, and a frame f
     assert.deepEqual([code, notAppended], ["RECORD_TOO_LARGE", true]);
     // The topic of a message that is not received is unknown.
     const bytesMax =
-      size > limits.grpcAppendBytesMax ? limits.largeRecordBytesMax : limits.recordBytesMax;
+      size > baseLimits.grpcAppendBytesMax
+        ? baseLimits.largeRecordBytesMax
+        : baseLimits.recordBytesMax;
     assert.equal(details["bytesMax"], String(bytesMax));
     assert.ok(Number(details["bytes"]) >= Math.floor(size), details["bytes"]);
   }
@@ -267,6 +273,6 @@ test("min_offset waits for the record, LINEARIZABLE waits for a read barrier, an
 
 test("only methods with records take messages of the larger size", async () => {
   await using server = await LogServer.start(new MemoryCommitLog());
-  const request = Buffer.alloc(limits.grpcMessageBytesMax + 1);
+  const request = Buffer.alloc(baseLimits.grpcMessageBytesMax + 1);
   await assert.rejects(server.client().unary("GetOffsets", request), /larger than max/);
 });

@@ -48,7 +48,7 @@ import {
 import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
@@ -197,9 +197,9 @@ export class LogService {
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
     targetOf(request, openCallOf(call)?.access, topics);
-    if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
+    if (Buffer.byteLength(request.name) > baseLimits.producerNameBytesMax) {
       throw invalid(
-        `the producer's name is too long: at most ${limits.producerNameBytesMax} bytes are allowed`,
+        `the producer's name is too long: at most ${baseLimits.producerNameBytesMax} bytes are allowed`,
       );
     }
     const identity = await topics.createProducer(request.name, signal(), origin);

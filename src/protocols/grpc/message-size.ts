@@ -2,7 +2,7 @@ import { status as grpcStatus } from "@grpc/grpc-js";
 import { LOG_METHODS, toServiceError } from "#api/codecs";
 import { ProglogError, withFields } from "#base";
 import { InterceptedCall, type Next, type Status } from "./intercepted-call.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 /** The error text of grpc-js for a message that exceeds the limit. */
 const REFUSED = /^Received message larger than max \((\d+) vs/;
@@ -42,7 +42,7 @@ export function explainRefusals(
 
 function tooLarge(path: string, bytes: string): ProglogError {
   const isRecord = RECORDS.has(path);
-  const bytesMax = isRecord ? limits.largeRecordBytesMax : limits.largeBatchBytesMax;
+  const bytesMax = isRecord ? baseLimits.largeRecordBytesMax : baseLimits.largeBatchBytesMax;
   return new ProglogError(
     isRecord ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
     `the message has ${bytes} bytes; a ${isRecord ? "record" : "batch"} may have at most ${bytesMax}`,
@@ -66,11 +66,11 @@ export function limitMessages(call: Next, path: string): Next {
 class SmallMessagesCall extends InterceptedCall {
   override onReceiveMessage(message: unknown): void {
     const bytes = Buffer.isBuffer(message) ? message.length : 0;
-    if (bytes <= limits.grpcMessageBytesMax) {
+    if (bytes <= baseLimits.grpcMessageBytesMax) {
       super.onReceiveMessage(message);
       return;
     }
-    const details = `Received message larger than max (${bytes} vs ${limits.grpcMessageBytesMax})`;
+    const details = `Received message larger than max (${bytes} vs ${baseLimits.grpcMessageBytesMax})`;
     this.sendStatus({ code: grpcStatus.RESOURCE_EXHAUSTED, details });
   }
 }

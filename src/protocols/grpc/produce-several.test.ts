@@ -12,6 +12,7 @@ import {
 } from "../../api/codecs/gen/log/v1/log_pb.ts";
 import * as api from "#api/codecs";
 import { encodeBatch } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 const BATCH = encodeBatch([{ value: null }], { nowMs: 1 });
@@ -83,7 +84,7 @@ test("no batch is dropped silently: other fields, nesting and too many are rejec
     [Buffer.concat([requestOf(), several(1)]), /only field/],
     [Buffer.concat([several(1), requestOf()]), /only field/],
     [api.encodeSeveral([several(1)]), /only field/],
-    [several(limits.severalBatchesMax + 1), /more than 512/],
+    [several(baseLimits.severalBatchesMax + 1), /more than 512/],
   ] as const) {
     assert.match((await exchange(server, [message])).error?.message ?? "", reason);
   }
@@ -103,5 +104,5 @@ test("reading pauses within a message whose batches decompress to too many bytes
   };
   const { offsets } = await exchange(server, [several(12, largeWhenInflated())]);
   assert.equal(offsets.flat().length, 12);
-  assert.ok((runningMax - 1) * limits.inflatedBatchBytesMax <= limits.streamInflatedBytesMax);
+  assert.ok((runningMax - 1) * baseLimits.inflatedBatchBytesMax <= limits.streamInflatedBytesMax);
 });

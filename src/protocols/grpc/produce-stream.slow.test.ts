@@ -17,6 +17,7 @@ import * as api from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import type { AppendAnswer, RecordInput } from "#base";
 import { statusWith } from "./calls.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { InFlightBytes } from "./produce-call.ts";
 import { ProduceStream } from "./produce-stream.ts";
@@ -204,8 +205,8 @@ test("reading pauses at the limit of unanswered requests, and continues", async 
 test("reading pauses at the limit of unanswered bytes, per stream and for all streams together", async () => {
   const log = new ManualLog();
   await using server = await LogServer.start(log);
-  const value = "x".repeat(limits.recordBytesMax);
-  const perStream = limits.streamInFlightBytesMax / limits.recordBytesMax;
+  const value = "x".repeat(baseLimits.recordBytesMax);
+  const perStream = limits.streamInFlightBytesMax / baseLimits.recordBytesMax;
   const streams: Stream[] = [];
   const answers = [];
   for (let at = 0; at < 5; at++) {
@@ -215,7 +216,7 @@ test("reading pauses at the limit of unanswered bytes, per stream and for all st
     stream.end();
     streams.push(stream);
   }
-  const all = limits.serverInFlightBytesMax / limits.recordBytesMax;
+  const all = limits.serverInFlightBytesMax / baseLimits.recordBytesMax;
   await log.until(all);
   for (let turn = 0; turn < 200; turn++) await new Promise(setImmediate);
   // Each stream may exceed the limit by one request, which it had already read.
@@ -248,8 +249,8 @@ test("reading pauses while waiting batches decompress to too many bytes", async 
   for (let answered = 0, round = 0; answered < all; round++) {
     assert.ok(round < 1_000, `${answered} of ${all} batches were read`);
     for (let turn = 0; turn < 50; turn++) await new Promise(setImmediate);
-    const inflatedBytes = proposed.length * limits.inflatedBatchBytesMax;
-    assert.ok(inflatedBytes <= limits.streamInflatedBytesMax + limits.inflatedBatchBytesMax);
+    const inflatedBytes = proposed.length * baseLimits.inflatedBatchBytesMax;
+    assert.ok(inflatedBytes <= limits.streamInflatedBytesMax + baseLimits.inflatedBatchBytesMax);
     answered += proposed.length;
     for (const answer of proposed.splice(0)) answer();
   }

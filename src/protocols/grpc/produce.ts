@@ -8,7 +8,7 @@ import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#ba
 import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
 import { appendRecord, refusalOf, targetOf } from "#server/service";
 import type { Access, RecordAppend, Topics } from "#server/service";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 /** A stream of appends, with the state of its reader. */
 export interface ReadStream extends AppendStream {
@@ -92,7 +92,7 @@ async function countingInflated(
   stream: ReadStream,
   answer: Promise<AppendAnswer>,
 ): Promise<AppendAnswer> {
-  const bytes = Math.min(claimedInflatedBytes(batch), limits.inflatedBatchBytesMax);
+  const bytes = Math.min(claimedInflatedBytes(batch), baseLimits.inflatedBatchBytesMax);
   stream.inflatedBytes += bytes;
   try {
     return await answer;

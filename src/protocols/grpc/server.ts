@@ -23,6 +23,8 @@ import { ClusterService } from "./cluster-service.ts";
 import { coalescing } from "./coalescing-call.ts";
 import { GrpcConnections } from "./connections.ts";
 import { Health } from "./health.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { LogService } from "./log-service.ts";
 import { localPortOf } from "./open-call.ts";
@@ -85,10 +87,10 @@ export class GrpcServer implements AsyncDisposable {
         serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
     });
     this.#server = new Server({
-      "grpc.max_receive_message_length": limits.grpcAppendBytesMax,
+      "grpc.max_receive_message_length": baseLimits.grpcAppendBytesMax,
       "grpc.max_concurrent_streams": limits.connectionStreamsMax,
-      "grpc.keepalive_time_ms": limits.keepaliveIntervalMs,
-      "grpc.keepalive_timeout_ms": limits.keepaliveTimeoutMs,
+      "grpc.keepalive_time_ms": serviceLimits.keepaliveIntervalMs,
+      "grpc.keepalive_timeout_ms": serviceLimits.keepaliveTimeoutMs,
       // Channelz costs two objects per call and is not used.
       "grpc.enable_channelz": 0,
       interceptors: [
@@ -147,7 +149,7 @@ export class GrpcServer implements AsyncDisposable {
    * Shuts down: rejects new calls, ends streams that follow the log, and answers open requests.
    * After `timeoutMs` it closes the remaining connections.
    */
-  drain(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+  drain(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#drain(timeoutMs);
     return this.#closing;
   }

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from "node:http";
 import { ProglogError, sizeAdvice, TextBytes } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Http2ServerRequest } from "node:http2";
 import type { ErrorCode } from "#base";
@@ -96,7 +97,7 @@ export function receiveBody(
 function tooLargeError(code: TooLargeCode, bytes: number, bodyBytesMax: number): ProglogError {
   const isRecord = code === "RECORD_TOO_LARGE";
   const recordLimit = Math.round(
-    limits.recordBytesMax * Math.max(1, bodyBytesMax / limits.httpBodyBytesMax),
+    baseLimits.recordBytesMax * Math.max(1, bodyBytesMax / limits.httpBodyBytesMax),
   );
   const bytesMax = isRecord ? Math.min(recordLimit, bodyBytesMax) : bodyBytesMax;
   const hint = isRecord

@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { codeOf, HttpServer, messageOf } from "../../../test/support/http-call.ts";
 import { needsCurl } from "../../../test/support/sessions.ts";
 import { ProglogError } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 const FIRST = "TGV0J3MgR28gIzEK";
 
@@ -126,8 +126,8 @@ describe("the requests of the book", () => {
     await using server = await HttpServer.start();
     const bodyOf = (bytes: number): string =>
       `{"record":{"value":"${Buffer.alloc(bytes, "x").toString("base64")}"}}`;
-    assert.equal((await server.post("/", bodyOf(limits.recordBytesMax))).status, 200);
-    const answer = await server.post("/", bodyOf(limits.recordBytesMax + 1));
+    assert.equal((await server.post("/", bodyOf(baseLimits.recordBytesMax))).status, 200);
+    const answer = await server.post("/", bodyOf(baseLimits.recordBytesMax + 1));
     assert.equal(answer.status, 413);
     assert.equal(codeOf(answer), "RECORD_TOO_LARGE");
     assert.equal(answer.headers["proglog-not-appended"], "1");

@@ -7,7 +7,7 @@ import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { tellOfHeldBack } from "./held-back.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
 import type { StreamKind } from "./record-formats.ts";
@@ -153,7 +153,10 @@ function readOffsets(text: string, name: string): readonly number[] {
 
 function split(text: string, name: string): string[] {
   const parts = text.split(".");
-  if (parts.length <= limits.topicPartitionsMax && parts.every((part) => /^-?\d+$/.test(part))) {
+  if (
+    parts.length <= baseLimits.topicPartitionsMax &&
+    parts.every((part) => /^-?\d+$/.test(part))
+  ) {
     return parts;
   }
   throw invalid(

@@ -1,5 +1,8 @@
 import type { Clock, ProglogError } from "#base";
 import type { ExternalPort, MethodHost, Tails, WorkCalls } from "#server/service";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
 /** Whether this server can take requests; the reason is for operators. */
@@ -50,15 +53,15 @@ export interface HttpLimits {
 export const HTTP_LIMITS: HttpLimits = Object.freeze({
   bodyBytesMax: limits.httpBodyBytesMax,
   headerBytesMax: limits.httpHeaderBytesMax,
-  jsonDepthMax: limits.jsonDepthMax,
+  jsonDepthMax: apiLimits.jsonDepthMax,
   recordsMax: limits.httpRecordsMax,
   requestsAheadMax: limits.httpRequestsAheadMax,
-  streamBufferBytesMax: limits.streamBufferBytesMax,
+  streamBufferBytesMax: serviceLimits.streamBufferBytesMax,
   headersTimeoutMs: limits.httpHeadersTimeoutMs,
   requestTimeoutMs: limits.httpRequestTimeoutMs,
   idleTimeoutMs: limits.httpIdleTimeoutMs,
   timeoutsCheckIntervalMs: limits.httpTimeoutsCheckIntervalMs,
   lingerMs: limits.httpLingerMs,
   lingerBytesMax: limits.httpLingerBytesMax,
-  heartbeatMs: limits.sseHeartbeatMs,
+  heartbeatMs: baseLimits.sseHeartbeatMs,
 });

@@ -17,8 +17,8 @@ import { checkBody, declaredLength, receiveBody } from "./body.ts";
 import type { TooLarge } from "./body.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits, OpenStream } from "./context.ts";
-import * as limits from "./limits.ts";
-import { recordBytesMax } from "./limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
+import { recordBytesMax } from "../../base/limits.ts";
 import { parseTarget } from "./origin.ts";
 import type { Headers } from "./origin.ts";
 
@@ -191,7 +191,7 @@ export class Exchange {
     this.#revoked = error;
     if (this.#stream === undefined) return;
     this.#stream.stop(error);
-    const timer = setTimeout(() => this.response.destroy(), limits.revokedLingerMs);
+    const timer = setTimeout(() => this.response.destroy(), serviceLimits.revokedLingerMs);
     this.response.once("close", () => clearTimeout(timer));
   }
 

@@ -31,7 +31,8 @@ import { Exchange } from "./exchange.ts";
 import type { ExchangeHost } from "./exchange.ts";
 import { Http2Requests } from "./http2-requests.ts";
 import type { StreamReceiver } from "./http2-requests.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
 import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
@@ -149,7 +150,7 @@ export class HttpGateway implements ExchangeHost {
    * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
    * requests. After `timeoutMs` it closes the remaining connections.
    */
-  close(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+  close(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#closing ??= this.#close(timeoutMs);
     return this.#closing;
   }
@@ -165,9 +166,9 @@ export class HttpGateway implements ExchangeHost {
       noDelay: true,
       // The client of a stream sends no data, so TCP keep-alive has to detect that it is gone.
       keepAlive: true,
-      keepAliveInitialDelay: limits.keepaliveIntervalMs,
+      keepAliveInitialDelay: serviceLimits.keepaliveIntervalMs,
     });
-    server.maxConnections = limits.connectionsMax;
+    server.maxConnections = baseLimits.connectionsMax;
     server.on("request", (request, response) => this.#receive(request, response, false));
     server.on("checkContinue", (request, response) => this.#receive(request, response, true));
     // Node starts its check of timeouts at this event, and this server may never listen.

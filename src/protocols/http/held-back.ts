@@ -2,7 +2,7 @@ import { heldRange, partitionEnds, withFields } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import type { Exchange } from "./exchange.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { HELD_BACK_HEADER } from "./origin.ts";
 
 /** The records of one partition that an answer has, unless its limit comes first. */
@@ -29,7 +29,7 @@ export function tellOfHeldBack(
   );
   if (limit > 0 && count >= limit) return;
   const text = held
-    .slice(0, limits.heldRangesMax)
+    .slice(0, baseLimits.heldRangesMax)
     .map(({ partition, from, to }) => `${partition}:${from}-${to}`)
     .join();
   exchange.headers = withFields(exchange.headers, { [HELD_BACK_HEADER]: text });

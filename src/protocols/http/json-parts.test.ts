@@ -4,12 +4,12 @@ import fc from "fast-check";
 import { asObject, JsonList, parseJson } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { parseJsonParts } from "./json-parts.ts";
-import * as limits from "./limits.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
 
 const clock = { monotonic: () => 0 };
 
 function parse(text: string | Buffer, entriesMax = 100): Promise<JsonObject> {
-  return parseJsonParts(Buffer.from(text), { depthMax: limits.jsonDepthMax, entriesMax, clock });
+  return parseJsonParts(Buffer.from(text), { depthMax: apiLimits.jsonDepthMax, entriesMax, clock });
 }
 
 const RUNS = 3_000;
@@ -88,7 +88,7 @@ describe("an object with long lists", () => {
         const changed = Buffer.from(changes.reduce(change, text));
         let expected: JsonObject;
         try {
-          expected = asObject(parseJson(changed, limits.jsonDepthMax), "the body");
+          expected = asObject(parseJson(changed, apiLimits.jsonDepthMax), "the body");
         } catch {
           await assert.rejects(async () => whole(await parse(changed)), refused);
           return;
@@ -119,7 +119,7 @@ describe("an object with long lists", () => {
     // The text after the limit is not JSON: parsing must stop before it.
     const many = `{"records":[${"1,".repeat(101)}}`;
     await assert.rejects(parse(many), { code: "BATCH_TOO_LARGE" });
-    const headers = `{"records":[{"headers":[${"{},".repeat(limits.jsonMarksMax)}}`;
+    const headers = `{"records":[{"headers":[${"{},".repeat(apiLimits.jsonMarksMax)}}`;
     await assert.rejects(parse(headers), { code: "INVALID_ARGUMENT", message: /too many headers/ });
   });
 });

@@ -4,6 +4,7 @@ import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#api
 import type { JsonObject } from "#api/codecs";
 import { invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
 const OPEN_OBJECT = 0x7b;
@@ -13,14 +14,14 @@ const COMMA = 0x2c;
 /** Bytes to scan between two checks of the time: about 50 µs. */
 const STRETCH_BYTES = 4 * 1024;
 
-/** Yields to the event loop whenever work has taken `limits.tailTurnMs`. */
+/** Yields to the event loop whenever work has taken `serviceLimits.tailTurnMs`. */
 export class SharedLoop {
   readonly #clock: Pick<Clock, "monotonic">;
   #endsAtMs: number;
 
   constructor(clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
-    this.#endsAtMs = clock.monotonic() + limits.tailTurnMs;
+    this.#endsAtMs = clock.monotonic() + serviceLimits.tailTurnMs;
   }
 
   get isOver(): boolean {
@@ -29,7 +30,7 @@ export class SharedLoop {
 
   async next(): Promise<void> {
     await nextTurn();
-    this.#endsAtMs = this.#clock.monotonic() + limits.tailTurnMs;
+    this.#endsAtMs = this.#clock.monotonic() + serviceLimits.tailTurnMs;
   }
 }
 

@@ -1,8 +1,5 @@
 import { recordBytesMax } from "../../base/limits.ts";
 
-export * from "../../api/codecs/limits.ts";
-export * from "../../server/service/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

@@ -31,7 +31,7 @@ import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
-import { largeRecordBytesMax } from "./limits.ts";
+import { largeRecordBytesMax } from "../../base/limits.ts";
 import {
   namesAllPartitions,
   TARGET_PARAMETERS,

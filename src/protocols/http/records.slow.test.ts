@@ -6,6 +6,7 @@ import type { Answer } from "../../../test/support/http-call.ts";
 import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import { BATCH_OVERHEAD_BYTES, crc32c, encodeBatch, readBatchHeader } from "#base";
 import type { AppendAnswer, AppendOptions, RecordInput } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 const NDJSON = { "content-type": "application/x-ndjson" };
@@ -269,7 +270,7 @@ describe("POST /v1/records", () => {
       assert.equal(answer.status, 413);
       assert.equal(codeOf(answer), "BATCH_TOO_LARGE");
     }
-    const large = json({ value: "x".repeat(limits.recordBytesMax + 1) });
+    const large = json({ value: "x".repeat(baseLimits.recordBytesMax + 1) });
     for (const body of [large, `{"records":[{"value":""},${large}]}`]) {
       const answer = await server.post("/v1/records", body);
       assert.equal(answer.status, 413);
@@ -301,7 +302,7 @@ describe("POST /v1/records", () => {
         const { details } = (answer.json as { error: { details: Record<string, string> } }).error;
         assert.ok(Number(details["bytes"]) >= bytes);
         const bytesMax =
-          code === "RECORD_TOO_LARGE" ? limits.recordBytesMax : limits.httpBodyBytesMax;
+          code === "RECORD_TOO_LARGE" ? baseLimits.recordBytesMax : limits.httpBodyBytesMax;
         assert.equal(details["bytesMax"], String(bytesMax));
       }
     }

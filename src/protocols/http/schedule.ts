@@ -6,6 +6,7 @@ import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import { Fields } from "./fields.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { flagOf } from "./methods.ts";
 
@@ -44,11 +45,11 @@ export function readChange(change: Fields): ScheduleChange {
     cancel,
     partition: change.number("partition"),
     id: change.text("id"),
-    delayMs: change.number("delay_ms", limits.recordDelayMsMax),
-    atMs: change.number("at_ms", limits.dateMsMax),
+    delayMs: change.number("delay_ms", baseLimits.recordDelayMsMax),
+    atMs: change.number("at_ms", baseLimits.dateMsMax),
     cron: change.text("cron"),
     timeZone: change.text("time_zone"),
     dedupeId: change.text("dedupe_id"),
-    dedupeMs: change.number("dedupe_ms", limits.dedupeMsMax),
+    dedupeMs: change.number("dedupe_ms", baseLimits.dedupeMsMax),
   };
 }

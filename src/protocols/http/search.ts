@@ -13,7 +13,8 @@ import { searchRecords } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
-import * as limits from "./limits.ts";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { readPosition } from "./position.ts";
 import { namesAllPartitions, readTopic, tellOfOtherPartitions } from "./topics.ts";
 
@@ -59,11 +60,11 @@ export async function search(context: GatewayContext, exchange: Exchange): Promi
 }
 
 function readSearch(bytes: Buffer): SearchQuery {
-  if (bytes.length > limits.searchRequestBytesMax) {
-    throw invalid(`a search request has at most ${limits.searchRequestBytesMax} bytes`);
+  if (bytes.length > baseLimits.searchRequestBytesMax) {
+    throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
   }
   const body = asObject(
-    bytes.length === 0 ? {} : parseJson(bytes, limits.jsonDepthMax),
+    bytes.length === 0 ? {} : parseJson(bytes, apiLimits.jsonDepthMax),
     "the body",
   );
   refuseUnknownFields(body, FIELDS, "the body");

@@ -25,6 +25,7 @@ import { errorBody, JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { Fields } from "./fields.ts";
 import { isLargeJson, readLargeJson } from "./json-parts.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { readPosition } from "./position.ts";
 import { OF_DELAY, readChange } from "./schedule.ts";
@@ -64,7 +65,7 @@ const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", ...OF_DELAY]);
 export async function work(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
   // The topics of the outputs are not known before the body is read.
-  const body = await exchange.readBody("BATCH_TOO_LARGE", limits.largeRecordBytesMax);
+  const body = await exchange.readBody("BATCH_TOO_LARGE", baseLimits.largeRecordBytesMax);
   // The decoded outputs take about as much memory again.
   exchange.open.hold(body.length);
   const { jsonDepthMax } = context.limits;
@@ -94,10 +95,10 @@ function readRequest(query: Query, json: unknown): WorkRequest {
     worker: body.text("worker") ?? "",
     requestId: body.text("request_id") ?? "",
     results: readResults(body.list("results") ?? []),
-    maxLeases: body.number("max_leases", limits.workLeasesMax) ?? 0,
-    runRecords: body.number("run_records", limits.runRecordsMax) ?? 0,
+    maxLeases: body.number("max_leases", baseLimits.workLeasesMax) ?? 0,
+    runRecords: body.number("run_records", baseLimits.runRecordsMax) ?? 0,
     maxRecords: body.number("max_records"),
-    waitMs: body.number("wait_ms", limits.workWaitMsMax) ?? 0,
+    waitMs: body.number("wait_ms", baseLimits.workWaitMsMax) ?? 0,
     settings: readSettings(new Fields(body.any("settings") ?? {}, OF_SETTINGS, "settings")),
   };
 }
@@ -108,8 +109,8 @@ function readSettings(settings: Fields): WorkSettings {
     from: readStart(settings),
     order: settings.oneOf("order", CONSUMER_ORDERS),
     attempts: settings.any("attempts") === "unlimited" ? Infinity : settings.number("attempts"),
-    delayMsMin: settings.number("delay_ms_min", limits.laneDelayMsMax),
-    delayMsMax: settings.number("delay_ms_max", limits.laneDelayMsMax),
+    delayMsMin: settings.number("delay_ms_min", baseLimits.laneDelayMsMax),
+    delayMsMax: settings.number("delay_ms_max", baseLimits.laneDelayMsMax),
     leaseMs: settings.number("lease_ms"),
     ratePerSecond:
       rate === undefined || typeof rate === "number"
@@ -126,20 +127,22 @@ function readStart(settings: Fields): ConsumerStart | undefined {
     const position = readPosition(from, "from");
     return typeof position === "number" ? [position] : position;
   }
-  if (from.length > limits.topicPartitionsMax) {
-    throw tooManyInWork("offsets to begin at", limits.topicPartitionsMax);
+  if (from.length > baseLimits.topicPartitionsMax) {
+    throw tooManyInWork("offsets to begin at", baseLimits.topicPartitionsMax);
   }
   return from.map((offset) => asWholeNumber(offset, "from", undefined, settings.place));
 }
 
 function readResults(list: readonly unknown[]): WorkResult[] {
-  if (list.length > limits.workResultsMax) throw tooManyInWork("results", limits.workResultsMax);
+  if (list.length > baseLimits.workResultsMax)
+    throw tooManyInWork("results", baseLimits.workResultsMax);
   let outputCount = 0;
   return list.map((json, index) => {
     const result = new Fields(json, OF_RESULT, `results[${index}]`);
     const outputs = result.list("outputs");
     outputCount += outputs?.length ?? 0;
-    if (outputCount > limits.workOutputsMax) throw tooManyInWork("outputs", limits.workOutputsMax);
+    if (outputCount > baseLimits.workOutputsMax)
+      throw tooManyInWork("outputs", baseLimits.workOutputsMax);
     return {
       lease: result.text("lease") ?? result.refuse("lease", "a string"),
       offset:
@@ -148,7 +151,7 @@ function readResults(list: readonly unknown[]): WorkResult[] {
       outcome:
         result.oneOf("outcome", WORK_OUTCOMES) ??
         result.refuse("outcome", `one of ${WORK_OUTCOMES.join(", ")}`),
-      delayMs: result.number("delay_ms", limits.laneDelayMsMax),
+      delayMs: result.number("delay_ms", baseLimits.laneDelayMsMax),
       error: result.text("error"),
       outputs: outputs?.map((output, at) => readOutput(output, `${result.place}.outputs[${at}]`)),
     };
@@ -175,7 +178,7 @@ function responseToJson(response: WorkResponse): string {
 
 function leaseToJson({ lease, topic, partition, attempt, records }: Lease): string {
   const start = JSON.stringify({ lease, topic, partition, attempt }).slice(0, -1);
-  return `${start},"records":[${records.map((record) => recordToJson(record, undefined, limits.workRecordsBytesMax)).join()}]}`;
+  return `${start},"records":[${records.map((record) => recordToJson(record, undefined, baseLimits.workRecordsBytesMax)).join()}]}`;
 }
 
 function refusalToJson({ lease, error }: WorkRefusal): string {

@@ -6,6 +6,7 @@ import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import { Frames } from "./frames.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Login } from "./login.ts";
 import {
@@ -124,7 +125,7 @@ export class KafkaConnection {
     });
     const unwatch = options.room.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
-    const timer = setTimeout(() => this.#checkLogin(), limits.loginTimeoutMs);
+    const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
       this.#state.client.isConnected = false;
       forget();
@@ -367,7 +368,7 @@ export class KafkaConnection {
     this.#countForSubject();
     // The client needs time to read why.
     if (this.#login.hasFailed) {
-      setTimeout(() => this.#socket.destroy(), limits.loginFailedMs);
+      setTimeout(() => this.#socket.destroy(), baseLimits.loginFailedMs);
     }
   }
 

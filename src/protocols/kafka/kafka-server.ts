@@ -4,6 +4,8 @@ import type { CallObserver } from "#base";
 import type { Coordinator } from "#groups/kafka/driver";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
+import * as baseLimits from "../../base/limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { processRoom } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
@@ -61,7 +63,7 @@ export class KafkaServer {
   }
 
   /** Answers running requests and closes all connections. Close the coordinator first, because members wait in it. */
-  async drain(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+  async drain(timeoutMs: number = serviceLimits.drainTimeoutMs): Promise<void> {
     this.#isDraining = true;
     const closed = [...this.#connections].map(
       ([socket, connection]) =>
@@ -82,7 +84,7 @@ export class KafkaServer {
     this.#refusals.add(key);
     observer.log("warn", "kafka.connection-refused", {
       reason,
-      client: client.slice(0, limits.errorTextCharsMax),
+      client: client.slice(0, baseLimits.errorTextCharsMax),
     });
   }
 }

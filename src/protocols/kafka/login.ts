@@ -4,6 +4,7 @@ import type { Observer } from "#base";
 import type { Caller, Gate } from "#server/service";
 import type { ResponseOf } from "./api.ts";
 import { KAFKA_ERROR } from "./errors.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { SASL_AUTHENTICATE, SASL_HANDSHAKE } from "./messages/index.ts";
 
@@ -154,7 +155,7 @@ export class Login {
     const { observer } = this.#options;
     observer.count("access_denied_total");
     observer.log("warn", "access.denied", {
-      subject: subject.slice(0, limits.errorTextCharsMax),
+      subject: subject.slice(0, baseLimits.errorTextCharsMax),
       peer: formatAddress(remoteAddress, remotePort),
       method: "kafka/SaslAuthenticate",
       code,

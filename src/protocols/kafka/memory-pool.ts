@@ -1,7 +1,7 @@
 import { assert } from "#base";
 import { Linked, LinkedTurns } from "#server/service";
 import type { Meter } from "#server/service";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../server/service/limits.ts";
 
 /** The share of a pool that is the reserve. */
 const RESERVE_SHARE = 1 / 3;
@@ -168,7 +168,7 @@ export class Pool {
   #fitsReserve(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#reserve;
     if (bytes > FREE_SHARE * (bytesMax - taken)) return false;
-    return bytes <= Math.max(limits.answersBytesMin, FREE_SHARE * this.#meter.free);
+    return bytes <= Math.max(serviceLimits.answersBytesMin, FREE_SHARE * this.#meter.free);
   }
 }
 

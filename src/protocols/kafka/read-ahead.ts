@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Isolation } from "#base";
 import type { Account, PartitionReader } from "#server/service";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { keptBytesOf } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
@@ -111,7 +112,7 @@ export class ReadAhead {
     // The answer is sent first.
     await nextTurn();
     // A read can return a whole batch whatever it was asked for, and its buffers have other bytes too.
-    const reserved = 2 * Math.max(bytesMax, limits.batchBytesMax);
+    const reserved = 2 * Math.max(bytesMax, baseLimits.batchBytesMax);
     if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
     this.#hold(reserved);
     // After an error, the fetch reads again and reports it.

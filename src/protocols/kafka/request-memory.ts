@@ -17,6 +17,7 @@
 import { ProglogError } from "#base";
 import { processMeter } from "#server/service";
 import type { Account, Meter } from "#server/service";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
 
@@ -192,7 +193,7 @@ export class RequestRoom {
   reading<T>(bytes: number, read: () => Promise<T>): Promise<T> {
     const run = async (): Promise<T> => {
       const { reads } = this.#room;
-      const needed = Math.max(bytes, limits.batchBytesMax);
+      const needed = Math.max(bytes, baseLimits.batchBytesMax);
       if (reads.tryTake(this.#read, needed)) this.#charge();
       else await this.#wait(reads, this.#read, needed);
       try {

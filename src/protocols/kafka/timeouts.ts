@@ -1,4 +1,5 @@
 import { setMaxListeners } from "node:events";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** The share of its timeout by which a request may time out late. */
@@ -24,7 +25,7 @@ export class Timeout {
     const lateMs = Math.min(Math.floor(LATE_SHARE * timeoutMs), limits.kafkaTimeoutLateMsMax);
     if (this.#requests === 0) {
       this.#atMs = dueMs + lateMs;
-      const delayMs = Math.min(timeoutMs + lateMs, limits.timerMsMax);
+      const delayMs = Math.min(timeoutMs + lateMs, baseLimits.timerMsMax);
       this.#timer = setTimeout(() => this.#controller.abort(timedOut()), delayMs).unref();
     } else if (this.#atMs < dueMs || this.#atMs > dueMs + lateMs) {
       return false;

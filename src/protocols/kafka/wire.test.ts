@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 const MALFORMED = { code: "INVALID_ARGUMENT" };
@@ -150,7 +150,7 @@ test("the number of array elements must fit into the message", () => {
   assert.throws(() => reader(3, 0, 0, 0).arrayLength(true, 2), MALFORMED);
   assert.equal(reader(3, 0, 0, 0, 0).arrayLength(true, 2), 2);
   const counting = reader();
-  counting.countElements(4 * limits.partitionsMax);
+  counting.countElements(4 * baseLimits.partitionsMax);
   assert.throws(() => counting.countElements(1), /more than 400000 elements/);
 });
 

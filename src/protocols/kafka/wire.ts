@@ -5,14 +5,14 @@
  * negative length of the plain form means null.
  */
 import { invalid } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
 /**
  * Elements in all arrays of a message, except numbers. An element of three bytes can need more than
  * a hundred bytes of memory. A request for each partition of each topic needs at most half of this.
  */
-const ELEMENTS_MAX: number = 4 * limits.partitionsMax;
+const ELEMENTS_MAX: number = 4 * baseLimits.partitionsMax;
 /** Longer byte values are referenced. For shorter ones, a copy is cheaper than one more chunk. */
 const COPIED_BYTES_MAX = 1_024;
 const FIRST_CHUNK_BYTES = 512;

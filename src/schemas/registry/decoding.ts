@@ -15,6 +15,7 @@ import { namesSchema } from "#schemas/formats";
 import type { FindSchema, Outcome, SchemaFormats, Turn } from "#schemas/formats";
 import type { PartitionReader } from "#server/service";
 import { cursorIn, inflateBatch, isUnreadable } from "#storage/compression";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** A guess at the size of a decoded record, so that a small read decodes few. */
@@ -77,7 +78,10 @@ export class Decoding {
     await nextTurn();
     const { end, outcomes } = await this.#formats.decode(ahead, countMax, read.find, read);
     const header = readBatchHeader(batch);
-    const copy = new CopyBatchBuilder(read.offset, Math.min(read.leftBytes, limits.batchBytesMax));
+    const copy = new CopyBatchBuilder(
+      read.offset,
+      Math.min(read.leftBytes, baseLimits.batchBytesMax),
+    );
     const builder = new BatchBuilder();
     let isWhole = true;
     for (let position = 0, next = 0; isWhole && cursor.next(); position++) {
@@ -120,7 +124,7 @@ async function openerOf(
 /** A cursor at the record with its JSON, or with the reason why there is none. */
 function replaced(cursor: RecordCursor, outcomes: Outcome[], builder: BatchBuilder): RecordCursor {
   if (outcomes.length === 0) return cursor;
-  if (cursor.headerCount > limits.recordHeadersMax) {
+  if (cursor.headerCount > baseLimits.recordHeadersMax) {
     const message = `offset ${cursor.offset} has too many headers: read it without decoding`;
     throw new ProglogError("RECORD_TOO_LARGE", message);
   }

@@ -1,5 +1,3 @@
-export { batchBytesMax, recordBytesMax, recordHeadersMax } from "../../base/limits.ts";
-
 const MiB = 1024 * 1024;
 
 /** All rows, which every server holds in memory. Clients have shares of it. */

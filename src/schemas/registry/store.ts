@@ -15,6 +15,7 @@ import type { Observer, RecordInput } from "#base";
 import { scanTopic } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { overtaken, refusal } from "./errors.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { decodeRow, keyOf, recordOf } from "./rows.ts";
 import type { Row } from "./rows.ts";
@@ -139,8 +140,8 @@ export class Store {
       const former = table.rows.get(keyOf(row));
       const record = recordOf({ ...row, owner: former?.row.owner ?? client });
       const bytes = bytesOf(record);
-      if (bytes > limits.recordBytesMax) {
-        const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${limits.recordBytesMax} are allowed`;
+      if (bytes > baseLimits.recordBytesMax) {
+        const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;
         throw refusal("tooLarge", message);
       }
       // Changed settings and soft deletions are exempt, because they are needed to clean up a full registry.

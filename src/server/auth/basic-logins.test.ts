@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { basicAuthorization, type Clock, silentObserver, systemClock } from "#base";
 import { Authorizer } from "./authorizer.ts";
 import { BasicLogins } from "./basic-logins.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Passwords } from "./sasl.ts";
 import { userLine, Users } from "./users.ts";
@@ -16,7 +17,7 @@ function connection(isAdmitted = true) {
   const rules = () => ({ clusterName: "proglog", peerAuthorities: [] });
   const timeouts = new Set<() => void>();
   const after: Clock["after"] = (ms, callback) => {
-    if (ms === limits.loginTimeoutMs) timeouts.add(callback);
+    if (ms === baseLimits.loginTimeoutMs) timeouts.add(callback);
     else setImmediate(callback);
     return () => void timeouts.delete(callback);
   };

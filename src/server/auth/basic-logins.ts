@@ -2,6 +2,7 @@ import type { Duplex } from "node:stream";
 import { ESCAPED_COLON, isBasic, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
 import type { AuthorizedCaller, Authorizer } from "./authorizer.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Passwords } from "./sasl.ts";
 
@@ -58,7 +59,7 @@ export class BasicLogins {
     const connection: Connection = { socket, attempts: new Map(), admit: undefined };
     this.#connections.set(socket, connection);
     if (authorizer.callerOf(socket).identity.kind === "client") return false;
-    const cancel = clock.after(limits.loginTimeoutMs, () => socket.destroy());
+    const cancel = clock.after(baseLimits.loginTimeoutMs, () => socket.destroy());
     socket.once("close", cancel);
     connection.admit = (subject) => {
       cancel();
@@ -105,10 +106,10 @@ export class BasicLogins {
     } catch (caught) {
       const { code, message: reason, retryable } = ProglogError.from(caught);
       const caller = authorizer.callerRefused(socket, retryable ? busy() : wrongPassword());
-      const subject = exchange.claimed.slice(0, limits.errorTextCharsMax);
+      const subject = exchange.claimed.slice(0, baseLimits.errorTextCharsMax);
       const { peer } = caller;
       observer.log("warn", "access.denied", { subject, peer, method: "Basic", code, reason });
-      await sleep(clock, limits.loginFailedMs);
+      await sleep(clock, baseLimits.loginFailedMs);
       const isCurrent = (): boolean => !retryable && version === this.#usersVersion;
       return { caller, isAccepted: false, isCurrent };
     }

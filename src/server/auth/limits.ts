@@ -1,5 +1,3 @@
-export * from "../../base/limits.ts";
-
 const MiB = 1024 * 1024;
 
 /** Iterations of PBKDF2 for new passwords, and those that are accepted. RFC 7677 requires 4,096. */

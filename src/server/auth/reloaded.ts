@@ -1,6 +1,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { isShortage, ProglogError, silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 export interface ReloadedOptions<T> {
@@ -167,5 +168,5 @@ async function signatureOf(paths: readonly string[]): Promise<string> {
 
 function reasonOf(caught: unknown): string {
   const { message } = ProglogError.from(caught);
-  return message.replace(/\s+/g, " ").slice(0, limits.errorTextCharsMax);
+  return message.replace(/\s+/g, " ").slice(0, baseLimits.errorTextCharsMax);
 }

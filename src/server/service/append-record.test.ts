@@ -4,6 +4,7 @@ import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import { decodeBatch, DEFAULT_TARGET, ProglogError } from "#base";
 import type { AppendOptions, RecordInput } from "#base";
 import { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Topics } from "./topics.ts";
 
@@ -60,7 +61,7 @@ test("small records share a proposal for each partition, keep their order, and f
       sized(1, { topic: "missing", partition: 0 }),
       new ProglogError("PERMISSION_DENIED", "not this one"),
       sized(1),
-      sized(limits.recordBytesMax + 1),
+      sized(baseLimits.recordBytesMax + 1),
       sized(1),
       sized(1, DEFAULT_TARGET, 3),
       sized(0.6 * limits.recordRunBytesMax),

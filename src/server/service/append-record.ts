@@ -14,6 +14,7 @@ import type {
   RecordInput,
 } from "#base";
 import { failureOf } from "./failures.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Topics } from "./topics.ts";
 
@@ -33,7 +34,7 @@ export function appendRecord(
   record: RecordInput,
   options: AppendOptions,
 ): Promise<AppendAnswer> {
-  if (hasManyHeaders(record) && recordSize(record) <= limits.recordBytesMax)
+  if (hasManyHeaders(record) && recordSize(record) <= baseLimits.recordBytesMax)
     return appendEncoded(topics, record, options);
   return topics.append(record, options);
 }

@@ -15,7 +15,7 @@ import {
 import type { RecordCursor, Span } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { CallAccess } from "./access/call-access.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
@@ -104,7 +104,7 @@ async function readStable<T>(
   if (encoded !== undefined) return encoded;
   for (let next = offset; next < log.stableOffset;) {
     // A gap can have many batches.
-    const maxBytes = next === offset ? 1 : limits.readChunkBytes;
+    const maxBytes = next === offset ? 1 : baseLimits.readChunkBytes;
     const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
       const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
       const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);

@@ -21,6 +21,7 @@ import {
 } from "#base";
 import type { Isolation, Observer } from "#base";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { processMeter } from "./memory/meter.ts";
 import { SearchTurns } from "./search/search-turns.ts";
@@ -50,7 +51,7 @@ export interface TimeSearch {
 }
 
 /** The memory of a step: one read, and one small batch after decompression. */
-const SEARCH_MEMORY_BYTES = limits.batchBytesMax + limits.smallInflatedBytesMax;
+const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedBytesMax;
 
 // All servers of a process share these, as they share the meter.
 const budget = new SpanBudget();

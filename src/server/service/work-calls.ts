@@ -24,6 +24,7 @@ import type { Gate } from "./access/gate.ts";
 import { OPERATIONS } from "./access/permissions.ts";
 import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { AnswerRoom } from "./memory/answer-room.ts";
 import { processMeter } from "./memory/meter.ts";
@@ -218,7 +219,7 @@ async function failDenied(
     for (const { topic } of result.outputs ?? []) {
       if (!decided.has(topic)) {
         decided.set(topic, producer.refusal(topic));
-        if (decided.size % limits.policyDecisionsPerTurn === 0) await nextTurn();
+        if (decided.size % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
       }
       error = decided.get(topic);
       if (error !== undefined) break;

@@ -1,5 +1,3 @@
-export * from "../../base/limits.ts";
-
 const MiB = 1024 * 1024;
 
 /** One field of a log line: enough for a stack trace, but not for a client's whole message. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { hrTime } from "@opentelemetry/core";
 import { emptyResource } from "@opentelemetry/resources";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 import { prometheusText, resourceMetrics } from "./metric-data.ts";
 import { Registry } from "./registry.ts";
 
@@ -86,11 +86,11 @@ describe("metrics", () => {
   test("the number of series is limited: further ones share a series", () => {
     const registry = new Registry();
     const extra = 50;
-    for (let n = 0; n < limits.metricSeriesMax + extra; n++) {
+    for (let n = 0; n < baseLimits.metricSeriesMax + extra; n++) {
       registry.count("reads_total", 1, { from: `place-${n}` });
     }
     const lines = textOf(registry).match(/^proglog_reads_total\{/gm) ?? [];
-    assert.equal(lines.length, limits.metricSeriesMax + 1);
+    assert.equal(lines.length, baseLimits.metricSeriesMax + 1);
     assert.match(textOf(registry), new RegExp(`\\{from="other"\\} ${extra}$`, "m"));
   });
 

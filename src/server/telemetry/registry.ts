@@ -3,7 +3,7 @@ import type { Labels } from "#base";
 import { definitionOf, DEFINITIONS } from "./catalogue.ts";
 import type { Definition, MetricKind } from "./catalogue.ts";
 import { Distribution } from "./distribution.ts";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../base/limits.ts";
 
 /** The values of one metric for one set of labels. */
 export interface Series {
@@ -105,12 +105,12 @@ class SeriesOfMetric {
   readonly all = (): readonly Series[] => [...this.#byText.values()];
 
   #find(labels: Labels): Series {
-    if (this.#byText.size >= limits.metricSeriesMax && !this.#byText.has(textOf(labels))) {
+    if (this.#byText.size >= baseLimits.metricSeriesMax && !this.#byText.has(textOf(labels))) {
       return this.#findOrAdd(Object.fromEntries(Object.keys(labels).map((name) => [name, OTHER])));
     }
     const series = this.#findOrAdd(labels);
     // Callers that create new label objects each time are found by text, so this map needs a limit.
-    if (this.#byLabels.size < 2 * limits.metricSeriesMax) this.#byLabels.set(labels, series);
+    if (this.#byLabels.size < 2 * baseLimits.metricSeriesMax) this.#byLabels.set(labels, series);
     return series;
   }
 

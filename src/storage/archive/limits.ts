@@ -1,5 +1,3 @@
-export * from "../log/limits.ts";
-
 const MiB = 1024 * 1024;
 
 // The catalog

@@ -13,6 +13,7 @@ import {
   RecordCursor,
 } from "#base";
 import { inflateWhole } from "./inflate.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** The errors that the content of a batch causes. Others, such as a lack of memory, may pass. */
@@ -34,7 +35,7 @@ export interface InflatedBatch {
  */
 export async function inflateBatch(
   batch: Uint8Array,
-  bytesMax: number = limits.readableBatchBytesMax,
+  bytesMax: number = baseLimits.readableBatchBytesMax,
   subject?: string,
 ): Promise<InflatedBatch> {
   try {
@@ -54,13 +55,13 @@ export async function inflateBatch(
   }
 }
 
-/** Like `inflateBatch`, but undefined for a batch beyond `limits.smallInflatedBytesMax`. */
+/** Like `inflateBatch`, but undefined for a batch beyond `baseLimits.smallInflatedBytesMax`. */
 export async function inflateSmallBatch(
   batch: Uint8Array,
   subject?: string,
 ): Promise<InflatedBatch | undefined> {
   try {
-    return await inflateBatch(batch, limits.smallInflatedBytesMax, subject);
+    return await inflateBatch(batch, baseLimits.smallInflatedBytesMax, subject);
   } catch (caught) {
     if (isUnreadable(caught) && caught.code === "BATCH_TOO_LARGE") return undefined;
     throw caught;

@@ -7,6 +7,7 @@ import type { Control, SideState } from "./format/control-entries.ts";
 import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./format/entry.ts";
 import { markerAt, type PrefixMarker } from "./format/side-file.ts";
 import { type StateFile, type SyncedMark, syncedMarkAt } from "./format/state-file.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { ResolvedLogOptions } from "./options.ts";
 import type { TailCache } from "./read/tail-cache.ts";
@@ -325,7 +326,7 @@ export class Appender {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       if ("roll" in next) break;
       const frame = frameBytes(next.payload.length);
-      if (group.length > 0 && bytes + frame > limits.writeBytesMax) break;
+      if (group.length > 0 && bytes + frame > baseLimits.writeBytesMax) break;
       group.push(next);
       bytes += frame;
       this.#queue.shift();

@@ -1,7 +1,5 @@
 import { topicStateBytesMax } from "../../base/limits.ts";
 
-export * from "../../base/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;

@@ -12,6 +12,7 @@ import type { FilePool } from "./disk/file-pool.ts";
 import { realDisk } from "./disk/real-disk.ts";
 import { noSideState } from "./format/control-entries.ts";
 import type { SideState } from "./format/control-entries.ts";
+import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** Options for opening a log. Only `directory` is required. */
@@ -66,9 +67,9 @@ export interface ResolvedLogOptions extends Required<LogOptions> {
 
 /** Throws `CONFIGURATION` if the segment size is invalid. */
 export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
-  const { segmentBytesMax = limits.segmentBytesMax } = options;
-  if (!(segmentBytesMax > 0 && segmentBytesMax <= limits.segmentBytesHighest)) {
-    const message = `the segment size must be between 1 and ${limits.segmentBytesHighest} bytes, not ${segmentBytesMax}`;
+  const { segmentBytesMax = baseLimits.segmentBytesMax } = options;
+  if (!(segmentBytesMax > 0 && segmentBytesMax <= baseLimits.segmentBytesHighest)) {
+    const message = `the segment size must be between 1 and ${baseLimits.segmentBytesHighest} bytes, not ${segmentBytesMax}`;
     throw misconfigured(message);
   }
   const given = Object.fromEntries(
@@ -84,7 +85,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     ifMissing: "make",
     replicaId: 0,
     salvages: false,
-    segmentBytesMax: limits.segmentBytesMax,
+    segmentBytesMax: baseLimits.segmentBytesMax,
     tailCacheBytesMax: limits.tailCacheBytesMax,
     idleFenceMs: limits.idleFenceMs,
     fsync: true,

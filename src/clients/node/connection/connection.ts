@@ -19,6 +19,7 @@ import {
   ProglogError,
 } from "#base";
 import type { ControlMethodName } from "#api/methods";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { formatHostPort, parseSeeds, targetOf } from "./addresses.ts";
@@ -37,10 +38,10 @@ import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-c
 import { TlsFiles } from "./tls-files.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
-  "grpc.max_send_message_length": limits.grpcAppendBytesMax,
+  "grpc.max_send_message_length": baseLimits.grpcAppendBytesMax,
   "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
-  "grpc.initial_reconnect_backoff_ms": limits.retryDelayMsMin,
+  "grpc.initial_reconnect_backoff_ms": baseLimits.retryDelayMsMin,
   "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,
   "grpc.keepalive_time_ms": limits.clientKeepaliveIntervalMs,
   "grpc.keepalive_timeout_ms": limits.clientKeepaliveTimeoutMs,

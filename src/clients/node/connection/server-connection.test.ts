@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { Client as GrpcClient, credentials } from "@grpc/grpc-js";
 import { LOG_METHODS } from "#api/codecs";
 import { connect, registerScheme } from "../index.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { CONNECT_TIMEOUT_OPTION } from "./server-connection.ts";
 
@@ -63,7 +64,7 @@ test("a server that does not come back is tried at least once per maximum delay"
   await assert.rejects(client.servers());
   await tried;
   const longestMs = Math.max(...pausesMs);
-  assert.ok(longestMs > limits.retryDelayMsMin, "the delays grow");
+  assert.ok(longestMs > baseLimits.retryDelayMsMin, "the delays grow");
   // grpc-js adds a jitter of 20 %.
   assert.ok(longestMs <= 1.2 * limits.reconnectDelayMsMax, `${longestMs} ms`);
 });

@@ -20,6 +20,7 @@ import {
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import { type Connection, decodeAnswer } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 import { startHandlerSpan } from "./handler-span.ts";
@@ -102,7 +103,7 @@ export class Consumers {
       if (request.results.length > 0 && this.#followsClosely()) {
         return decodeAnswer(decodeWorkResponse, await this.#streams.call(bytes, signal));
       }
-      const options = { signal, timeoutMs: request.waitMs + limits.workTimeoutMs };
+      const options = { signal, timeoutMs: request.waitMs + baseLimits.workTimeoutMs };
       return this.#connection.unary("Work", bytes, decodeWorkResponse, options);
     });
   }

@@ -2,7 +2,7 @@ import { decodeWorkResponse, encodeWorkRequest } from "#api/codecs";
 import { ProglogError, systemClock, type WorkRequest } from "#base";
 import type { KeptLeases, LeaseKeeper } from "#clients/core";
 import type { Connection } from "../connection/connection.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { warnings } from "../warnings.ts";
 import { LeaseThread, type Plan } from "./lease-thread.ts";
 
@@ -80,7 +80,7 @@ class ThreadKeeper implements LeaseKeeper {
     const [request, access] = [this.#request, this.#connection.directAccess];
     if (request === undefined || access === undefined) return;
     to.setLeasesTotal(leasesTotal);
-    this.#plan ??= to.openPlan(request.settings.leaseMs ?? limits.leaseMsDefault, access);
+    this.#plan ??= to.openPlan(request.settings.leaseMs ?? baseLimits.leaseMsDefault, access);
     this.#postedMs = systemClock.monotonic();
     const bytes = request.results.length > 0 ? encodeWorkRequest(request) : new Uint8Array(0);
     this.#plan.set(bytes, Math.max(0, this.#fromMs - this.#postedMs), access);

@@ -4,6 +4,7 @@ import {
   type RequestedTopic,
 } from "#api/codecs";
 import type { Connection } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 interface WatchedRange extends RequestedTopic {
@@ -47,7 +48,7 @@ export class Silence {
     this.#onTooLong = () => onTooLong(this.#limitMs);
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
-    this.#limitMs = read.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
+    this.#limitMs = read.follow ? Math.min(grownMs, baseLimits.timerMsMax) : patienceMs;
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
   }
 

@@ -14,6 +14,7 @@ import {
   recordSize,
   withFields,
 } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Compressor } from "./compressor.ts";
 import { Builders } from "./batch-builders.ts";
@@ -136,7 +137,7 @@ export class BatchQueue {
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
     this.#recordsMax =
       producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
-    const longest = withFields(target, { partitionCount: limits.topicPartitionsMax });
+    const longest = withFields(target, { partitionCount: baseLimits.topicPartitionsMax });
     const head = encodeProduceBatchHead(longest, batchBytesMax, Number.MAX_SAFE_INTEGER);
     this.#spareBytes = head.length + batchBytesMax;
   }
@@ -211,7 +212,7 @@ export class BatchQueue {
     const mayBeAppended = (batch: PendingBatch): boolean =>
       isOfTopic(batch) && batch.placed?.count !== refused && batch.openAttempts > 0;
     if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
-    if (this.#othersCount + count > limits.partitionsMax) return false;
+    if (this.#othersCount + count > baseLimits.partitionsMax) return false;
     this.#sealTopic(topic);
     const all = this.#forget(this.#sealed.length);
     for (const batch of all) if (!isOfTopic(batch)) this.#enqueue(batch);
@@ -363,8 +364,8 @@ export class BatchQueue {
     if (target === this.#options.target) return this.#own;
     let destination = this.#destinations[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
     if (destination !== undefined) return destination;
-    if (this.#othersCount >= limits.partitionsMax) {
-      const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
+    if (this.#othersCount >= baseLimits.partitionsMax) {
+      const message = `a producer can write to ${baseLimits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
     destination = new Destination(target, this.#options.target.isWholeTopic === true);
@@ -385,7 +386,10 @@ export class BatchQueue {
   take(isDue: boolean): Outgoing | undefined {
     if (isDue) this.#sealDue();
     const batch = this.#sealed.at(this.#sentCount);
-    if (batch?.message === undefined || batch.destination.sentCount >= limits.producerBatchesMax)
+    if (
+      batch?.message === undefined ||
+      batch.destination.sentCount >= baseLimits.producerBatchesMax
+    )
       return undefined;
     this.#sentCount += 1;
     batch.destination.sentCount += 1;
@@ -437,7 +441,7 @@ export class BatchQueue {
     // grpc-js may still hold a message that was sent again, for the stream that broke.
     if (message === undefined || isSentAgain || this.#options.compressor !== undefined) return;
     if (message.buffer.byteLength !== this.#spareBytes) return;
-    if (this.#spare.length < limits.producerBatchesMax)
+    if (this.#spare.length < baseLimits.producerBatchesMax)
       this.#spare.push(Buffer.from(message.buffer));
   }
 

@@ -13,6 +13,7 @@ import {
   type DuplexCall,
   serverOf,
 } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
 import type { BatchQueue, SendTarget } from "./batch-queue.ts";
@@ -54,7 +55,7 @@ const HALF_CLOSE_TIMEOUT_MS = 1_000;
  * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens
  * another stream after a failure.
  *
- * - At most `limits.producerBatchesMax` batches for each partition are in flight, and
+ * - At most `baseLimits.producerBatchesMax` batches for each partition are in flight, and
  *   `limits.producerBatchesSentMax` in total. They are answered in order.
  * - Small batches share a message, once the server of the stream has said that it accepts that.
  * - Idempotent: unanswered batches of a broken stream are sent again unchanged, and the server
@@ -146,7 +147,10 @@ export class Delivery {
       const batch = this.#queue.take(this.#isDue);
       if (batch === undefined) break;
       if (this.#queue.openCount === 0) this.#isDue = false;
-      if (bytes + batch.bufferBytes > bytesMax || together.length === limits.severalBatchesMax) {
+      if (
+        bytes + batch.bufferBytes > bytesMax ||
+        together.length === baseLimits.severalBatchesMax
+      ) {
         write(call, together.splice(0));
         bytes = 0;
       }

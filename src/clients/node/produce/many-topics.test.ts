@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { ProglogError } from "#base";
 import type { BatchBuilder } from "#base";
 import { connect } from "../index.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { FakeLogServer } from "../testing/fake-log-server.ts";
 import { Builders } from "./batch-builders.ts";
@@ -93,7 +94,7 @@ test("sending begins when more batches are open than can be in flight", () => {
 });
 
 test("kept builders are limited in bytes", () => {
-  const builders = new Builders(limits.batchBytesMax);
+  const builders = new Builders(baseLimits.batchBytesMax);
   const value = new Uint8Array(2 ** 20 - 1_000);
   const used = new Set<BatchBuilder>(Array.from({ length: 12 }, () => builders.take()));
   for (const builder of used) {

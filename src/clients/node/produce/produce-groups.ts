@@ -20,6 +20,8 @@ import {
   type OpenCall,
   serverOf,
 } from "../connection/connection.ts";
+import * as apiLimits from "../../../api/codecs/limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
@@ -289,7 +291,10 @@ export class ProduceGroups {
     stream.dueAtMs = dueAtMs;
     clearTimeout(stream.timer);
     const delayMs = Math.max(1, Math.ceil(dueAtMs - performance.now()));
-    stream.timer = setTimeout(() => this.#failLate(stream), Math.min(delayMs, limits.timerMsMax));
+    stream.timer = setTimeout(
+      () => this.#failLate(stream),
+      Math.min(delayMs, baseLimits.timerMsMax),
+    );
   }
 
   /** Fails the calls that were not answered in time. New calls then use another stream. */
@@ -342,7 +347,7 @@ function unansweredOf({ groups }: OpenStream): Attempt[] {
 function firstGroup(queue: readonly Attempt[], from: number): readonly Attempt[] {
   let bytes = 0;
   let end = from;
-  while (end < queue.length && end - from < limits.produceGroupMax) {
+  while (end < queue.length && end - from < apiLimits.produceGroupMax) {
     bytes += (queue[end] as Attempt).call.request.length;
     if (end > from && bytes > limits.produceGroupBytesMax) break;
     end += 1;

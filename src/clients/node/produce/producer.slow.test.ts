@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type ErrorCode, ProglogError, seededRandom } from "#base";
 import { type Client, connect, type ConnectOptions, type Producer, type Sent } from "../index.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { FakeLogServer, type IncomingBatch } from "../testing/fake-log-server.ts";
 
@@ -123,13 +124,13 @@ test("at most five batches are in flight, and a full buffer delays send", () =>
         accepted += 1;
       }
     })();
-    await arrived(limits.producerBatchesMax);
+    await arrived(baseLimits.producerBatchesMax);
     await new Promise((resolve) => setImmediate(resolve));
     const acceptedBefore = accepted;
     assert.ok(acceptedBefore > 10 && acceptedBefore < 30, `${acceptedBefore} of 3000 bytes`);
-    assert.equal(batches.length, limits.producerBatchesMax, "the sixth waits for an answer");
+    assert.equal(batches.length, baseLimits.producerBatchesMax, "the sixth waits for an answer");
     letGo(batches.splice(0, 1));
-    await arrived(limits.producerBatchesMax);
+    await arrived(baseLimits.producerBatchesMax);
     server.onBatch = (batch) => letGo([batch]);
     letGo(batches);
     await sending;
@@ -154,7 +155,7 @@ test("a waiting send can be aborted, and the number of waiting calls is limited"
       refused("CANCELLED"),
     );
     await assert.rejects(
-      producer.send({ value: Buffer.alloc(limits.recordBytesMax + 1) }),
+      producer.send({ value: Buffer.alloc(baseLimits.recordBytesMax + 1) }),
       refused("RECORD_TOO_LARGE"),
     );
     const crowd = Array.from({ length: limits.producerWaitingMax - 1 }, () =>
@@ -415,7 +416,7 @@ test("invalid sizes are rejected", () =>
   withServer((_, client) => {
     assert.throws(() => client.producer({ batchBytesMax: 0 }), refused("INVALID_ARGUMENT"));
     assert.throws(() => client.producer({ bufferBytesMax: -1 }), refused("INVALID_ARGUMENT"));
-    const batchBytesMax = limits.batchBytesMax + 1;
+    const batchBytesMax = baseLimits.batchBytesMax + 1;
     assert.throws(() => client.producer({ batchBytesMax }), refused("INVALID_ARGUMENT"));
     return Promise.resolve();
   }));

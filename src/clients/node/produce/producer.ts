@@ -14,6 +14,7 @@ import type { WholeTopicOptions } from "#clients/core";
 import { checkTarget, inBytes } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { warnings } from "../warnings.ts";
@@ -121,9 +122,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const { timeoutMs, retry } = calls;
     const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
     const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
-    if (!(batchBytesMax > 0 && batchBytesMax <= limits.batchBytesMax && bufferBytesMax > 0)) {
+    if (!(batchBytesMax > 0 && batchBytesMax <= baseLimits.batchBytesMax && bufferBytesMax > 0)) {
       throw invalid(
-        `batchBytesMax must be from 1 to ${limits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
+        `batchBytesMax must be from 1 to ${baseLimits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
       );
     }
     const delivery: DeliveryOptions = {
@@ -132,7 +133,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       retry,
       name: options.name ?? "",
       idempotent: options.idempotent ?? true,
-      lingerMs: Math.min(options.lingerMs ?? 0, limits.timerMsMax),
+      lingerMs: Math.min(options.lingerMs ?? 0, baseLimits.timerMsMax),
       deliveryTimeoutMs: options.deliveryTimeoutMs ?? limits.deliveryTimeoutMs,
       partitionsCount: (of, signal) => this.#partitionsCount(of, signal),
     };

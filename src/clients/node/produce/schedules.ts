@@ -23,6 +23,7 @@ import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { withTrace } from "./trace-headers.ts";
 
@@ -140,8 +141,8 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
   for (let next = queue.peek(); next !== undefined; next = queue.peek()) {
     bytes += next.bytes.length;
     crons += Number(next.change.cron !== undefined);
-    const isFull = bytes > limits.scheduleCallBytes || crons > limits.scheduleCronsMax;
-    if ((isFull && group.length > 0) || group.length === limits.scheduleChangesMax) break;
+    const isFull = bytes > limits.scheduleCallBytes || crons > baseLimits.scheduleCronsMax;
+    if ((isFull && group.length > 0) || group.length === baseLimits.scheduleChangesMax) break;
     group.push(next);
     queue.shift();
   }

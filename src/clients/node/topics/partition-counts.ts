@@ -21,6 +21,7 @@ import {
   unlessAborted,
 } from "#base";
 import type { Connection, UnaryOptions } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { OffsetsOptions } from "../options.ts";
@@ -270,7 +271,7 @@ async function askCount(
   } catch (error) {
     if (!isUnknown(error)) throw error;
     const count = Number(error.details["partitions"] ?? COUNT_IN_MESSAGE.exec(error.message)?.[1]);
-    if (count >= 1 && count <= limits.partitionsMax) return count;
+    if (count >= 1 && count <= baseLimits.partitionsMax) return count;
     throw error;
   }
   throw new ProglogError("INTERNAL", `the server has offsets for partition ${partition}`);

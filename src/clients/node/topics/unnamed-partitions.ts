@@ -1,6 +1,7 @@
 import type { ListTopicsRequest, RequestedTopic } from "#api/codecs";
 import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "#base";
 import type { Connection } from "../connection/connection.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { processWarnings } from "../warnings.ts";
 import { listTopics, type PartitionCounts } from "./partition-counts.ts";
@@ -36,7 +37,7 @@ export class UnnamedPartitions {
   used({ log, partition }: RequestedTopic): void {
     if (partition !== undefined || log === "" || log === DEFAULT_TOPIC) return;
     if (this.#seen.has(log) || this.#isClosed) return;
-    if (Math.max(this.#seen.size, this.#waiting.size) >= limits.partitionsMax) return;
+    if (Math.max(this.#seen.size, this.#waiting.size) >= baseLimits.partitionsMax) return;
     this.#seen.add(log);
     this.#expiry ??= setTimeout(() => this.#expire(), limits.unnamedTopicMs).unref();
     const count = this.#counts.known(log);

@@ -27,7 +27,7 @@ import { search, type SearchPages } from "../consume/search.ts";
 import { tableOf } from "../consume/table.ts";
 import { topicOffsets } from "../consume/topic-offsets.ts";
 import { TopicStream } from "../consume/topic-stream.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type {
   OffsetsOptions,
   ProduceOptions,
@@ -54,7 +54,7 @@ export interface PartitionOffsets extends Offsets {
 export class WholeTopic {
   readonly #calls: Calls;
   readonly #target: RequestedTarget;
-  #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
+  #keylessTurn = Math.floor(Math.random() * baseLimits.topicPartitionsMax);
 
   /** @private Use `Client.topic`. */
   constructor(calls: Calls, target: RequestedTarget) {

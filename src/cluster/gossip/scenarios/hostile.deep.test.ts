@@ -5,6 +5,7 @@ import { describe, test } from "node:test";
 import fc from "fast-check";
 
 import * as limits from "../../transport/limits.ts";
+import * as gossipLimits from "../limits.ts";
 import type { Alive, CountName, PacketMessage, PushPull, SerfMessage } from "../index.ts";
 import { addressOf, alive, dead, Lone, pushPull, row, suspect } from "../testing/lone.ts";
 
@@ -76,7 +77,7 @@ describe("refused", () => {
       a.hearSerf(message);
       assert.deepEqual([...a.counts], [[count, 1]]);
       const { time, eventTime, queryTime } = a.gossip.status().clocks;
-      assert.ok(Math.max(time, eventTime, queryTime) <= limits.gossipTimeMax);
+      assert.ok(Math.max(time, eventTime, queryTime) <= gossipLimits.gossipTimeMax);
       assert.deepEqual(a.story(), []);
     });
   }
@@ -149,7 +150,7 @@ describe("memory limits", () => {
     const a = new Lone();
     const meta = new Uint8Array();
     // Together slightly more than the limit.
-    const length = limits.gossipMembersMax / 2 + 100;
+    const length = gossipLimits.gossipMembersMax / 2 + 100;
     for (const round of [0, 1]) {
       const messages = Array.from({ length }, (_, index) => {
         const address = { ip: Uint8Array.of(10, 1, index >> 8, index & 255), port: 1 };
@@ -168,7 +169,7 @@ describe("memory limits", () => {
       ["m0-1", "m1-1", "b"].map((name) => a.status(name)),
       [undefined, "left", "alive"],
     );
-    assert.ok(a.gossip.members().length <= limits.gossipMembersMax);
+    assert.ok(a.gossip.members().length <= gossipLimits.gossipMembersMax);
     const rows = a.push(pushPull([]))?.members ?? [];
     assert.ok(rows.length <= limits.gossipRowsMax, String(rows.length));
     assert.ok(["a", "b"].every((name) => rows.some((row) => row.name === name)));
@@ -176,7 +177,7 @@ describe("memory limits", () => {
 
   test("for stored events of any size", () => {
     const a = new Lone("b");
-    const { gossipEventTimes, gossipEventBytesPerTimeMax } = limits;
+    const { gossipEventTimes, gossipEventBytesPerTimeMax } = gossipLimits;
     for (let time = 1; time <= 2 * gossipEventTimes; time++) {
       for (const bytes of [60_000, 9_000, 9_000, 5_000, 400]) {
         const payload = new Uint8Array(bytes);
@@ -203,15 +204,15 @@ describe("memory limits", () => {
   test("for members, and for intents about unknown members", () => {
     const a = new Lone();
     const meta = new Uint8Array();
-    for (let index = 0; index < limits.gossipMembersMax + 100; index++) {
+    for (let index = 0; index < gossipLimits.gossipMembersMax + 100; index++) {
       const ip = Uint8Array.of(10, 1, index >> 8, index & 255);
       a.hear(alive(`m${index}`, 1, { address: { ip, port: 1 }, meta }));
       a.hearSerf({ kind: "leave-intent", time: 5, name: `x${index}`, prune: false });
     }
-    assert.equal(a.gossip.members().length, limits.gossipMembersMax);
+    assert.equal(a.gossip.members().length, gossipLimits.gossipMembersMax);
     assert.equal(a.counts.get("member_limit"), 101);
     assert.ok((a.counts.get("intent_limit") ?? 0) > 0);
-    assert.ok(a.gossip.status().memberQueueLength <= 2 * limits.gossipMembersMax);
+    assert.ok(a.gossip.status().memberQueueLength <= 2 * gossipLimits.gossipMembersMax);
   });
 
   test("for events with the same time, and for probes on behalf of others", () => {
@@ -233,10 +234,10 @@ describe("memory limits", () => {
         nack: true,
       });
     }
-    assert.equal(a.events.length, limits.gossipEventsPerTimeMax);
-    assert.equal(a.sentOf("ping").length, limits.gossipRelaysMax);
+    assert.equal(a.events.length, gossipLimits.gossipEventsPerTimeMax);
+    assert.equal(a.sentOf("ping").length, gossipLimits.gossipRelaysMax);
     a.run(510);
-    assert.equal(a.sentOf("nack").length, limits.gossipRelaysMax);
+    assert.equal(a.sentOf("nack").length, gossipLimits.gossipRelaysMax);
   });
 
   test("no packet exceeds the size limit, whatever is pending", () => {
@@ -255,7 +256,7 @@ describe("memory limits", () => {
       a.gossip.tick();
       for (const { parts } of a.gossip.ready().packets) {
         const bytes = parts.reduce((sum, part) => sum + part.length + 2, 2 + 45);
-        assert.ok(bytes <= limits.gossipPacketBytes && parts.length <= 255, String(bytes));
+        assert.ok(bytes <= gossipLimits.gossipPacketBytes && parts.length <= 255, String(bytes));
       }
     }
   });

@@ -26,7 +26,7 @@ import type {
   TopicPartition,
 } from "#base";
 import { PART_HEAD_BYTES } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 
 const SEQUENCE_MAX = 2_147_483_647;
@@ -89,7 +89,7 @@ export interface UncheckedBatch {
   readonly header: BatchHeader;
   /** They are read only for their newest time, and the batch is appended also if that fails. */
   readonly isOnlyForTime?: boolean;
-  /** Default: `limits.recordBytesMax`. */
+  /** Default: `baseLimits.recordBytesMax`. */
   readonly recordLimit?: number;
 }
 
@@ -114,7 +114,7 @@ export function checkBatches(
   limitOf: (to: TopicPartition) => number,
 ): UncheckedBatch[] {
   if (batches.length === 0) throw invalid("an append to several topics needs at least one batch");
-  let bytesMax = limits.batchBytesMax;
+  let bytesMax = baseLimits.batchBytesMax;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
     if (isForDefault(to)) {
@@ -146,8 +146,12 @@ export function checkBatches(
  * than its record, and a refusal would fail the groups of all subjects.
  */
 export function checkOwnBatches(batches: readonly TargetedBatch[]): void {
-  for (const { batch } of batches) validateBatchHeader(batch, false, limits.largeRecordBytesMax);
-  assert(partsBytes(batches) <= limits.ownAppendBytesMax, "the server's batches fit into an entry");
+  for (const { batch } of batches)
+    validateBatchHeader(batch, false, baseLimits.largeRecordBytesMax);
+  assert(
+    partsBytes(batches) <= baseLimits.ownAppendBytesMax,
+    "the server's batches fit into an entry",
+  );
 }
 
 /** The size of batches as the payload of an entry. */
@@ -159,8 +163,8 @@ export function partsBytes(batches: readonly TargetedBatch[]): number {
 function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
   if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
   const count = readBatchHeader(batch).lastOffsetDelta + 1;
-  if (count < 1 || count > limits.batchRecordsMax) {
-    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${limits.batchRecordsMax}`);
+  if (count < 1 || count > baseLimits.batchRecordsMax) {
+    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${baseLimits.batchRecordsMax}`);
   }
   const wanted = gapBatch(0, count);
   // The leader writes the base offset and the leader epoch.

@@ -13,6 +13,7 @@ import {
 import type { Clock, InflateInPieces } from "#base";
 import type { Partition, PartitionReads } from "#storage/log";
 import type { ReplicaLog } from "../dependencies.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { Content, Outcome, Proposal } from "./proposals.ts";
@@ -139,7 +140,10 @@ function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other
 function batchOf(content: Content): Uint8Array {
   if (content.kind === "batch") return content.batch;
   assert(content.kind === "record", "only records have a sequence");
-  return encodeBatch([content.record], { nowMs: 0, recordBytesMax: limits.largeRecordBytesMax });
+  return encodeBatch([content.record], {
+    nowMs: 0,
+    recordBytesMax: baseLimits.largeRecordBytesMax,
+  });
 }
 
 /** The batch of a producer, and its partition of a topic; undefined for `default`. */
@@ -194,7 +198,7 @@ class Originals {
     if (read === undefined || readBatchHeader(read).leaderEpoch !== (place.batch.term | 0)) {
       throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
     }
-    if (read.length > limits.batchBytesMax) return read;
+    if (read.length > baseLimits.batchBytesMax) return read;
     // Copied, because the batch is a view of a larger buffer.
     const original = new Uint8Array(read);
     this.#kept.set(keyOf(place), original);

@@ -23,6 +23,7 @@ import type { EntryType, Partition, TopicChange, TopicPart, TransactionRow } fro
 import type { NewEntry } from "#cluster/raft";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { ReplicaLog } from "../dependencies.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { encodeProducerCreated, TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
@@ -161,7 +162,7 @@ export class Decider {
     while (count < limits.roundProposalsMax) {
       const head = this.#queue.peek();
       if (head === undefined) return;
-      if (bytes > 0 && bytes + head.bytes > limits.writeBytesMax) return;
+      if (bytes > 0 && bytes + head.bytes > baseLimits.writeBytesMax) return;
       if (this.#queue.isHeldUp(head)) {
         this.#queue.setAside();
         count += 1;
@@ -170,7 +171,7 @@ export class Decider {
       const created = this.#createMissing(head, round);
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
-      const isLarge = head.bytes > limits.recordBytesMax && needsLargeEntry(head.content);
+      const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
       // An older server can have joined since the proposal was validated.
       const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
@@ -198,7 +199,7 @@ export class Decider {
         bytes += written;
         count += 1;
       } else if (head.isPackable && round.admission === undefined) {
-        const packed = this.#appendPacked(round, limits.writeBytesMax - bytes, partition);
+        const packed = this.#appendPacked(round, baseLimits.writeBytesMax - bytes, partition);
         bytes += packed.bytes;
         count += packed.count;
       } else {
@@ -461,7 +462,7 @@ export class Decider {
     const builder = this.#builder;
     if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
     assert(content.kind === "records", "only single records are packed");
-    if (builder.count > 0 && builder.size + bytes > limits.batchBytesMax) return false;
+    if (builder.count > 0 && builder.size + bytes > baseLimits.batchBytesMax) return false;
     content.answers = content.records.map((record, at) => {
       const added = builder.addChecked(record, appendedAt);
       assert(added, "the records of a proposal fit into one batch");

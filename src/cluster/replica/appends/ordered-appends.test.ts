@@ -4,6 +4,7 @@ import { compressed, largeWhenInflated } from "../../../../test/support/compress
 import { encodeBatch, ProglogError } from "#base";
 import type { AppendAnswer, InflateInPieces } from "#base";
 import { inflateBounded } from "#storage/compression";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { bytesOf, isPending, offsets, record, rejects, startFixture } from "../testing/harness.ts";
 import type { Fixture } from "../testing/harness.ts";
@@ -128,11 +129,11 @@ test("a batch beyond the decompression limit is refused; earlier appends of the 
   // The last four bytes contain the decompressed size; only the limit uses this claim.
   const claiming = (): Uint8Array => {
     const lie = Uint8Array.from(batch);
-    new DataView(lie.buffer).setUint32(lie.length - 4, limits.inflatedBatchBytesMax, true);
+    new DataView(lie.buffer).setUint32(lie.length - 4, baseLimits.inflatedBatchBytesMax, true);
     return compressed(encodeBatch([{ value: null }], { nowMs: 1 }), lie.subarray(61));
   };
   const first = replica.appendBatch(packed(), { stream });
-  const room = Math.floor(limits.inflationBacklogBytesMax / 2 / limits.inflatedBatchBytesMax);
+  const room = Math.floor(limits.inflationBacklogBytesMax / 2 / baseLimits.inflatedBatchBytesMax);
   const waiting = Array.from({ length: room }, () => replica.appendBatch(claiming(), { stream }));
   const ends = Promise.allSettled(waiting);
   await rejects(replica.appendBatch(claiming(), { stream }), "RESOURCE_EXHAUSTED", true);
@@ -202,7 +203,7 @@ function fill(backlog: InflationBacklog, owner: string, content: Content): (() =
 test("an owner can use half of the backlog, the next one half of the rest, and both release it", () => {
   const backlog = new InflationBacklog();
   const content = { kind: "batch", batch: largeWhenInflated(), recordCount: 15 } as const;
-  const batches = limits.inflationBacklogBytesMax / limits.inflatedBatchBytesMax;
+  const batches = limits.inflationBacklogBytesMax / baseLimits.inflatedBatchBytesMax;
   const first = fill(backlog, "first", content);
   assert.ok(first.length >= batches / 2 && first.length <= batches / 2 + 3, String(first.length));
   const second = fill(backlog, "second", content);
@@ -212,9 +213,9 @@ test("an owner can use half of the backlog, the next one half of the rest, and b
 });
 
 test("an append that waits behind a batch is charged for its memory", () => {
-  const value = new Uint8Array(limits.recordBytesMax - 64);
+  const value = new Uint8Array(baseLimits.recordBytesMax - 64);
   const entered = fill(new InflationBacklog(), "first", { kind: "record", record: { value } });
-  const heldBytes = entered.length * limits.recordBytesMax;
+  const heldBytes = entered.length * baseLimits.recordBytesMax;
   const heldBytesMax = limits.inflationBacklogBytesMax / limits.inflationChargePerHeldByte / 2;
-  assert.ok(heldBytes <= heldBytesMax && heldBytes > heldBytesMax - 2 * limits.recordBytesMax);
+  assert.ok(heldBytes <= heldBytesMax && heldBytes > heldBytesMax - 2 * baseLimits.recordBytesMax);
 });

@@ -17,6 +17,7 @@ import {
   withFields,
 } from "#base";
 import type { AppendAnswer, AppendOptions, AppendStream, InflateInPieces, Observer } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notAppended } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
@@ -153,7 +154,12 @@ export class OrderedAppends {
   }
 
   async #inflate(
-    { batch, header, isOnlyForTime = false, recordLimit = limits.recordBytesMax }: UncheckedBatch,
+    {
+      batch,
+      header,
+      isOnlyForTime = false,
+      recordLimit = baseLimits.recordBytesMax,
+    }: UncheckedBatch,
     waiting: Waiting,
   ): Promise<void> {
     const { inflate } = this.#deps;
@@ -174,8 +180,8 @@ export class OrderedAppends {
     };
     // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
     const bytesMax = isOnlyForTime
-      ? limits.smallInflatedBytesMax
-      : Math.max(limits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
+      ? baseLimits.smallInflatedBytesMax
+      : Math.max(baseLimits.inflatedBatchBytesMax, batchLimitOf(recordLimit));
     const subject = waiting.options.origin?.subject;
     await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
     check.end();
@@ -260,5 +266,5 @@ function claimedBytes(batch: Uint8Array): number {
   // Only gzip claims a size.
   if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
   const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
-  return Math.min(claimed, limits.inflatedBatchBytesMax);
+  return Math.min(claimed, baseLimits.inflatedBatchBytesMax);
 }

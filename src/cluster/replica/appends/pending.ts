@@ -1,11 +1,12 @@
 /** How subjects share the appends that wait: on the leader, and on a follower that forwards them. */
 import { Quota } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** The appends without an answer, by number and by bytes. */
 export class PendingAppends {
   readonly #counts = new Quota(limits.proposalsMax);
-  readonly #bytes = new Quota(limits.proposalsBytesMax);
+  readonly #bytes = new Quota(baseLimits.proposalsBytesMax);
 
   get count(): number {
     return this.#counts.total;

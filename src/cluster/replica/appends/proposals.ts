@@ -14,7 +14,7 @@ import type {
 } from "#base";
 import { OPEN_BYTES } from "#storage/log";
 import type { LogStart, TopicRequest } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
@@ -229,7 +229,7 @@ export function proposalBytes(content: Content): number {
     case "batch":
       return PROPOSAL_BYTES + content.batch.length;
     case "producer":
-      return PROPOSAL_BYTES + limits.producerNameBytesMax;
+      return PROPOSAL_BYTES + baseLimits.producerNameBytesMax;
     case "batches":
       return content.batches.reduce((sum, { batch }) => sum + PROPOSAL_BYTES + batch.length, 0);
     case "transaction":

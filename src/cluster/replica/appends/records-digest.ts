@@ -9,7 +9,7 @@ import {
   unsupportedCompression,
 } from "#base";
 import type { InflateInPieces } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 const BUFFER_BYTES = 64 * 1024;
 
@@ -93,11 +93,11 @@ export async function digestOf(
   const check = new PiecewiseCheck(
     header,
     (cursor) => digest.add(cursor),
-    limits.largeRecordBytesMax,
+    baseLimits.largeRecordBytesMax,
   );
   await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), {
     codec,
-    bytesMax: limits.largeBatchBytesMax,
+    bytesMax: baseLimits.largeBatchBytesMax,
     take: (piece) => {
       signal.throwIfAborted();
       check.add(piece);

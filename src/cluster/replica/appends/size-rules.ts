@@ -1,7 +1,7 @@
 /** The sizes that topics take, and the feature level that large appends need. */
 import { LARGE_RECORDS_LEVEL, ProglogError, recordBytes, recordLimitOf } from "#base";
 import type { TopicPartition } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { partsBytes } from "./checks.ts";
 import type { Content } from "./proposals.ts";
 import { levelRefusal } from "./topic-rules.ts";
@@ -12,8 +12,8 @@ type Deps = Pick<TopicRulesDeps, "log" | "olderServers">;
 /** The limit in force. While a server lacks the level, it is the default, whatever the topic stores. */
 export function recordLimitFor(to: TopicPartition | undefined, deps: Deps): number {
   const bytes = storedLimit(to, deps);
-  if (bytes === limits.recordBytesMax) return bytes;
-  return levelRefusal(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : limits.recordBytesMax;
+  if (bytes === baseLimits.recordBytesMax) return bytes;
+  return levelRefusal(LARGE_RECORDS_LEVEL, deps) === undefined ? bytes : baseLimits.recordBytesMax;
 }
 
 function storedLimit(to: TopicPartition | undefined, { log }: Deps): number {
@@ -40,9 +40,9 @@ export function withOlderServers(
 
 /** Whether the entry of a proposal can have batches of more than `batchBytesMax`. */
 export function needsLargeEntry(content: Content): boolean {
-  if (content.kind === "record") return recordBytes(content.record) > limits.recordBytesMax;
-  if (content.kind === "batch") return content.batch.length > limits.batchBytesMax;
-  if (content.kind === "batches") return partsBytes(content.batches) > limits.batchBytesMax;
+  if (content.kind === "record") return recordBytes(content.record) > baseLimits.recordBytesMax;
+  if (content.kind === "batch") return content.batch.length > baseLimits.batchBytesMax;
+  if (content.kind === "batches") return partsBytes(content.batches) > baseLimits.batchBytesMax;
   if (content.kind !== "compaction" || content.step.kind !== "batches") return false;
-  return content.step.payload.length > limits.batchBytesMax;
+  return content.step.payload.length > baseLimits.batchBytesMax;
 }

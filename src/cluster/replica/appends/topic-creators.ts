@@ -1,6 +1,7 @@
 import { Shares } from "#base";
 import type { TopicTable } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as logLimits from "../../../storage/log/limits.ts";
 
 /** More than a topic without settings needs in the state of the log. */
 const TOPIC_BYTES_MAX = 512;
@@ -9,13 +10,16 @@ type TableSize = Pick<TopicTable, "partitionCount" | "encodedBytes">;
 
 /** The used part of the table of topics: of its partitions or of its bytes, whichever is larger. */
 export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): number {
-  return Math.max(partitionCount / limits.partitionsMax, encodedBytes / limits.topicStateBytesMax);
+  return Math.max(
+    partitionCount / baseLimits.partitionsMax,
+    encodedBytes / baseLimits.topicStateBytesMax,
+  );
 }
 
 /** The number of topics without settings that certainly fit into the table. */
 export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number {
-  const byBytes = Math.floor((limits.topicStateBytesMax - encodedBytes) / TOPIC_BYTES_MAX);
-  return Math.min(limits.partitionsMax - partitionCount, byBytes);
+  const byBytes = Math.floor((baseLimits.topicStateBytesMax - encodedBytes) / TOPIC_BYTES_MAX);
+  return Math.min(baseLimits.partitionsMax - partitionCount, byBytes);
 }
 
 /**
@@ -57,9 +61,9 @@ export class TopicCreators {
    */
   mayUseReserve(subject: string, { partitionCount, encodedBytes }: TableSize): boolean {
     const beyond = Math.max(
-      partitionCount - limits.partitionsMax,
-      (encodedBytes - limits.topicStateBytesMax) / TOPIC_BYTES_MAX,
+      partitionCount - baseLimits.partitionsMax,
+      (encodedBytes - baseLimits.topicStateBytesMax) / TOPIC_BYTES_MAX,
     );
-    return this.countOf(subject) < limits.topicsReserved - beyond;
+    return this.countOf(subject) < logLimits.topicsReserved - beyond;
   }
 }

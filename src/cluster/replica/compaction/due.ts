@@ -1,5 +1,6 @@
 /** When a partition gets a round. These functions only decide; `Compactor` finds the facts. */
 import type { CompactionRule } from "#base";
+import * as logLimits from "../../../storage/log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CompactionLimits } from "./options.ts";
 
@@ -81,6 +82,6 @@ export function tombstoneState(
 ): "kept" | "expired" | "doubtful" {
   // The present clock is not trusted.
   if (old.to === -Infinity) return "kept";
-  if (sinceMs < old.from || sinceMs > nowMs + limits.clockErrorMsMin) return "doubtful";
+  if (sinceMs < old.from || sinceMs > nowMs + logLimits.clockErrorMsMin) return "doubtful";
   return sinceMs < old.to ? "expired" : "kept";
 }

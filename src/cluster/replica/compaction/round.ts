@@ -22,7 +22,8 @@ import type {
 } from "#storage/log";
 import { basisOf } from "../appends/compaction-rules.ts";
 import type { CompactionContent } from "../appends/compaction-rules.ts";
-import { compactionSampleBytes, recordBytesMax } from "../limits.ts";
+import { compactionSampleBytes } from "../limits.ts";
+import { recordBytesMax } from "../../../base/limits.ts";
 import { CopyWriter } from "./copy-writer.ts";
 import { Copying } from "./copying.ts";
 import type { Source } from "./copying.ts";

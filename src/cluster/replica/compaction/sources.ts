@@ -1,6 +1,7 @@
 /** Reads the batches that a round takes its records from. */
 import { batchCodec, ProglogError, RecordCursor, unsupportedCompression } from "#base";
 import type { FoundBatch, OffsetRange, CommittedPartition } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { CompactionCodecs } from "./options.ts";
 import type { Pace } from "./pace.ts";
@@ -104,7 +105,7 @@ export class Opener {
       if (bytes <= bytesMax) continue;
       const content = cursor.bytes.subarray(cursor.contentStart, cursor.contentEnd);
       const block =
-        bytes < limits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
+        bytes < baseLimits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
       if ((block ?? content).length <= bytesMax) continue;
       const message = `the record at offset ${cursor.offset} has ${bytes} bytes, and is too large for a batch with gzip`;
       throw new ProglogError("BATCH_TOO_LARGE", message);

@@ -22,6 +22,7 @@ import type {
   StorageResponse,
 } from "#cluster/raft";
 import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
@@ -601,7 +602,7 @@ function coreOptions(parts: {
     stepDownOnRemoval: true,
     // `Forwarder` forwards appends, because it needs their callers.
     forwardProposals: false,
-    messageBytesMax: limits.raftMessageBytesMax,
+    messageBytesMax: baseLimits.raftMessageBytesMax,
     committedBytesMax: limits.raftApplyBytesMax,
     inflightMessagesMax: limits.raftInflightMessagesMax,
     inflightBytesMax: limits.raftInflightBytesMax,

@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
 import type { Entry } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ProducerTable } from "../producers/producers.ts";
 import { FakeLog } from "../testing/fake-log.ts";
@@ -65,7 +66,7 @@ async function behind(onAvailable = (): void => undefined): Promise<Behind> {
     ENTRIES,
   );
   const ask = async (index: number): Promise<"unavailable" | "here"> => {
-    const entries = storage.entries(index, ENTRIES + 1, limits.raftMessageBytesMax);
+    const entries = storage.entries(index, ENTRIES + 1, baseLimits.raftMessageBytesMax);
     await afterTurn();
     return typeof entries === "string" ? "unavailable" : "here";
   };
@@ -202,7 +203,7 @@ function check(tail: RaftTail, log: readonly Entry[]): void {
 
 test("large entries are counted while they are kept for followers", async () => {
   const { clock, log, storage, ask } = await behind();
-  const payload = new Uint8Array(limits.entryPayloadBytesMax + 1);
+  const payload = new Uint8Array(baseLimits.entryPayloadBytesMax + 1);
   const first = { ...(log.entries[0] as Entry), payload };
   const before = heldEntries.bytes;
   const counted = (): number => Math.round((heldEntries.bytes - before) / payload.length);

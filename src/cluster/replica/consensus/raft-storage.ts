@@ -2,6 +2,7 @@ import { assert, Deque, firstIndexWhere, heldEntries, ProglogError, sleep } from
 import type { Clock, Observer } from "#base";
 import type { Log, PrefixMarker, TermRun } from "#storage/log";
 import type { Entry, InitialState, Snapshot, Storage } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { CatchUpPace } from "./catch-up-pace.ts";
 
@@ -257,7 +258,7 @@ export class RaftStorage implements Storage {
 
   async #read(low: number): Promise<void> {
     const generation = this.#generation;
-    const options = { maxBytes: limits.raftMessageBytesMax, toIndex: this.#lastIndex };
+    const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex: this.#lastIndex };
     const entries = await this.#log.readEntries(low, options);
     const misjudged = entries.find(({ index, term }) => term < (this.term(index) ?? 0));
     if (misjudged !== undefined && generation === this.#generation)
@@ -407,12 +408,12 @@ export class RaftTail {
 }
 
 function isLarge({ payload }: Entry): boolean {
-  return payload.length > limits.entryPayloadBytesMax;
+  return payload.length > baseLimits.entryPayloadBytesMax;
 }
 
 /** Two large entries fit, because the next entry would otherwise displace one before it is applied. */
 function tailBytesOf({ payload }: Entry): number {
-  return Math.min(payload.length, limits.entryPayloadBytesMax);
+  return Math.min(payload.length, baseLimits.entryPayloadBytesMax);
 }
 
 /** The end of the longest run from `from` with at most `bytesMax` bytes, but at least one entry. */

@@ -32,7 +32,7 @@ import type {
   ProducerStamp,
   TargetedBatch,
 } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 /** `record` is a batch of one record, which the leader may pack with others into one entry. */
 export const FORWARD_KINDS = ["batch", "record", "producer", "batches"] as const;
@@ -76,7 +76,7 @@ const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
  * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
  * have, the leader rejects it as it would reject the whole name.
  */
-const TOPIC_CHARS_SENT_MAX = limits.topicNameCharsMax + 1;
+const TOPIC_CHARS_SENT_MAX = baseLimits.topicNameCharsMax + 1;
 const APPENDED_BYTES = 38;
 /** Larger errors are replaced by a short one. */
 const ERROR_BYTES_MAX = 4_096;

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { encodeBatch, ProglogError, seededRandom, silentObserver, systemClock } from "#base";
 import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
   decodeForwardRequest,
@@ -364,7 +365,7 @@ describe("appends from other servers", () => {
     await at.answer(request(3, 0), 5);
     const [first = assert.fail()] = decodeForwardRequest(request(3, 0)).appends;
     for (let id = 100; id < 1.5 * limits.forwardedStreamsMax;) {
-      const appends = Array.from({ length: limits.forwardAppendsMax }, () => ({
+      const appends = Array.from({ length: baseLimits.forwardAppendsMax }, () => ({
         ...first,
         subject: "other",
         stream: { id: id++, position: 0 },

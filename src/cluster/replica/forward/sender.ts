@@ -30,6 +30,7 @@ import type {
 } from "#base";
 import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
 import { PendingAppends, turnsOfAppend } from "../appends/pending.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
@@ -221,7 +222,7 @@ export class Forwarder {
       checkConditions(options);
       const { expectedOffset, stamp, origin } = options;
       const to = leaderTarget(options.to);
-      const subject = (origin?.subject ?? "").slice(0, limits.peerNameBytesMax);
+      const subject = (origin?.subject ?? "").slice(0, baseLimits.peerNameBytesMax);
       append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
     } catch (caught) {
       if (caught instanceof AssertionError) throw caught;
@@ -313,8 +314,8 @@ export class Forwarder {
     const carried: Waiting[] = [];
     let bytes = 0;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
-      if (carried.length >= limits.forwardAppendsMax) break;
-      if (carried.length > 0 && bytes + next.bytes > limits.forwardCallBytesMax) break;
+      if (carried.length >= baseLimits.forwardAppendsMax) break;
+      if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
       this.#queue.shift(turnsOfAppend(1, next.bytes));
       const refusal = this.#refusalOf(next, leader, term);
       if (refusal !== undefined) {
@@ -432,13 +433,15 @@ function placed(
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {
   const { deadlineMs } = origin ?? {};
-  const leftMs = deadlineMs === undefined ? limits.forwardTimeoutMs : deadlineMs - nowMs;
-  return Math.max(1, Math.min(limits.forwardTimeoutMs, Math.ceil(leftMs)));
+  const leftMs = deadlineMs === undefined ? baseLimits.forwardTimeoutMs : deadlineMs - nowMs;
+  return Math.max(1, Math.min(baseLimits.forwardTimeoutMs, Math.ceil(leftMs)));
 }
 
 /** The leader applies the limit of a topic, because this server may not have its latest settings. */
 function highestLimit(to: AppendTarget | undefined): number {
-  return leaderTarget(to) === undefined ? limits.recordBytesMax : limits.largeRecordBytesMax;
+  return leaderTarget(to) === undefined
+    ? baseLimits.recordBytesMax
+    : baseLimits.largeRecordBytesMax;
 }
 
 function checkedBatch(batch: Uint8Array, to: AppendTarget | undefined): Uint8Array {

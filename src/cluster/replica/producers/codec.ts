@@ -1,5 +1,5 @@
 import { FieldWriter, getU32, getU64, ProglogError, putU32, putU64, rejected } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 /** A batch in the producer table, kept so that a retry gets the same answer. */
 export interface ProducerBatch {
@@ -101,9 +101,9 @@ export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
 /** Throws `INVALID_ARGUMENT` if the name is too long or is not valid Unicode. */
 export function checkProducerName(name: string): void {
   const bytes = textEncoder.encode(name);
-  if (bytes.length > limits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
+  if (bytes.length > baseLimits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
     throw rejected(
-      `a producer name must be valid Unicode with at most ${limits.producerNameBytesMax} bytes in UTF-8`,
+      `a producer name must be valid Unicode with at most ${baseLimits.producerNameBytesMax} bytes in UTF-8`,
     );
   }
 }

@@ -1,6 +1,7 @@
 import { Arena, getU32, getU64, ProglogError, putU32, putU64 } from "#base";
 import type { Piece, ProducerIdentity, ProducerStamp } from "#base";
 import type { PartitionId } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
   BATCH_BYTES,
@@ -20,7 +21,7 @@ const ROW_BYTES = 24;
 const COUNTS_AT = 20;
 /** Removed rows are dropped from memory when they have at least this size, and half of all. */
 const REMOVED_BYTES_MIN = 65_536;
-const ROW_BYTES_MAX = ROW_BYTES + limits.producerBatchesMax * BATCH_BYTES;
+const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
 /** The most by which one turn of decisions makes the recent rows grow. */
 const TURN_BYTES = limits.roundProposalsMax * ROW_BYTES_MAX;
 
@@ -76,7 +77,7 @@ export class ProducerPartitions {
   /** Called when the batches of a producer in a partition have left the memory too. */
   onForgotten: (owner: string, producerId: number) => void = () => undefined;
 
-  constructor(capacityBytes: number = limits.producerPartitionBytesMax) {
+  constructor(capacityBytes: number = baseLimits.producerPartitionBytesMax) {
     this.#capacityBytes = capacityBytes;
     this.#recent = new RecentBatches(capacityBytes);
   }
@@ -191,7 +192,7 @@ export class ProducerPartitions {
     // The first one that the table has can have any sequence: see `ProducerTable.decide`.
     if (batches.length > 0 && batch.baseSequence !== nextSequence(batches)) return false;
     batches.push(batch);
-    if (batches.length > limits.producerBatchesMax) batches.shift();
+    if (batches.length > baseLimits.producerBatchesMax) batches.shift();
     if (before === undefined) this.#dropped.delete(key);
     else this.#remove(before);
     const piece = this.#arena.add(ROW_BYTES + batches.length * BATCH_BYTES);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import type { ErrorCode, ProducerStamp } from "#base";
 import type { Entry } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { decision, Feed } from "../testing/producer-feed.ts";
 import { ProducerTable } from "./producers.ts";
 
@@ -111,13 +111,13 @@ class Model {
       name !== "" && this.producers.some((other) => other.name === name && other.owner === "");
     if (owner !== "" && isReplaced) return "PRODUCER_FENCED";
     const mine = producer.appended.filter(({ epoch }) => epoch === stamp.epoch);
-    const remembered = mine.slice(-limits.producerBatchesMax);
+    const remembered = mine.slice(-baseLimits.producerBatchesMax);
     const same = remembered.find((b) => b.sequence === stamp.sequence && b.count === count);
     if (same !== undefined) return same.offset;
     const expected = mine.reduce((sum, batch) => sum + batch.count, 0);
     if (stamp.sequence < expected) return "DUPLICATE_SEQUENCE";
     const unanswered = mine.filter(({ index }) => index > this.committed).length;
-    if (unanswered >= limits.producerBatchesMax) return "TOO_MANY_IN_FLIGHT";
+    if (unanswered >= baseLimits.producerBatchesMax) return "TOO_MANY_IN_FLIGHT";
     return stamp.sequence === expected ? "append" : "SEQUENCE_GAP";
   }
 

@@ -12,6 +12,7 @@ import {
 import type { BatchHeader, ErrorCode, ProducerIdentity, ProducerStamp } from "#base";
 import { ENTRY_TYPE, partsOf } from "#storage/log";
 import type { Entry, PartitionId, SideState, TransactionRow } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
   decodeProducerCreated,
@@ -108,7 +109,7 @@ export class ProducerTable implements SideState {
   constructor(
     producersMax: number = limits.producersMax,
     share: number = Math.min(limits.producersShare, producersMax),
-    partitionBytesMax: number = limits.producerPartitionBytesMax,
+    partitionBytesMax: number = baseLimits.producerPartitionBytesMax,
   ) {
     this.#producersMax = producersMax;
     this.#shares = new ProducerShares(share);
@@ -212,7 +213,7 @@ export class ProducerTable implements SideState {
     }
     // The table has all batches since the producer became known there, so an earlier one is missing.
     const isFirstMissing =
-      to?.acceptsAnySequence === true && batches.length < limits.producerBatchesMax;
+      to?.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
   }
 
@@ -402,7 +403,7 @@ export class ProducerTable implements SideState {
     if (producer?.epoch !== header.producerEpoch) return;
     if (header.baseSequence !== nextSequence(producer.batches)) return;
     producer.batches.push(batchIn(entry, withFields(header, { baseOffset: entry.baseOffset })));
-    if (producer.batches.length > limits.producerBatchesMax) producer.batches.shift();
+    if (producer.batches.length > baseLimits.producerBatchesMax) producer.batches.shift();
     this.#used(producer, entry.index);
   }
 
@@ -490,7 +491,7 @@ export function isNextOf(
   subject: string | undefined,
 ): boolean {
   const isSame = ahead.epoch === epoch && ahead.subject === subject;
-  return isSame && ahead.sequence === sequence && ahead.unanswered < limits.producerBatchesMax;
+  return isSame && ahead.sequence === sequence && ahead.unanswered < baseLimits.producerBatchesMax;
 }
 
 function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): ProducerBatch {
@@ -505,7 +506,7 @@ const TOPICS_HEAD_BYTES = 8;
 /** Whether another batch would remove an unanswered batch from the table. */
 function isFull(batches: readonly ProducerBatch[], committedIndex: number): boolean {
   return (
-    batches.length >= limits.producerBatchesMax &&
+    batches.length >= baseLimits.producerBatchesMax &&
     (batches[0] as ProducerBatch).index > committedIndex
   );
 }
@@ -550,7 +551,7 @@ function exhausted(message: string): ProglogError {
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {
   return refuse(
     "TOO_MANY_IN_FLIGHT",
-    `producer ${stamp.id} already has ${limits.producerBatchesMax} unanswered batches; wait for an answer before sending more`,
+    `producer ${stamp.id} already has ${baseLimits.producerBatchesMax} unanswered batches; wait for an answer before sending more`,
     stamp,
   );
 }

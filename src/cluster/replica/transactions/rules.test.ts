@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { ProducerIdentity } from "#base";
 import { encodeTransaction, ENTRY_TYPE, TopicTable } from "#storage/log";
 import type { Entry } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { TransactionCapacity } from "./room.ts";
 import { TransactionRules } from "./rules.ts";
 import type { TransactionRequest } from "./rules.ts";
@@ -13,7 +13,7 @@ const noRoom = (limit: string) => ({ details: { limit, reason: "no-room" } });
 /** Rules with a small table. The subject of an id is its first letter. */
 function leaderWith(capacity: Partial<TransactionCapacity>) {
   const topics = new TopicTable();
-  const rules = new TransactionRules({ topics }, { ...limits, ...capacity });
+  const rules = new TransactionRules({ topics }, { ...baseLimits, ...capacity });
   const at = { index: 1, term: 1, appendedAt: 1 };
   const apply = (payload: Uint8Array): void => {
     topics.apply({ ...at, type: ENTRY_TYPE.transaction, payload } as Entry);
@@ -112,7 +112,7 @@ test("open transactions leave room for other subjects, and an end frees it", () 
 
 test("after the last epoch, the producer gets a new id, also if it repeats the end", () => {
   const { apply, open, ask, of } = leaderWith({});
-  const producer = { id: 0, epoch: limits.transactionEpochMax };
+  const producer = { id: 0, epoch: baseLimits.transactionEpochMax };
   apply(
     encodeTransaction({ kind: "init", producer, transactionalId: "a", owner: "", timeoutMs: 1 }),
   );

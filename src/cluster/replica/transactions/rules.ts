@@ -34,6 +34,7 @@ import type {
   TransactionRow,
   TransactionTable,
 } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ownerOf } from "../producers/codec.ts";
 import { ConnectedIds } from "./clients.ts";
@@ -105,7 +106,7 @@ export class TransactionRules {
   readonly #connected: ConnectedIds;
   #opening: TransactionRow[] = [];
 
-  constructor(log: { readonly topics: TopicTable }, capacity: TransactionCapacity = limits) {
+  constructor(log: { readonly topics: TopicTable }, capacity: TransactionCapacity = baseLimits) {
     this.#log = log;
     this.#capacity = capacity;
     this.#connected = new ConnectedIds(capacity.transactionalIdsMax);
@@ -246,7 +247,8 @@ export class TransactionRules {
     const { producer, open } = row;
     const { entry: offsets, opens } = request;
     if (open === undefined && !opens) throw notOpen(row);
-    const { transactionOffsetBytesMax: bytesMax, transactionOffsetEntriesMax: countMax } = limits;
+    const bytesMax = baseLimits.transactionOffsetBytesMax;
+    const countMax = limits.transactionOffsetEntriesMax;
     const isTooLarge = (open?.offsetBytes ?? 0) + offsets.length > bytesMax;
     if (isTooLarge || (open?.offsets.length ?? 0) >= countMax) {
       const message = `the transaction of ${nameOf(row)} can commit offsets at most ${countMax} times, with ${bytesMax} bytes in all; end it sooner`;
@@ -356,8 +358,8 @@ export class TransactionRules {
   }
 
   #checkPartitions(row: TransactionRow, added: number): void {
-    if (this.#room.partitionsOf(row) + added > limits.transactionPartitionsMax) {
-      const message = `the transaction of ${nameOf(row)} can have at most ${limits.transactionPartitionsMax} partitions; end it sooner`;
+    if (this.#room.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
+      const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
       throw refusal("too-many-partitions", message);
     }
     this.#checkRoom(row, added * OPEN_BYTES.partition);
@@ -373,8 +375,8 @@ export class TransactionRules {
 }
 
 function checkInit({ transactionalId, timeoutMs, timeoutMsMax }: InitTransactions): void {
-  const bytesMax = limits.transactionalIdBytesMax;
-  const msMax = timeoutMsMax ?? limits.transactionTimeoutMsMax;
+  const bytesMax = baseLimits.transactionalIdBytesMax;
+  const msMax = timeoutMsMax ?? baseLimits.transactionTimeoutMsMax;
   const bytes = utf8Length(transactionalId);
   if (bytes === 0 || bytes > bytesMax) {
     throw refusal("invalid-id", `a transactional id has ${bytes} bytes; it needs 1 to ${bytesMax}`);
@@ -408,7 +410,7 @@ function resolved(producer: ProducerIdentity, { index }: NextEntry): ProducerIde
 }
 
 function nameOf({ transactionalId }: Pick<TransactionRow, "transactionalId">): string {
-  return JSON.stringify(transactionalId.slice(0, limits.transactionalIdBytesMax));
+  return JSON.stringify(transactionalId.slice(0, baseLimits.transactionalIdBytesMax));
 }
 
 function fenced(row: TransactionRow, { id, epoch }: ProducerIdentity): ProglogError {

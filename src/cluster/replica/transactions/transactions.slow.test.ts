@@ -14,6 +14,7 @@ import {
 import type { AppendOptions, ProducerIdentity, TransactionRefusal } from "#base";
 import { realDisk } from "#storage/log";
 import type { Disk, Log } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaOptions } from "../options.ts";
 import type { Replica } from "../replica.ts";
@@ -312,7 +313,7 @@ test("requests beyond the limits, or for topics that cannot take part, are refus
     for (const transactionalId of ["", "é".repeat(257)]) {
       await refused(client.init({ transactionalId }), "invalid-id");
     }
-    for (const timeoutMs of [0, limits.transactionTimeoutMsMax + 1]) {
+    for (const timeoutMs of [0, baseLimits.transactionTimeoutMsMax + 1]) {
       await refused(client.init({ timeoutMs }), "invalid-timeout");
     }
     await client.init();
@@ -323,9 +324,9 @@ test("requests beyond the limits, or for topics that cannot take part, are refus
     }
     await rejects(client.add(ORDERS, { topic: "orders", partition: 1 }), "UNKNOWN_LOG", true);
     assert.equal(replica.transactions.describe("t")?.state, "empty");
-    await client.offsets(new Uint8Array(limits.transactionOffsetBytesMax));
+    await client.offsets(new Uint8Array(baseLimits.transactionOffsetBytesMax));
     await refused(client.offsets(new Uint8Array(1)), "too-many-offsets");
-    const wide = Array.from({ length: limits.transactionPartitionsMax - 1 }, (_, at) => ({
+    const wide = Array.from({ length: baseLimits.transactionPartitionsMax - 1 }, (_, at) => ({
       topic: `wide-${Math.floor(at / 1_000)}`,
       partition: at % 1_000,
     }));
@@ -416,7 +417,7 @@ test("only an exact gap batch with an expected offset is stored", () =>
     const store = (batch: Uint8Array, expectedOffset?: number): Promise<unknown> =>
       replica.appendAll([{ to: ORDERS, batch, expectedOffset }]);
     await rejects(store(gapBatch(0, 3)), "INVALID_ARGUMENT", true);
-    await rejects(store(gapBatch(0, limits.batchRecordsMax + 1), 0), "INVALID_ARGUMENT", true);
+    await rejects(store(gapBatch(0, baseLimits.batchRecordsMax + 1), 0), "INVALID_ARGUMENT", true);
     await rejects(store(asTransactional(gapBatch(0, 3)), 0), "CORRUPT_BATCH", true);
     await rejects(replica.appendBatch(gapBatch(0, 3), { to: ORDERS }), "INVALID_ARGUMENT", true);
     await store(gapBatch(0, 3), 0);

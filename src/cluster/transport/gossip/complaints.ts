@@ -1,6 +1,6 @@
 import { labelsBy } from "#base";
 import type { Clock, Observer } from "#base";
-import * as limits from "../limits.ts";
+import * as gossipLimits from "../../gossip/limits.ts";
 
 const REASON = labelsBy("reason");
 
@@ -27,7 +27,7 @@ export class Complaints {
   add(event: string, what: string, from: string, detail?: string): void {
     this.#observer.count("gossip_dropped_total", 1, REASON(what));
     const now = this.#clock.monotonic();
-    if (now - this.#loggedAt < limits.gossipComplaintIntervalMs) {
+    if (now - this.#loggedAt < gossipLimits.gossipComplaintIntervalMs) {
       this.#unlogged += 1;
       return;
     }

@@ -16,6 +16,7 @@ import {
 } from "#base";
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
 import type { ReplicaId } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
 import type { Call, Reply } from "./message.ts";
@@ -157,7 +158,7 @@ export class PeerCalls {
     payload: Uint8Array,
     options: PeerCallOptions,
   ): Promise<Uint8Array> {
-    assert(payload.length <= limits.peerCallBytesMax, "a call fits into a frame");
+    assert(payload.length <= baseLimits.peerCallBytesMax, "a call fits into a frame");
     const { signal, timeoutMs } = options;
     if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
     if (this.#isClosed) return refused("UNAVAILABLE", "the server is shutting down");
@@ -323,7 +324,7 @@ export class PeerCalls {
 
   #reply({ from, to, call, log }: Call, status: number, payload: Uint8Array): void {
     if (this.#isClosed) return;
-    assert(payload.length <= limits.peerCallBytesMax, "a reply fits into a frame");
+    assert(payload.length <= baseLimits.peerCallBytesMax, "a reply fits into a frame");
     // The caller receives no reply and times out.
     const lost = (): void => this.#observer.count("peer_replies_lost_total");
     this.#options.links.send(

@@ -1,6 +1,7 @@
 import type { Duplex } from "node:stream";
 import { backoffMs, below, isError, onAbort } from "#base";
 import type { Clock, Observer, Random } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { PeerComplaints } from "./complaints.ts";
 import type { Frame } from "./frame.ts";
@@ -63,7 +64,7 @@ export class PeerChannel {
       this.#lost([frame]);
       return;
     }
-    if (frame.bytes > limits.entryPayloadBytesMax) this.#hasLarge = true;
+    if (frame.bytes > baseLimits.entryPayloadBytesMax) this.#hasLarge = true;
     else this.#hasLarge &&= this.#queueBytes + (this.#connection?.waitingBytes ?? 0) > 0;
     this.#queue.push(frame);
     this.#queueBytes += frame.bytes;
@@ -161,7 +162,7 @@ export class PeerChannel {
     const { dial, hello, clock, observer } = this.#deps;
     this.#interrupt = new AbortController();
     const { signal } = this.#interrupt;
-    const cancel = clock.after(limits.handshakeTimeoutMs, () => {
+    const cancel = clock.after(baseLimits.handshakeTimeoutMs, () => {
       this.#interrupt.abort(new Error("no connection within the time limit"));
     });
     let socket: Duplex;

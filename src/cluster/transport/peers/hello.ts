@@ -4,7 +4,7 @@
  */
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ReplicaId } from "#cluster/raft";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import type { Channel } from "./message.ts";
@@ -145,13 +145,13 @@ function readIdentity(reader: FieldReader): PeerIdentity {
 
 /** A short text, truncated at the limit. */
 function writeText(writer: FieldWriter, text: string): void {
-  const bytes = new TextEncoder().encode(text).subarray(0, limits.peerNameBytesMax);
+  const bytes = new TextEncoder().encode(text).subarray(0, baseLimits.peerNameBytesMax);
   writer.u16(bytes.length);
   writer.raw(bytes);
 }
 
 function readText(reader: FieldReader): string {
-  return reader.shortText(limits.peerNameBytesMax);
+  return reader.shortText(baseLimits.peerNameBytesMax);
 }
 
 function malformed(): ProglogError {

@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import { ProglogError } from "#base";
 import type { Clock } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { FrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
@@ -33,7 +34,7 @@ const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 /** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
 export class IncomingConnection {
   readonly #deps: IncomingDeps;
-  readonly #reader = new FrameReader(limits.peerHelloBytesMax);
+  readonly #reader = new FrameReader(baseLimits.peerHelloBytesMax);
   #hello: Hello | undefined;
   #ends: Ends | undefined;
   #isWaiting = false;
@@ -46,7 +47,7 @@ export class IncomingConnection {
   constructor(deps: IncomingDeps) {
     this.#deps = deps;
     const { socket, clock } = deps;
-    this.#cancelTimer = clock.after(limits.handshakeTimeoutMs, () =>
+    this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
       this.cut("no hello within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => {
@@ -149,7 +150,9 @@ export class IncomingConnection {
     this.#ends = ends;
     this.#write(encodeAnswer(answer));
     const isControl = hello.channel === "control";
-    this.#reader.bytesMax = isControl ? limits.peerControlFrameBytesMax : limits.peerFrameBytesMax;
+    this.#reader.bytesMax = isControl
+      ? limits.peerControlFrameBytesMax
+      : baseLimits.peerFrameBytesMax;
     this.#cancelTimer();
     const check = (): void => {
       this.#cancelTimer = clock.after(SILENCE_CHECK_MS, check);

@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { hearing } from "../../../../test/support/heard.ts";
 import type { Observer } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { recordsEntry } from "../testing/peer-messages.ts";
 import { indexesOf, ManualClock, PeerServer, roundsOf, until } from "../testing/peer-server.ts";
@@ -235,7 +236,7 @@ describe("links between replicas", () => {
     a.connect(b);
     a.heartbeat(b, 1);
     await until(() => clock.timers === 2);
-    clock.advance(limits.handshakeTimeoutMs);
+    clock.advance(baseLimits.handshakeTimeoutMs);
     await until(() => a.unreachable === 1);
     a.links.connect([{ replicaId: 9, name: "nowhere" }]);
     a.links.send({ ...emptyCall, to: 9 });

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { assert, silentObserver, systemClock, systemRandom } from "#base";
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { PeerComplaints } from "./complaints.ts";
 import { PEER_PROTOCOL } from "./hello.ts";
 import type { HelloAnswer, PeerIdentity } from "./hello.ts";
@@ -98,7 +98,7 @@ export class PeerLink implements AsyncDisposable {
    */
   send(message: PeerMessage, onLost?: () => void): void {
     const frame = this.#codec.encode(message);
-    assert(frame.bytes <= limits.peerFrameBytesMax, "a message fits into a frame");
+    assert(frame.bytes <= baseLimits.peerFrameBytesMax, "a message fits into a frame");
     this.#channels[channelOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
   }
 

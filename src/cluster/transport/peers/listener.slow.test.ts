@@ -6,6 +6,7 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import fc from "fast-check";
 import { putU32, silentObserver } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { logWire, recordsEntry } from "../testing/peer-messages.ts";
 import { CLUSTER_ID, ManualClock, PeerServer, roundsOf, until } from "../testing/peer-server.ts";
@@ -64,7 +65,7 @@ const hello: Hello = {
 };
 
 async function answerTo(socket: Socket): Promise<HelloAnswer> {
-  const reader = new FrameReader(limits.peerHelloBytesMax);
+  const reader = new FrameReader(baseLimits.peerHelloBytesMax);
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
     for (const body of reader.read(chunk as Buffer)) return decodeAnswer(body);
   }
@@ -322,7 +323,7 @@ describe("invalid data", () => {
   });
 
   const frames: readonly (readonly [string, Hello["channel"], () => Buffer, string])[] = [
-    ["an oversized frame", "data", () => headOf(limits.peerFrameBytesMax), "UNAVAILABLE"],
+    ["an oversized frame", "data", () => headOf(baseLimits.peerFrameBytesMax), "UNAVAILABLE"],
     ["a megabyte among heartbeats", "control", () => bytesOf(fetched(1e6)), "UNAVAILABLE"],
     ["entries among heartbeats", "control", () => bytesOf(fetched(1)), "UNAVAILABLE"],
     ["a heartbeat among entries", "data", () => bytesOf(heartbeat(1)), "UNAVAILABLE"],
@@ -348,7 +349,7 @@ describe("invalid data", () => {
     const only = dial(server);
     only.write(RAFT_MAGIC);
     await until(() => server.listener.connections === 2);
-    clock.advance(limits.handshakeTimeoutMs);
+    clock.advance(baseLimits.handshakeTimeoutMs);
     await Promise.all([closed(half), closed(only)]);
     assert.equal(server.listener.connections, 0);
     await server.close();

@@ -1,6 +1,7 @@
 import type { Duplex } from "node:stream";
 import { ProglogError } from "#base";
 import type { Clock } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { FrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
@@ -26,7 +27,7 @@ export interface OutgoingDeps {
  */
 export class OutgoingConnection {
   readonly #deps: OutgoingDeps;
-  readonly #reader = new FrameReader(limits.peerHelloBytesMax);
+  readonly #reader = new FrameReader(baseLimits.peerHelloBytesMax);
   #answered = false;
   #pingsUnanswered = 0;
   #cancelTimer: () => void;
@@ -35,7 +36,7 @@ export class OutgoingConnection {
   constructor(deps: OutgoingDeps) {
     this.#deps = deps;
     const { socket, hello, clock } = deps;
-    this.#cancelTimer = clock.after(limits.handshakeTimeoutMs, () =>
+    this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
       this.cut("no answer within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => this.#read(chunk));

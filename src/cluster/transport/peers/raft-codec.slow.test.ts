@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import fc from "fast-check";
 import { ProglogError, putU32 } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import {
   ENDS,
@@ -24,7 +25,7 @@ const codec = new RaftCodec(logWire);
 
 /** The bodies in a stream that arrives in chunks of these lengths, repeatedly. */
 function bodiesOf(stream: Uint8Array, chunks: readonly number[] = [stream.length]): Uint8Array[] {
-  const reader = new FrameReader(limits.peerFrameBytesMax);
+  const reader = new FrameReader(baseLimits.peerFrameBytesMax);
   const bodies: Uint8Array[] = [...reader.read(RAFT_MAGIC)];
   let at = 0;
   for (let turn = 0; at < stream.length; turn++) {
@@ -133,10 +134,10 @@ describe("the format of messages between replicas", () => {
   });
 
   test("if the entries do not fit into a frame, the first ones are sent", () => {
-    const count = Math.ceil(limits.peerEntriesBytesMax / logWire.headerBytes);
+    const count = Math.ceil(baseLimits.peerEntriesBytesMax / logWire.headerBytes);
     const noops = Array.from({ length: count }, (_, at) => recordsEntry(at + 1, 0));
     const bytes = bytesOf({ kind: "fetchedEntries", ...ENDS, request: 1, entries: noops });
-    assert.ok(bytes.length <= limits.peerEntriesBytesMax);
+    assert.ok(bytes.length <= baseLimits.peerEntriesBytesMax);
     const message = codec.decode(bodiesOf(bytes)[0] as Uint8Array, ENDS);
     assert.ok(message.kind === "fetchedEntries");
     assert.ok(message.entries.length > count - 100 && message.entries.length < count);
@@ -147,7 +148,7 @@ describe("the format of messages between replicas", () => {
     const [message] = fc.sample(raftMessage("installSnapshot"), { numRuns: 1, seed: 1 });
     assert.ok(message?.kind === "raft" && message.message.kind === "installSnapshot");
     const data = message.message.snapshot.data as { state: Uint8Array };
-    const state = new Uint8Array(limits.topicStateBytesMax);
+    const state = new Uint8Array(baseLimits.topicStateBytesMax);
     const snapshot = { ...message.message.snapshot, data: { ...data, state } };
     const large = { ...message, message: { ...message.message, snapshot } } as PeerMessage;
     const [body] = bodiesOf(bytesOf(large));
@@ -192,7 +193,7 @@ describe("the format of messages between replicas", () => {
   });
 
   test("a frame with length 0, or above the limit, is refused after its first four bytes", () => {
-    for (const length of [0, limits.peerFrameBytesMax, 0xffff_ffff]) {
+    for (const length of [0, baseLimits.peerFrameBytesMax, 0xffff_ffff]) {
       const head = new Uint8Array(FRAME_HEAD_BYTES);
       putU32(head, 0, length);
       assert.throws(() => bodiesOf(head), { code: "UNAVAILABLE" });

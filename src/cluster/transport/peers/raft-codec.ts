@@ -19,6 +19,8 @@ import {
   withFields,
 } from "#base";
 import type { Entry, Message, RaftEnvelope, ReplicaId, Snapshot } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
+import * as raftLimits from "../../raft/limits.ts";
 import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
@@ -30,7 +32,7 @@ const BODY_HEAD_BYTES = 24;
 const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as const;
 const SMALL_MAX = 0xffff;
 /** Leaves space for headers and numbers. */
-const ENTRIES_BYTES_MAX = limits.peerEntriesBytesMax - 1024;
+const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
 
 /** Sender, receiver and log of all messages on a connection, from its handshake. */
 export interface Ends {
@@ -221,7 +223,7 @@ export class RaftCodec {
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
-      if (group.length > limits.raftMembersMax) throw corrupt("its members");
+      if (group.length > raftLimits.raftMembersMax) throw corrupt("its members");
     }
     return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()) };
   }

@@ -3,6 +3,7 @@ import type { AddressInfo, Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { assert, reportLimit, silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { processSlots } from "./connection-slots.ts";
 import type { ConnectionSlots } from "./connection-slots.ts";
@@ -67,7 +68,7 @@ export interface MuxOptions {
 /**
  * One TCP port for several protocols. The protocol is determined by the first bytes of a connection
  * or by its TLS handshake. Connections with an unknown protocol, or without one within
- * `limits.handshakeTimeoutMs`, are closed.
+ * `baseLimits.handshakeTimeoutMs`, are closed.
  */
 export class Mux implements AsyncDisposable {
   #port: OpenPort | undefined;
@@ -91,7 +92,7 @@ export class Mux implements AsyncDisposable {
     this.#refusals = new RefusalLog(this.#observer, this.#clock);
     this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
     this.#slots = options.slots ?? processSlots();
-    this.#connectionsMax = options.connectionsMax ?? limits.connectionsMax;
+    this.#connectionsMax = options.connectionsMax ?? baseLimits.connectionsMax;
     this.#tls =
       options.tls &&
       new TlsListener(options.tls, {
@@ -225,7 +226,7 @@ export class Mux implements AsyncDisposable {
   #refusedFull(): void {
     reportLimit(this.#observer, "connections", undefined);
     this.#refused("clients use all file descriptors that they may use");
-    if (this.#clock.monotonic() - this.#fullToldAt < limits.shortageLogIntervalMs) return;
+    if (this.#clock.monotonic() - this.#fullToldAt < baseLimits.shortageLogIntervalMs) return;
     this.#fullToldAt = this.#clock.monotonic();
     this.#observer.log("warn", "connections.full", {
       max: this.#slots.max,
@@ -259,7 +260,7 @@ class Sniffing {
     this.#socket = socket;
     this.#protocols = protocols;
     this.#outcome = outcome;
-    this.#cancelTimeout = clock.after(limits.handshakeTimeoutMs, () => {
+    this.#cancelTimeout = clock.after(baseLimits.handshakeTimeoutMs, () => {
       this.#refuse("no known protocol within the time limit");
     });
   }

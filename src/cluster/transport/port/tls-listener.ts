@@ -2,7 +2,7 @@ import { constants } from "node:crypto";
 import type { Socket } from "node:net";
 import { createSecureContext, createServer } from "node:tls";
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { tlsRefusal } from "./tls-refusal.ts";
 import type { Refusal } from "./tls-refusal.ts";
 
@@ -50,7 +50,7 @@ export class TlsListener {
       ...options.context,
       requestCert: options.asksForCertificate,
       rejectUnauthorized: options.asksForCertificate && options.isCertificateOptional !== true,
-      handshakeTimeout: limits.handshakeTimeoutMs,
+      handshakeTimeout: baseLimits.handshakeTimeoutMs,
       ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
       SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
     });

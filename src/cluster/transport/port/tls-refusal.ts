@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { formatAddress } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 /** Why a connection was refused. */
 export interface Refusal {
@@ -81,5 +81,5 @@ function clientOf(socket: TLSSocket): Socket | undefined {
 /** The library's message, shortened to one line. It contains no secrets. */
 function wordsOf(error: Error): string {
   const { code } = error as NodeJS.ErrnoException;
-  return (code ?? error.message).replaceAll(/[^ -~]+/g, " ").slice(0, limits.errorTextCharsMax);
+  return (code ?? error.message).replaceAll(/[^ -~]+/g, " ").slice(0, baseLimits.errorTextCharsMax);
 }

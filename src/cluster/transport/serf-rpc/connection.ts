@@ -2,6 +2,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import type { Socket } from "node:net";
 import { ProglogError } from "#base";
 import { Fields, MsgpackReader } from "../gossip/msgpack.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { COMMANDS } from "./commands.ts";
 import { type IpcDeps, IpcSession } from "./session.ts";
@@ -32,7 +33,7 @@ export class IpcConnection {
   start(): void {
     const socket = this.#socket;
     socket.setNoDelay(true);
-    const forget = this.#deps.clock.after(limits.handshakeTimeoutMs, () => {
+    const forget = this.#deps.clock.after(baseLimits.handshakeTimeoutMs, () => {
       if (!this.#isGreeted || !this.#isTrusted) socket.destroy();
     });
     socket.on("close", forget);

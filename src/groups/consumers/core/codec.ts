@@ -29,7 +29,7 @@
  */
 import { FieldReader, FieldWriter, ProglogError } from "#base";
 import type { ConsumerOrder } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { rangesIn } from "./ranges.ts";
 import { shifted } from "./values.ts";
 import type {
@@ -70,11 +70,13 @@ export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue)
   const { worker = "", requestId = "" } = lease?.grant ?? {};
   // The distance to the next offset has no more bytes than its value.
   const runBytes =
-    leasedTo > from + 1 ? 2 + Math.min(leasedTo - from, 8 * count, 8 * limits.runRecordsMax) : 0;
+    leasedTo > from + 1
+      ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
+      : 0;
   const bytes =
     92 + runBytes + (lease === undefined ? 0 : 55 + 3 * (worker.length + requestId.length));
   if (error === "") return bytes;
-  const textBytes = ERROR_APART.length + Math.min(3 * error.length, limits.laneErrorBytesMax);
+  const textBytes = ERROR_APART.length + Math.min(3 * error.length, baseLimits.laneErrorBytesMax);
   return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
 }
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Offered } from "./offer.ts";
 import { Fixture } from "./testing/fixture.ts";
@@ -90,7 +91,7 @@ test("with endless attempts, expiries make no dead letter", () => {
   for (let attempt = 1; attempt <= 6; attempt++) {
     assert.equal(only(fixture.lease({ isEndless: true })).attempt, attempt);
     fixture.pass(1_000);
-    fixture.pass(limits.backoffMsMax);
+    fixture.pass(baseLimits.backoffMsMax);
   }
 });
 

@@ -1,5 +1,6 @@
 /** The life of a lane: it opens, gets records, finishes them, and closes. */
 import { Deque } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
 import { holeAt, NO_KEY } from "./records.ts";
@@ -212,7 +213,7 @@ export function place(lane: Lane): void {
   unlink(lane);
   unpark(lane);
   context.timers.delete(lane);
-  const waitMs = Math.min(lane.notBeforeMs - context.wallMs, limits.laneDelayMsMax);
+  const waitMs = Math.min(lane.notBeforeMs - context.wallMs, baseLimits.laneDelayMsMax);
   if (!lane.hasFront) group.starved.push(lane);
   else if (lane.isDoomed) group.doomed.push(lane);
   else if (waitMs > 0) context.timers.set(lane, context.nowMs + waitMs);

@@ -1,5 +1,3 @@
-export * from "../../../base/limits.ts";
-
 const KiB = 1024;
 
 /** The groups of consumers, and the partitions of their topics. */

@@ -4,6 +4,7 @@ import { advance } from "./cursor.ts";
 import type { Budget } from "./cursor.ts";
 import { makeReady, skipFront } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
 import { endDrain, roleOf } from "./probes.ts";
@@ -97,12 +98,12 @@ export class Offer implements Budget {
       const front = this.#frontOf(lane, poll);
       if (front === undefined && lane.list === group.probes && this.isBusy) break;
       if (front === undefined) continue;
-      if (offered.length > 0 && bytes + front.bytes > limits.workRecordsBytesMax) break;
+      if (offered.length > 0 && bytes + front.bytes > baseLimits.workRecordsBytesMax) break;
       const records = [front.record];
       bytes += front.bytes;
       const runMax = Math.min(poll.runRecords, recordsMax - count);
       if (role === "usual" && runMax > 1) {
-        const bytesMax = limits.workRecordsBytesMax - bytes;
+        const bytesMax = baseLimits.workRecordsBytesMax - bytes;
         bytes +=
           group.order === "partition"
             ? this.#extendRun(lane, records, runMax, bytesMax)
@@ -122,7 +123,7 @@ export class Offer implements Budget {
     const { ready, pass, context } = this.#group;
     if (ready.first !== undefined || pass.first !== undefined) return;
     const { isBusy } = this;
-    const saved = this.steps - Math.min(records, limits.runRecordsMax, this.steps >> 1);
+    const saved = this.steps - Math.min(records, baseLimits.runRecordsMax, this.steps >> 1);
     this.steps -= saved;
     while (this.steps > 0 && context.changes.hasRoom) if (!this.#advance()) break;
     // A cursor that has paused for this smaller budget can continue.

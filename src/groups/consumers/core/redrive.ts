@@ -1,7 +1,7 @@
 /** Which dead letters a group handles again, and when. */
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
 import { indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
@@ -77,8 +77,8 @@ function checkRoom(group: Group, choice: Choice): void {
   const { context, owner, name } = group;
   const more = rangesIn(choice) - rangesIn(group.choice);
   const isShort =
-    choice.settled.length <= limits.letterRangesMax &&
-    rangesIn(choice) <= 2 * limits.letterRangesMax + 2;
+    choice.settled.length <= baseLimits.letterRangesMax &&
+    rangesIn(choice) <= 2 * baseLimits.letterRangesMax + 2;
   const hasShare =
     more <= 0 || choice.settled.length === 1 || context.letterRanges.admits(owner, more);
   if (isShort && hasShare) return;

@@ -3,6 +3,7 @@ import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
 import { finish, place } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Group, Lane, LaneLease } from "./state.ts";
 import { readToken } from "./token.ts";
@@ -22,9 +23,9 @@ const ENDED: Verdict = { isFirstDone: false, refusal: "ended" };
 const BAD_OUTPUTS: Verdict = { isFirstDone: false, refusal: "outputs" };
 
 const DEFAULT_POLICY: RetryPolicy = {
-  attempts: limits.attemptsDefault,
-  delayMsMin: limits.backoffMsMin,
-  delayMsMax: limits.backoffMsMax,
+  attempts: baseLimits.attemptsDefault,
+  delayMsMin: baseLimits.backoffMsMin,
+  delayMsMax: baseLimits.backoffMsMax,
 };
 
 /** With `outputsError`, a `done` cannot finish its record, and is a failure. */
@@ -167,7 +168,7 @@ export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): vo
   lane.error = shortened(lane, reason);
   lane.sinceMs ||= wallMs;
   if (policy.attempts === Infinity) {
-    lane.notBeforeMs = wallMs + limits.backoffMsMax;
+    lane.notBeforeMs = wallMs + baseLimits.backoffMsMax;
     changes.reportOf(group).held = reason;
   } else {
     lane.isDoomed = true;
@@ -200,7 +201,7 @@ function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number
       : [lane.key, lane.from];
   const chance = hashNumbers([group.epoch, ...drawnFor, failures]) / 2 ** 53;
   const jitter = 1 + limits.backoffJitterRatio * (2 * chance - 1);
-  return Math.min(Math.round(doubled * jitter), limits.laneDelayMsMax);
+  return Math.min(Math.round(doubled * jitter), baseLimits.laneDelayMsMax);
 }
 
 const encoder = new TextEncoder();
@@ -210,6 +211,6 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 function shortened(lane: Lane, text: string): string {
   const { context, owner } = lane.source.group;
   const hasMany = context.lanes.of(owner) > limits.longErrorLanesMax;
-  const bytes = new Uint8Array(hasMany ? limits.shortErrorBytesMax : limits.laneErrorBytesMax);
+  const bytes = new Uint8Array(hasMany ? limits.shortErrorBytesMax : baseLimits.laneErrorBytesMax);
   return decoder.decode(bytes.subarray(0, encoder.encodeInto(text, bytes).written));
 }

@@ -17,6 +17,7 @@ import {
 import type { AppendTarget, Delay, RecordInput, TargetedBatch, WorkOutput } from "#base";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { checkRange, exceedsCall } from "./request.ts";
 
@@ -118,7 +119,7 @@ export function placeOutputs(
 ): Attachment[] | ProglogError {
   try {
     const limit = outputs.reduce((most, { topic }) => Math.max(most, limitOf(topics, topic)), 0);
-    const isRaised = limit > limits.recordBytesMax;
+    const isRaised = limit > baseLimits.recordBytesMax;
     if (!isRaised && exceedsCall(outputs)) throw tooLarge(outputs.length, limit);
     const placed: Attachment[] = [];
     for (const output of outputs) {
@@ -165,9 +166,9 @@ export function placeRecord(topics: Topics, output: WorkOutput, turn: number): A
 
 function limitOf(topics: Topics, topic: string): number {
   const bytes = recordLimitOf(topics.named(topic)?.settings);
-  return bytes > limits.recordBytesMax && topics.takesLargeRecords === true
+  return bytes > baseLimits.recordBytesMax && topics.takesLargeRecords === true
     ? bytes
-    : limits.recordBytesMax;
+    : baseLimits.recordBytesMax;
 }
 
 export function entryBytesOf(attachments: readonly Attachment[]): number {
@@ -184,6 +185,6 @@ function keyOf({ topic, partition, index }: Attachment): unknown {
 function tooLarge(count: number, bytesMax: number): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `the ${count} outputs of one record do not fit into an entry: at most ${limits.workOutputsMax} with ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
+    `the ${count} outputs of one record do not fit into an entry: at most ${baseLimits.workOutputsMax} with ${bytesMax} bytes are allowed, and fewer with many headers or partitions`,
   );
 }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC } from "#base";
+import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { bytes, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 
@@ -27,9 +28,11 @@ test("a million records behind a stuck key delay no other key, and need no state
 
 test("at the limit of lanes new keys wait, also with the next leader", () =>
   withRig(async (rig) => {
-    await rig.produce(Array.from({ length: limits.groupLanesMax + 1 }, (_, at) => `key ${at}`));
+    await rig.produce(
+      Array.from({ length: consumerLimits.groupLanesMax + 1 }, (_, at) => `key ${at}`),
+    );
     const fields = { delayMs: 60_000, error: "x".repeat(300) };
-    for (let failed = 0; failed < limits.groupLanesMax;) {
+    for (let failed = 0; failed < consumerLimits.groupLanesMax;) {
       const leases = await rig.lease({ maxLeases: 1_000, waitMs: 30_000 });
       await rig.report(...leases.map((lease) => resultOf(lease, "fail", fields)));
       failed += leases.length;
@@ -38,5 +41,8 @@ test("at the limit of lanes new keys wait, also with the next leader", () =>
     const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
     await rig.until(() => (state?.lowestOffset ?? 0) > 0);
     await rig.failOver();
-    assert.deepEqual([await rig.lease(), rig.summary.waitingLanes], [[], limits.groupLanesMax]);
+    assert.deepEqual(
+      [await rig.lease(), rig.summary.waitingLanes],
+      [[], consumerLimits.groupLanesMax],
+    );
   }));

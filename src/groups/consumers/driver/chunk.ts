@@ -14,6 +14,8 @@ import { cursorIn } from "#storage/compression";
 import { indexAt, NO_KEY } from "#groups/consumers/core";
 import type { Found, KeyRange } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
+import * as baseLimits from "../../../base/limits.ts";
+import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 export const GONE: Found = { kind: "gone" };
@@ -159,14 +161,14 @@ export class Chunk implements KeyRange {
 
 /** The server makes objects of all headers at once, so only a record with few of them can be large. */
 function answerLimitOf({ headerCount }: RecordCursor): number {
-  return headerCount > 2 * limits.recordHeadersMax
-    ? limits.workRecordsBytesMax
-    : limits.largeBatchBytesMax;
+  return headerCount > 2 * baseLimits.recordHeadersMax
+    ? baseLimits.workRecordsBytesMax
+    : baseLimits.largeBatchBytesMax;
 }
 
 function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
-  const overhead = limits.leasedRecordOverheadBytes;
-  return contentBytes + overhead + headerCount * limits.leasedHeaderOverheadBytes;
+  const overhead = consumerLimits.leasedRecordOverheadBytes;
+  return contentBytes + overhead + headerCount * consumerLimits.leasedHeaderOverheadBytes;
 }
 
 /**

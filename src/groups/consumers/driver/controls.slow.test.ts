@@ -4,7 +4,8 @@ import { CONSUMERS_LEVEL, CONTROLS_LEVEL, CONTROLS_SETTINGS, ProglogError } from
 import type { ChangeGroupResponse, Clock, ConsumerOrder, GroupRange, WorkRequest } from "#base";
 import { LANE_LIMITS } from "#groups/consumers/core";
 import type { ConsumerChange } from "#server/service";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as consumerLimits from "../core/limits.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
@@ -182,7 +183,7 @@ test("an erased letter is not counted, and one that fails again loses its error 
 
 test("a group has a limited number of ranges, and joining them makes room", () =>
   withRig(async (rig) => {
-    const count = limits.letterRangesMax;
+    const count = baseLimits.letterRangesMax;
     await makeLetters(rig, keys(2 * count + 1));
     await change(rig, { discard: at(...Array.from({ length: count }, (_, each) => 2 * each)) });
     await assert.rejects(change(rig, { discard: at(2 * count) }), { code: "RESOURCE_EXHAUSTED" });
@@ -277,7 +278,7 @@ test("a suspect record has its process alone, also across groups", () =>
     const mine = { worker: "host:1#1", settings };
     const other = { group: "mail", worker: "host:1#2", maxLeases: 1, settings };
     await rig.produce(["a"]);
-    for (let count = 0; count < limits.expiriesBeforeProbe; count++) {
+    for (let count = 0; count < consumerLimits.expiriesBeforeProbe; count++) {
       await rig.leaseOne(mine);
       await rig.pass(1_000);
     }
@@ -293,6 +294,6 @@ test("a suspect record has its process alone, also across groups", () =>
     assert.equal(ofOtherTeam.leases.length, 1);
     const waiting = rig.lease({ ...other, waitMs: 30_000 });
     await rig.report(resultOf(probe));
-    await rig.pass(limits.sharedProcessCheckMs);
+    await rig.pass(consumerLimits.sharedProcessCheckMs);
     assert.deepEqual(offsetsOf(await waiting), [2]);
   }));

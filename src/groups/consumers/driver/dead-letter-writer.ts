@@ -11,6 +11,7 @@ import { failureOf } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { Attachments } from "./attachments.ts";
 import { deadLetterOf } from "./dead-letter.ts";
+import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /** Returns the number of steps. If lanes remain, the group is woken again. */
@@ -30,7 +31,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {
-      group.wakeAt(nowMs + limits.unreadableRetryMs);
+      group.wakeAt(nowMs + consumerLimits.unreadableRetryMs);
       break;
     }
     const letters =
@@ -38,7 +39,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
         ? []
         : [{ topic, partition: 0, record: deadLetterOf(lane, found, mayBeLarge) }];
     steps += limits.stepsPerCall;
-    if (steps > limits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
+    if (steps > consumerLimits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
       group.wake();
       break;
     }
@@ -69,7 +70,7 @@ function prepareInBackground(groups: ActiveGroups, group: Group): void {
       const { message: reason } = failureOf(caught);
       const fields = { group: group.name, deadTopic: deadTopicOf(group), reason };
       observer.log("error", "consumer.dead-topic-failed", fields);
-      end(limits.unreadableRetryMs);
+      end(consumerLimits.unreadableRetryMs);
     },
   );
 }

@@ -4,6 +4,7 @@ import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Found, Lane } from "#groups/consumers/core";
 import type { RecordPlace } from "./error-records.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 const HEADER = {
@@ -59,7 +60,7 @@ export function deadLetterOf(
     const bytesMax = mayBeLarge ? limits.deadLetterBytesMax : limits.smallDeadLetterBytesMax;
     if (recordSize(whole) <= bytesMax) return whole;
   }
-  own.push(header(HEADER.omitted, whyOmitted(found).slice(0, limits.errorTextCharsMax)));
+  own.push(header(HEADER.omitted, whyOmitted(found).slice(0, baseLimits.errorTextCharsMax)));
   const isKeyKept = key !== null && key.length <= limits.unfitKeyBytesMax;
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
 }
@@ -110,7 +111,7 @@ export function completed(letter: LeasedRecord, record: LeasedRecord): LeasedRec
 /** Clients can append to the topic too, so a letter may have any headers. */
 function isOrigin(headers: readonly RecordHeader[]): boolean {
   const isShort = ({ value }: RecordHeader): boolean =>
-    value !== null && value.length <= limits.topicNameCharsMax;
+    value !== null && value.length <= baseLimits.topicNameCharsMax;
   return headers.length === ORIGIN_HEADERS.size && headers.every(isShort);
 }
 

@@ -24,6 +24,7 @@ import type { PlannedExpiry, TopicSettings, TopicState } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import { isLetterOf } from "./dead-letter.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 
@@ -110,10 +111,10 @@ export class DeadTopics {
       const relation = topicId === undefined ? "derived" : "shared";
       const settings = settingsForCopies(relation, group.topic, topics);
       const hasLarge =
-        recordLimitOf(topics.withId(group.topicId)?.settings) > limits.recordBytesMax;
+        recordLimitOf(topics.withId(group.topicId)?.settings) > baseLimits.recordBytesMax;
       const notes = {
         // The server needs no setting for its letters, but a mirror or an import of them does.
-        ...(hasLarge && { "max.message.bytes": String(limits.largeRecordBytesMax) }),
+        ...(hasLarge && { "max.message.bytes": String(baseLimits.largeRecordBytesMax) }),
         ...notesOfCreation(group.owner, clock.now()),
         ...withPlannedExpiry({}, this.#planFor(group.topicId, {})),
       };

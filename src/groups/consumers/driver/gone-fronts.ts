@@ -7,7 +7,7 @@ import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { placeIn } from "./error-records.ts";
-import * as limits from "./limits.ts";
+import * as consumerLimits from "../core/limits.ts";
 
 /** Whether a record of a source is erased. */
 export function isErasedIn(topics: Topics, source: Source, offset: number): boolean {
@@ -69,7 +69,7 @@ export class GoneFronts {
     for (const [lane, to] of this.#suspects) {
       const { source, from } = lane;
       const { group } = source;
-      if (steps >= limits.groupStepsPerTurn || !group.context.changes.hasRoom) {
+      if (steps >= consumerLimits.groupStepsPerTurn || !group.context.changes.hasRoom) {
         group.wake();
         break;
       }
@@ -80,7 +80,7 @@ export class GoneFronts {
       const isErased = isErasedIn(this.#topics, source, from);
       if (isErased) forgetError(lane);
       if (lane.lease !== undefined) continue;
-      steps += limits.stepsPerLease;
+      steps += consumerLimits.stepsPerLease;
       // The next poll looks at a lane that is ready.
       if (isWaiting(lane)) {
         const records = recordsOf(source);

@@ -5,6 +5,7 @@ import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#grou
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { completed, originOfLetter } from "./dead-letter.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { PartitionRecords } from "./partition-records.ts";
@@ -150,10 +151,10 @@ export class GroupRecords implements RecordsOwner {
       return { kind: "unfit", record: letter.record, reason: found.reason };
     if (found?.kind !== "record") return found;
     const bytes = letter.bytes + found.bytes;
-    if (bytes <= limits.largeBatchBytesMax) {
+    if (bytes <= baseLimits.largeBatchBytesMax) {
       return { kind: "record", record: completed(letter.record, found.record), bytes };
     }
-    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${limits.largeBatchBytesMax}`;
+    const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${baseLimits.largeBatchBytesMax}`;
     return { kind: "unfit", record: letter.record, reason };
   }
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { CONSUMERS_TOPIC, Deferred } from "#base";
 import { GroupRecords } from "./group-records.ts";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../../server/service/limits.ts";
 import { offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
@@ -78,13 +78,13 @@ test("many small changes are rewritten, also those of a former leader", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
     let lease = await rig.leaseOne();
-    for (let count = 0; count < limits.stateChangesMin; count++)
+    for (let count = 0; count < serviceLimits.stateChangesMin; count++)
       lease = await rig.leaseOne({ results: [resultOf(lease, "release")] });
     await rig.failOver();
     const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 }) ?? assert.fail();
     assert.equal(state.lowestOffset, 0);
-    await rig.pass(limits.stateRewritePauseMs);
-    await rig.until(() => state.lowestOffset > limits.stateChangesMin);
+    await rig.pass(serviceLimits.stateRewritePauseMs);
+    await rig.until(() => state.lowestOffset > serviceLimits.stateChangesMin);
     await rig.failOver();
     assert.deepEqual(await rig.report(resultOf(lease, "extend")), []);
   }));

@@ -9,6 +9,7 @@ import type { Answer, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-fronts.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
@@ -234,7 +235,7 @@ export class Leadership {
     const restart = (fromMs: number): void => {
       if (group !== undefined) for (const token of tokens) restartLease(group, token, fromMs);
     };
-    restart(decidedAtMs + limits.workTimeoutMs);
+    restart(decidedAtMs + baseLimits.workTimeoutMs);
     return () => {
       const nowMs = deps.clock.monotonic();
       // New leases needed no hold, because no round runs before their commit.

@@ -1,7 +1,4 @@
-import { largeBatchBytesMax } from "../core/limits.ts";
-
-export * from "../core/limits.ts";
-export * from "../../../server/service/limits.ts";
+import { largeBatchBytesMax } from "../../../base/limits.ts";
 
 const KiB = 1024;
 const MiB = 1024 * KiB;

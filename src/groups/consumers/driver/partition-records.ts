@@ -5,6 +5,8 @@ import { failureOf } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { GONE } from "./chunk.ts";
 import type { Chunk } from "./chunk.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import type { RecordCache } from "./record-cache.ts";
 
@@ -52,7 +54,7 @@ export class PartitionRecords implements SourceRecords {
   /** Why unfinished records of `source` could not be read when they were last needed. */
   problemOf(source: Source): ProglogError | undefined {
     if (this.#failures.size === 0) return undefined;
-    const sinceMs = this.#owner.clock.monotonic() - limits.workWaitMsMax;
+    const sinceMs = this.#owner.clock.monotonic() - baseLimits.workWaitMsMax;
     const lowest = Math.max(this.lowest, lowestOf(source));
     const failures = [...this.#failures.values()];
     return failures.find(({ retryAtMs, to }) => retryAtMs > sinceMs && to > lowest)?.error;
@@ -111,7 +113,7 @@ export class PartitionRecords implements SourceRecords {
         if (!isKnown) this.#owner.onUnreadable(this.log, offset, error);
         const from = Math.min(offset, Number(error.details["from_offset"] ?? offset));
         const to = Math.max(offset + 1, Number(error.details["to_offset"] ?? 0));
-        const retryAtMs = clock.monotonic() + limits.unreadableRetryMs;
+        const retryAtMs = clock.monotonic() + consumerLimits.unreadableRetryMs;
         this.#failures.set(purpose, { error, from, to, retryAtMs });
       }
     }

@@ -21,6 +21,7 @@ import type {
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
 import { isErasedIn } from "./gone-fronts.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unreadableWaitOf } from "./waits.ts";
 
@@ -41,7 +42,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const held = logs.flatMap((log, partition) =>
     heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
   );
-  return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax), ...why };
+  return { lagRecords, heldBack: held.slice(0, baseLimits.heldRangesMax), ...why };
 }
 
 /** The unfinished records, with those of a redrive. */

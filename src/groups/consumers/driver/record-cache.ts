@@ -13,6 +13,8 @@ import { isOutdated } from "#server/service";
 import type { Account, PartitionReader } from "#server/service";
 import { chunksOf } from "./chunk.ts";
 import type { Chunk, OpenedBatch } from "./chunk.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as serviceLimits from "../../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
@@ -111,7 +113,7 @@ export class RecordCache {
     for (const batch of batches) {
       try {
         const inflated = isCompressed(batch)
-          ? await this.#deps.inflate(batch, limits.smallInflatedBytesMax, subject)
+          ? await this.#deps.inflate(batch, baseLimits.smallInflatedBytesMax, subject)
           : undefined;
         opened.push({ batch, records: inflated?.records });
         bytes += (inflated?.records ?? batch).length;
@@ -132,13 +134,13 @@ export class RecordCache {
   ): Promise<Chunk[]> {
     const { meter, clock, inflate } = this.#deps;
     const bytes = meter.largeBatchBytes;
-    const untilMs = clock.monotonic() + limits.largeBatchPatienceMs;
+    const untilMs = clock.monotonic() + serviceLimits.largeBatchPatienceMs;
     while (meter.free < bytes && clock.monotonic() < untilMs && !this.#isClosed) {
-      await sleep(clock, limits.largeBatchCheckMs);
+      await sleep(clock, serviceLimits.largeBatchCheckMs);
     }
     if (this.#isClosed) return [];
     return meter.during(bytes, async () => {
-      const { records } = await inflate(batch, limits.readableBatchBytesMax, subject);
+      const { records } = await inflate(batch, baseLimits.readableBatchBytesMax, subject);
       return this.#parse(log, [{ batch, records }], offset);
     });
   }

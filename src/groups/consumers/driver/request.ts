@@ -2,7 +2,7 @@
 import { checkTopicName, isInternalName, recordBytes, rejected } from "#base";
 import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "#base";
 import type { Poll } from "#groups/consumers/core";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 /** Without dots, because they separate the parts in the name of the dead letters' topic. */
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
@@ -18,22 +18,22 @@ export function checkWorkRequest(request: WorkRequest): void {
   const { topic, group, results, topicEpoch } = request;
   checkTopicName(topic);
   if (isInternalName(topic)) throw rejected(`consumers cannot read "${topic}", which is internal`);
-  if (!GROUP_NAME.test(group) || group.length > limits.consumerNameCharsMax) {
+  if (!GROUP_NAME.test(group) || group.length > baseLimits.consumerNameCharsMax) {
     throw rejected(
-      `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${limits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
+      `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${baseLimits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
     );
   }
   checkLength("worker", request.worker);
   checkLength("request_id", request.requestId);
   if (topicEpoch !== undefined) checkRange("topic_epoch", topicEpoch, 0, ANY);
-  checkRange("max_leases", request.maxLeases, 0, limits.workLeasesMax);
-  checkRange("run_records", request.runRecords, 0, limits.runRecordsMax);
-  checkRange("wait_ms", request.waitMs, 0, limits.workWaitMsMax);
+  checkRange("max_leases", request.maxLeases, 0, baseLimits.workLeasesMax);
+  checkRange("run_records", request.runRecords, 0, baseLimits.runRecordsMax);
+  checkRange("wait_ms", request.waitMs, 0, baseLimits.workWaitMsMax);
   checkSettings(request.settings);
   checkThrottle(request);
-  if (results.length > limits.workResultsMax) {
+  if (results.length > baseLimits.workResultsMax) {
     throw rejected(
-      `a call has ${results.length} results; at most ${limits.workResultsMax} are allowed: send them in several calls`,
+      `a call has ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
     );
   }
   for (const result of results) checkResult(result);
@@ -43,11 +43,11 @@ export function checkWorkRequest(request: WorkRequest): void {
 /** The call with the defaults of its settings. */
 export function pollOf(request: WorkRequest): Poll {
   const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
-  const { attempts = limits.attemptsDefault, leaseMs = limits.leaseMsDefault } = settings;
+  const { attempts = baseLimits.attemptsDefault, leaseMs = baseLimits.leaseMsDefault } = settings;
   // One bound moves the default of the other.
   const delayMsMin =
-    settings.delayMsMin ?? Math.min(limits.backoffMsMin, settings.delayMsMax ?? Infinity);
-  const delayMsMax = settings.delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin);
+    settings.delayMsMin ?? Math.min(baseLimits.backoffMsMin, settings.delayMsMax ?? Infinity);
+  const delayMsMax = settings.delayMsMax ?? Math.max(baseLimits.backoffMsMax, delayMsMin);
   const isEndless = attempts === Infinity;
   const hasDelays = (settings.delayMsMin ?? settings.delayMsMax) !== undefined;
   const delays = hasDelays ? { delayMsMin, delayMsMax } : undefined;
@@ -70,7 +70,9 @@ export function pollOf(request: WorkRequest): Poll {
 
 /** Whether outputs are more than one call may have. */
 export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
-  return outputs.length > limits.workOutputsMax || bytesOf(outputs) > limits.workOutputsBytesMax;
+  return (
+    outputs.length > baseLimits.workOutputsMax || bytesOf(outputs) > baseLimits.workOutputsBytesMax
+  );
 }
 
 export function checkOrder(order: string | undefined): void {
@@ -89,24 +91,29 @@ function checkSettings(settings: WorkSettings): void {
   checkOrder(settings.order);
   checkStart(settings.from);
   if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
-  if (leaseMs !== undefined) checkRange("lease_ms", leaseMs, limits.leaseMsMin, limits.leaseMsMax);
-  if (delayMsMin !== undefined) checkRange("delay_ms_min", delayMsMin, 0, limits.laneDelayMsMax);
+  if (leaseMs !== undefined)
+    checkRange("lease_ms", leaseMs, baseLimits.leaseMsMin, baseLimits.leaseMsMax);
+  if (delayMsMin !== undefined)
+    checkRange("delay_ms_min", delayMsMin, 0, baseLimits.laneDelayMsMax);
   if (delayMsMax !== undefined) {
-    checkRange("delay_ms_max", delayMsMax, delayMsMin ?? 0, limits.laneDelayMsMax);
+    checkRange("delay_ms_max", delayMsMax, delayMsMin ?? 0, baseLimits.laneDelayMsMax);
   }
 }
 
 function checkThrottle({ maxRecords, requestId, settings }: WorkRequest): void {
   const { ratePerSecond: rate, groupConcurrency } = settings;
   if (maxRecords !== undefined)
-    checkRange("max_records", maxRecords, 1, limits.workBatchRecordsMax);
-  if (rate !== undefined && !(rate >= limits.ratePerSecondMin && rate <= limits.ratePerSecondMax)) {
+    checkRange("max_records", maxRecords, 1, baseLimits.workBatchRecordsMax);
+  if (
+    rate !== undefined &&
+    !(rate >= baseLimits.ratePerSecondMin && rate <= baseLimits.ratePerSecondMax)
+  ) {
     throw rejected(
-      `rate_per_second must be a number from ${limits.ratePerSecondMin} to ${limits.ratePerSecondMax}, not ${rate}`,
+      `rate_per_second must be a number from ${baseLimits.ratePerSecondMin} to ${baseLimits.ratePerSecondMax}, not ${rate}`,
     );
   }
   if (groupConcurrency === undefined) return;
-  checkRange("group_concurrency", groupConcurrency, 1, limits.groupConcurrencyMax);
+  checkRange("group_concurrency", groupConcurrency, 1, baseLimits.groupConcurrencyMax);
   if (maxRecords !== undefined && requestId === "") {
     throw rejected("with max_records, group_concurrency counts calls by their ids: set request_id");
   }
@@ -121,7 +128,7 @@ function checkStart(from: WorkSettings["from"]): void {
     if (!(from.getTime() >= 0)) throw rejected("from must be a valid time since 1970");
     return;
   }
-  checkRange("the number of offsets in from", from.length, 1, limits.topicPartitionsMax);
+  checkRange("the number of offsets in from", from.length, 1, baseLimits.topicPartitionsMax);
   for (const offset of from) checkRange("an offset in from", offset, 0, ANY);
 }
 
@@ -132,7 +139,7 @@ function checkResult({ lease, offset, outcome, delayMs, outputs }: WorkResult): 
   if (!OUTCOMES.includes(outcome)) {
     throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
-  if (delayMs !== undefined) checkRange("delay_ms", delayMs, 0, limits.laneDelayMsMax);
+  if (delayMs !== undefined) checkRange("delay_ms", delayMs, 0, baseLimits.laneDelayMsMax);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
     throw rejected(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
   }
@@ -147,9 +154,9 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
     count += outputs.length;
     bytes += bytesOf(outputs);
   }
-  if (count <= limits.workOutputsMax && bytes <= limits.workOutputsBytesMax) return;
+  if (count <= baseLimits.workOutputsMax && bytes <= baseLimits.workOutputsBytesMax) return;
   throw rejected(
-    `a call has ${count} outputs with ${bytes} bytes; at most ${limits.workOutputsMax} with ${limits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
+    `a call has ${count} outputs with ${bytes} bytes; at most ${baseLimits.workOutputsMax} with ${baseLimits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
 }
 
@@ -160,12 +167,12 @@ function bytesOf(outputs: readonly WorkOutput[]): number {
 }
 
 function checkLength(name: string, text: string): void {
-  if (text.length <= limits.consumerNameCharsMax) return;
+  if (text.length <= baseLimits.consumerNameCharsMax) return;
   throw rejected(
-    `${name} has ${text.length} characters; at most ${limits.consumerNameCharsMax} are allowed`,
+    `${name} has ${text.length} characters; at most ${baseLimits.consumerNameCharsMax} are allowed`,
   );
 }
 
 function quoted(text: string): string {
-  return JSON.stringify(text.slice(0, limits.consumerNameCharsMax));
+  return JSON.stringify(text.slice(0, baseLimits.consumerNameCharsMax));
 }

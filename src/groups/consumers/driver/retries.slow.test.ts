@@ -4,7 +4,7 @@ import { encodeBatch } from "#base";
 import type { Lease } from "#base";
 import { compressBatch, inflateBatch } from "#storage/compression";
 import { Meter } from "#server/service";
-import * as limits from "./limits.ts";
+import * as consumerLimits from "../core/limits.ts";
 import { KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 
@@ -55,11 +55,13 @@ for (const [partitions, maxLeases] of [
 
 test("in a large group, neighbouring records are due together, and others are not", () =>
   withRig(async (rig) => {
-    const count = limits.ownJitterLanesMax + limits.sharedJitterOffsets;
+    const count = consumerLimits.ownJitterLanesMax + consumerLimits.sharedJitterOffsets;
     await rig.produce(new Array(count).fill({ value: null }));
     await failAll(rig, count);
     await rig.pass(9_000);
     const due = offsetsOf(await rig.lease({ maxLeases: 1_000, waitMs: 30_000 }));
-    const runs = new Set(due.map((offset) => Math.floor(offset / limits.sharedJitterOffsets)));
-    assert.equal(due.length, runs.size * limits.sharedJitterOffsets);
+    const runs = new Set(
+      due.map((offset) => Math.floor(offset / consumerLimits.sharedJitterOffsets)),
+    );
+    assert.equal(due.length, runs.size * consumerLimits.sharedJitterOffsets);
   }));

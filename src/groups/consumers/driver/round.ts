@@ -17,6 +17,7 @@ import { leaseLost } from "./call.ts";
 import type { Answer, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
 import type { Delays } from "./delays/delays.ts";
+import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
@@ -211,7 +212,7 @@ export class Round {
   /** Returns false if the outputs need the next entry. */
   #apply(group: Group, call: Call, result: WorkResult): boolean {
     const { outputs, lease } = result;
-    this.#steps -= limits.stepsPerLease * (1 + (outputs?.length ?? 0));
+    this.#steps -= consumerLimits.stepsPerLease * (1 + (outputs?.length ?? 0));
     const placed =
       outputs === undefined || outputs.length === 0
         ? undefined
@@ -239,7 +240,7 @@ export class Round {
     const earlier = polls.repeatedBy(group, call);
     if (earlier !== undefined) this.#answerEmpty(earlier);
     const repeated = leasesOfRequest(group, poll);
-    this.#steps -= limits.stepsPerLease * (repeated?.length ?? 0);
+    this.#steps -= consumerLimits.stepsPerLease * (repeated?.length ?? 0);
     if (repeated !== undefined || poll.maxLeases === 0) {
       this.answers.push({ call, group, offered: [], repeated });
       return;
@@ -273,7 +274,7 @@ export class Round {
       if (offer.isExhausted) break;
     }
     if (!offer.isBusy) this.#idle.add(group);
-    this.#steps -= limits.groupStepsPerTurn - offer.steps + group.partitions.length;
+    this.#steps -= consumerLimits.groupStepsPerTurn - offer.steps + group.partitions.length;
   }
 
   /** Adds new partitions. Without room for them, polls fail, because they would miss records. */

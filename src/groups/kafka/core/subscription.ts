@@ -1,5 +1,5 @@
 import { isTopicName } from "#base";
-import * as limits from "./limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { GroupProtocol } from "./stored.ts";
 
 /** The protocol type of Kafka's consumers. Only they have subscriptions that can be read. */
@@ -14,7 +14,7 @@ const decoder = new TextDecoder();
  */
 export function topicsIn(
   subscription: Uint8Array,
-  countMax: number = limits.partitionsMax,
+  countMax: number = baseLimits.partitionsMax,
 ): string[] | undefined {
   const view = new DataView(subscription.buffer, subscription.byteOffset, subscription.length);
   if (view.byteLength < 6 || view.getInt32(2) > countMax) return undefined;
@@ -36,7 +36,7 @@ export function topicsIn(
  */
 export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   const topics = new Set<string>();
-  let left = limits.partitionsMax;
+  let left = baseLimits.partitionsMax;
   for (const { metadata } of protocols) {
     const names = topicsIn(metadata, left);
     // Bytes of another form can have had names before the place where that showed.

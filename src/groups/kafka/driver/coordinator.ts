@@ -44,6 +44,7 @@ import { heartbeatErrorOf, notCoordinating } from "./errors.ts";
 import { ConsumerNames } from "./consumer-names.ts";
 import type { GroupOffsets } from "./consumer-names.ts";
 import { GroupLog } from "./group-log.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { PatternMatches } from "./pattern-matches.ts";
 import { TransactionCoordinator } from "./transaction-coordinator.ts";
@@ -510,7 +511,7 @@ export class Coordinator {
     this.#cancelTimer = undefined;
     const atMs = this.#groups.nextAtMs;
     if (atMs === Infinity) return;
-    const waitMs = Math.min(Math.max(0, atMs - this.#nowMs), limits.timerMsMax);
+    const waitMs = Math.min(Math.max(0, atMs - this.#nowMs), baseLimits.timerMsMax);
     this.#cancelTimer = this.#options.clock.after(waitMs, () => {
       this.#cancelTimer = undefined;
       // After a pause of the process, requests that have arrived meanwhile renew sessions first.

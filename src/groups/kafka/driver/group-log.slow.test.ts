@@ -9,7 +9,8 @@ import { startTestServer } from "#clients/test-server";
 import type { TestServer } from "#clients/test-server";
 import { FakeClock } from "../../../cluster/replica/testing/harness.ts";
 import { GroupLog } from "./group-log.ts";
-import * as limits from "./limits.ts";
+import * as serviceLimits from "../../../server/service/limits.ts";
+import * as groupLimits from "../core/limits.ts";
 
 const DEFAULT_TOPIC = { topicId: 0, partition: 0, leaderEpoch: -1 };
 const TO = { topic: GROUPS_TOPIC, partition: 0, create: true };
@@ -72,8 +73,8 @@ test("records of transactions are applied in their order, and a table does not l
 test("a table that needs several records counts only when all of them are there", async () => {
   await using server = await start();
   const log = await openLog(server);
-  const text = "x".repeat(limits.groupOffsetTextBytesMax);
-  const groups = Math.ceil(limits.groupEntryBytesMax / text.length) + 1;
+  const text = "x".repeat(groupLimits.groupOffsetTextBytesMax);
+  const groups = Math.ceil(groupLimits.groupEntryBytesMax / text.length) + 1;
   const names = Array.from({ length: groups }, (_, at) => `group ${at}`);
   await Promise.all(names.map((name, at) => log.append(committed(name, at, text))));
   await log.writeTable();
@@ -108,7 +109,7 @@ test("the table has room again when a topic with offsets is deleted", async () =
   const [{ id: topicId } = assert.fail()] = server.agent.commitLog.topics();
   const log = await openLog(server);
   await log.append(committed("kept", 7));
-  const metadata = "x".repeat(limits.groupOffsetTextBytesMax);
+  const metadata = "x".repeat(groupLimits.groupOffsetTextBytesMax);
   const change = { ...DEFAULT_TOPIC, topicId, offset: 1, metadata };
   const { bytes } = log.table;
   await log.append(encodeOffsetsEntry("g", [change]));
@@ -125,15 +126,15 @@ test("a table is due after many small entries and a pause, and a large table aft
   const log = await openLog(server);
   const commit = (length: number): Promise<unknown> =>
     Promise.all(Array.from({ length }, (_, at) => log.append(committed("a", at))));
-  const many = limits.stateChangesMin + 10;
+  const many = serviceLimits.stateChangesMin + 10;
   await commit(many);
   assert.equal(log.isTableDue, false);
-  clock.advance(limits.stateRewritePauseMs);
+  clock.advance(serviceLimits.stateRewritePauseMs);
   assert.equal(log.isTableDue, true);
-  await log.append(committed("b", 1, "x".repeat(limits.groupOffsetTextBytesMax)));
+  await log.append(committed("b", 1, "x".repeat(groupLimits.groupOffsetTextBytesMax)));
   await log.writeTable();
   await commit(many);
-  clock.advance(limits.stateRewritePauseMs);
+  clock.advance(serviceLimits.stateRewritePauseMs);
   assert.equal(log.isTableDue, false);
   await commit(many);
   assert.equal(log.isTableDue, true);

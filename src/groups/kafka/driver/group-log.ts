@@ -13,6 +13,8 @@ import type { AppliedEntry } from "#groups/kafka/core";
 import { scanTopic, StateGrowth } from "#server/service";
 import type { Topics } from "#server/service";
 import { notCoordinating } from "./errors.ts";
+import * as serviceLimits from "../../../server/service/limits.ts";
+import * as groupLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 import { Phases } from "./phases.ts";
 
@@ -133,7 +135,7 @@ export class GroupLog {
     const { topics } = this.#options;
     const partition = topics.partition(TO);
     const end = partition?.highWatermark ?? 0;
-    const stepBytes = limits.stateReadBytes;
+    const stepBytes = serviceLimits.stateReadBytes;
     while (partition !== undefined && this.#next < end) {
       const batches =
         partition.readCached(this.#next, stepBytes) ??
@@ -172,11 +174,11 @@ export class GroupLog {
     // `#applied` is before the previous table if no entry has followed that.
     const from = this.#inFlight === 0 ? this.#next : this.#applied;
     const encoded = this.table.encode();
-    const count = Math.ceil(encoded.length / limits.groupEntryBytesMax);
+    const count = Math.ceil(encoded.length / groupLimits.groupEntryBytesMax);
     const writes = Array.from({ length: count }, (_, part) => {
-      const at = part * limits.groupEntryBytesMax;
+      const at = part * groupLimits.groupEntryBytesMax;
       const key = new TextEncoder().encode(`${from}/${part}/${count}`);
-      const value = encoded.subarray(at, at + limits.groupEntryBytesMax);
+      const value = encoded.subarray(at, at + groupLimits.groupEntryBytesMax);
       return this.#phases.run("own", () => this.#write(value, key));
     });
     await Promise.all(writes);

@@ -1,6 +1,3 @@
-export * from "../core/limits.ts";
-export * from "../../../server/service/limits.ts";
-
 const KiB = 1024;
 const MiB = 1024 * KiB;
 

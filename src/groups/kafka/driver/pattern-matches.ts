@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { DEFAULT_TOPIC, isInternalTopic } from "#base";
 import { compileNamePattern } from "#server/service";
 import type { CallAccess, ListedTopic, Topics } from "#server/service";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** The results for one set of topics, by subject and pattern. */
@@ -30,7 +31,7 @@ export class PatternMatches {
     for (const [at, name] of matches.entries()) {
       const isListed = name !== DEFAULT_TOPIC || (ofDefault?.highWatermark ?? 0) > 0;
       if (isListed && access?.allows(name) !== false) names.push(name);
-      if ((at + 1) % limits.policyDecisionsPerTurn === 0) await nextTurn();
+      if ((at + 1) % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
     }
     return names;
   }

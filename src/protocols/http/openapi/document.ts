@@ -2,6 +2,8 @@
  * The HTTP API as an OpenAPI 3.1 document. Tests compare its routes and statuses with the gateway.
  */
 import { ERROR_CODES } from "#base";
+import * as apiLimits from "../../../api/codecs/limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { withMethods } from "./methods.ts";
 import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
@@ -58,10 +60,10 @@ const recordProperties = {
   ...keyFields,
   headers: {
     oneOf: [
-      { type: "array", maxItems: limits.recordHeadersMax, items: ref("Header") },
+      { type: "array", maxItems: baseLimits.recordHeadersMax, items: ref("Header") },
       {
         type: "object",
-        maxProperties: limits.recordHeadersMax,
+        maxProperties: baseLimits.recordHeadersMax,
         additionalProperties: { type: ["string", "null"] },
       },
     ],
@@ -183,7 +185,7 @@ const bookRecordProperties = {
   key: nullable(ref("Base64")),
   headers: {
     type: "array",
-    maxItems: limits.recordHeadersMax,
+    maxItems: baseLimits.recordHeadersMax,
     items: {
       type: "object",
       required: ["key"],
@@ -301,7 +303,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
       offset: ref("Offset"),
       warnings: {
         type: "array",
-        maxItems: limits.jsonWarningsMax,
+        maxItems: apiLimits.jsonWarningsMax,
         items: { type: "string" },
         description: "The fields of the request that were ignored.",
       },

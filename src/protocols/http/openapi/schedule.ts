@@ -1,10 +1,10 @@
 /** The part of the OpenAPI document about delayed records. */
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 function text(description: string): Json {
-  return { type: "string", minLength: 1, maxLength: limits.scheduleTextBytesMax, description };
+  return { type: "string", minLength: 1, maxLength: baseLimits.scheduleTextBytesMax, description };
 }
 
 /** The fields that outputs of workers have too. */
@@ -12,7 +12,7 @@ export const DELAY_PROPERTIES: Json = {
   partition: { description: "Default: that of the key; without a key, any.", ...WHOLE },
   record: ref("NewRecord"),
   id: text("Replaces the pending record with this id. Default: a new id."),
-  delay_ms: { ...WHOLE, maximum: limits.recordDelayMsMax },
+  delay_ms: { ...WHOLE, maximum: baseLimits.recordDelayMsMax },
   at_ms: { description: "When the record is due, in milliseconds since 1970.", ...WHOLE },
 };
 
@@ -28,8 +28,8 @@ const change = {
     dedupe_ms: {
       ...WHOLE,
       minimum: 1,
-      maximum: limits.dedupeMsMax,
-      default: limits.dedupeMsDefault,
+      maximum: baseLimits.dedupeMsMax,
+      default: baseLimits.dedupeMsDefault,
     },
   },
   additionalProperties: false,
@@ -39,7 +39,7 @@ const result = complete({ id: { type: "string" }, at_ms: WHOLE, duplicate: { typ
 
 export const SCHEDULE_SCHEMAS: Json = {
   ScheduleRequest: complete({
-    changes: { type: "array", minItems: 1, maxItems: limits.scheduleChangesMax, items: change },
+    changes: { type: "array", minItems: 1, maxItems: baseLimits.scheduleChangesMax, items: change },
   }),
   ScheduleResponse: complete({ results: { type: "array", items: result } }),
 };

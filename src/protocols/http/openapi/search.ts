@@ -1,10 +1,15 @@
 /** The OpenAPI description of searches. */
 import { SEARCH_FIELDS } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-const OFFSETS = { type: "array", items: WHOLE, minItems: 1, maxItems: limits.topicPartitionsMax };
+const OFFSETS = {
+  type: "array",
+  items: WHOLE,
+  minItems: 1,
+  maxItems: baseLimits.topicPartitionsMax,
+};
 
 export const SEARCH_SCHEMAS: Json = {
   SearchBound: {
@@ -18,7 +23,7 @@ export const SEARCH_SCHEMAS: Json = {
     properties: {
       text: {
         type: "string",
-        description: `Records must contain this text of at most ${limits.searchTextBytesMax} bytes. Without it, all records are found.`,
+        description: `Records must contain this text of at most ${baseLimits.searchTextBytesMax} bytes. Without it, all records are found.`,
       },
       ignore_case: { type: "boolean", default: false },
       fields: {
@@ -33,13 +38,13 @@ export const SEARCH_SCHEMAS: Json = {
       limit: {
         type: "integer",
         minimum: 1,
-        description: `The most records in the answer, which never has more than ${limits.searchRecordsMax}.`,
+        description: `The most records in the answer, which never has more than ${baseLimits.searchRecordsMax}.`,
       },
       record_bytes_max: {
         type: "integer",
         minimum: 1,
-        maximum: limits.recordBytesMax,
-        default: limits.recordBytesMax,
+        maximum: baseLimits.recordBytesMax,
+        default: baseLimits.recordBytesMax,
         description: "Larger records are cut to about this size.",
       },
     },

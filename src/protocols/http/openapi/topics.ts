@@ -1,5 +1,5 @@
 /** The part of the OpenAPI document for the routes of `topic-routes.ts`. */
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { TOPIC_NAME } from "./methods.ts";
 import { complete, inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
 import type { Json } from "./parts.ts";
@@ -74,7 +74,7 @@ const changeFields = {
   partitions: {
     type: "integer",
     minimum: 1,
-    maximum: limits.topicPartitionsMax,
+    maximum: baseLimits.topicPartitionsMax,
     description: "It cannot decrease. Default for a new topic: 1.",
   },
   retention: {

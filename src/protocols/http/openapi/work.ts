@@ -1,6 +1,6 @@
 /** The part of the OpenAPI document about the call of workers. */
 import { CONSUMER_ORDERS, WORK_OUTCOMES } from "#api/codecs";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { complete, inQuery, json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 import { DELAY_PROPERTIES } from "./schedule.ts";
@@ -10,7 +10,7 @@ function upTo(maximum: number, description: string, minimum = 0): Json {
 }
 
 function name(description: string): Json {
-  return { type: "string", maxLength: limits.consumerNameCharsMax, description };
+  return { type: "string", maxLength: baseLimits.consumerNameCharsMax, description };
 }
 
 const settings = {
@@ -23,7 +23,7 @@ const settings = {
         "Where a new group begins: `start` (the default), `end`, a time such as 2026-01-31T12:00:00Z, or one offset for each partition.",
       oneOf: [
         { type: "string" },
-        { type: "array", maxItems: limits.topicPartitionsMax, items: ref("WholeNumber") },
+        { type: "array", maxItems: baseLimits.topicPartitionsMax, items: ref("WholeNumber") },
       ],
     },
     order: {
@@ -32,30 +32,30 @@ const settings = {
       enum: CONSUMER_ORDERS,
     },
     attempts: {
-      description: `The failures after which a record becomes a dead letter. Default: ${limits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
+      description: `The failures after which a record becomes a dead letter. Default: ${baseLimits.attemptsDefault}. With \`unlimited\`, a failing record holds up its key or partition instead.`,
       oneOf: [{ type: "integer", minimum: 1 }, { const: "unlimited" }],
     },
     delay_ms_min: upTo(
-      limits.laneDelayMsMax,
-      `The delay after the first failure. Default: ${limits.backoffMsMin}.`,
+      baseLimits.laneDelayMsMax,
+      `The delay after the first failure. Default: ${baseLimits.backoffMsMin}.`,
     ),
     delay_ms_max: upTo(
-      limits.laneDelayMsMax,
-      `The delay doubles up to this value. Default: ${limits.backoffMsMax}.`,
+      baseLimits.laneDelayMsMax,
+      `The delay doubles up to this value. Default: ${baseLimits.backoffMsMax}.`,
     ),
     lease_ms: upTo(
-      limits.leaseMsMax,
-      `The duration of a lease. Default: ${limits.leaseMsDefault}.`,
-      limits.leaseMsMin,
+      baseLimits.leaseMsMax,
+      `The duration of a lease. Default: ${baseLimits.leaseMsDefault}.`,
+      baseLimits.leaseMsMin,
     ),
     rate_per_second: {
       type: "number",
       description: "The records that all calls with this setting lease in a second.",
-      minimum: limits.ratePerSecondMin,
-      maximum: limits.ratePerSecondMax,
+      minimum: baseLimits.ratePerSecondMin,
+      maximum: baseLimits.ratePerSecondMax,
     },
     group_concurrency: upTo(
-      limits.groupConcurrencyMax,
+      baseLimits.groupConcurrencyMax,
       "The call gets no lease while the group has so many; with `max_records`, so many calls with leases.",
       1,
     ),
@@ -95,11 +95,11 @@ const result = {
       ].join(" "),
       enum: WORK_OUTCOMES,
     },
-    delay_ms: upTo(limits.laneDelayMsMax, "With `fail` and `release`."),
+    delay_ms: upTo(baseLimits.laneDelayMsMax, "With `fail` and `release`."),
     error: { type: "string", description: "Why the record failed or is rejected." },
     outputs: {
       type: "array",
-      description: `Only with \`done\`. At most ${limits.workOutputsMax}, and ${limits.workOutputsBytesMax} bytes, in one call.`,
+      description: `Only with \`done\`. At most ${baseLimits.workOutputsMax}, and ${baseLimits.workOutputsBytesMax} bytes, in one call.`,
       items: { oneOf: [output, cancellation] },
     },
   },
@@ -118,21 +118,21 @@ const request = {
     results: {
       type: "array",
       description: "Applied in this order, before leases are chosen.",
-      maxItems: limits.workResultsMax,
+      maxItems: baseLimits.workResultsMax,
       items: result,
     },
-    max_leases: upTo(limits.workLeasesMax, "Default: 0, which takes no lease."),
+    max_leases: upTo(baseLimits.workLeasesMax, "Default: 0, which takes no lease."),
     run_records: upTo(
-      limits.runRecordsMax,
+      baseLimits.runRecordsMax,
       "The most records in one lease. Default: 1. Only one in the order `none`.",
     ),
     max_records: upTo(
-      limits.workBatchRecordsMax,
+      baseLimits.workBatchRecordsMax,
       "The most records in all leases, which the worker handles as one batch.",
       1,
     ),
     wait_ms: upTo(
-      limits.workWaitMsMax,
+      baseLimits.workWaitMsMax,
       "How long to wait for a lease. Default: 0. A call with results does not wait.",
     ),
     settings,

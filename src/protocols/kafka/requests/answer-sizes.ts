@@ -7,6 +7,8 @@ import { NO_TOPIC_ID } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { RequestOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as groupLimits from "../../../groups/kafka/core/limits.ts";
 import * as limits from "../limits.ts";
 import type {
   ADD_PARTITIONS_TO_TXN,
@@ -38,7 +40,8 @@ const LINE_BINDINGS_MAX = 5;
 /** A character of a text has at most three bytes of UTF-8. */
 const CHAR_BYTES = 3;
 /** Each setting of a topic is shown with its synonyms, which repeat the value. */
-const TOPIC_SETTINGS_BYTES = 2 * (TOPIC_CONFIGS.size * ROW_BYTES + limits.topicSettingsBytesMax);
+const TOPIC_SETTINGS_BYTES =
+  2 * (TOPIC_CONFIGS.size * ROW_BYTES + baseLimits.topicSettingsBytesMax);
 
 export async function metadata(
   { topics, allowAutoTopicCreation }: RequestOf<typeof METADATA>,
@@ -56,7 +59,7 @@ export async function metadata(
   });
   const { createsTopics, newTopics } = call.services;
   const created = createsTopics && allowAutoTopicCreation ? missing * newTopics.partitions : 0;
-  return knownBytes + ROW_BYTES * Math.min(created, limits.partitionsMax);
+  return knownBytes + ROW_BYTES * Math.min(created, baseLimits.partitionsMax);
 }
 
 export function describeLogDirs(
@@ -120,7 +123,7 @@ export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS
 
 /** The answer has the name of each topic, also if the request has only its id. */
 export function deleteTopics({ topics }: RequestOf<typeof DELETE_TOPICS>): number {
-  return topics.length * 2 * limits.topicNameCharsMax;
+  return topics.length * 2 * baseLimits.topicNameCharsMax;
 }
 
 export function createTopics({ topics }: RequestOf<typeof CREATE_TOPICS>): number {
@@ -145,9 +148,12 @@ export async function offsetFetch(
     counted.add(groupId);
     // A new leader may have read the table by the time of the answer.
     const offsets = call.coordinator.offsetsOf(groupId);
-    return offsets === undefined ? limits.topicPartitionsMax : [...offsets.all()].length;
+    return offsets === undefined ? baseLimits.topicPartitionsMax : [...offsets.all()].length;
   });
-  const textBytes = Math.min(count * limits.groupOffsetTextBytesMax, limits.groupTableBytesMax);
+  const textBytes = Math.min(
+    count * groupLimits.groupOffsetTextBytesMax,
+    groupLimits.groupTableBytesMax,
+  );
   return count * ROW_BYTES + textBytes;
 }
 
@@ -228,7 +234,7 @@ export function listTransactions(
 ): number {
   const count = checkElementCount("ListTransactions", [producerIdFilters], ({ length }) => length);
   const { hasIds } = call.services.transactions;
-  const allBytes = limits.transactionalIdsMax * ROW_BYTES + limits.transactionalIdsBytesMax;
+  const allBytes = baseLimits.transactionalIdsMax * ROW_BYTES + baseLimits.transactionalIdsBytesMax;
   return count * ROW_BYTES + (hasIds ? allBytes : 0);
 }
 

@@ -1,6 +1,7 @@
 /** What requests about many topics, partitions or groups share. */
 import { invalid } from "#base";
 import type { KafkaCall } from "../call.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 
@@ -8,7 +9,7 @@ import { ownTurn } from "../long-steps.ts";
  * Elements of an answer that are not in its request, such as the settings of a topic. An element can need
  * more than a hundred bytes of memory.
  */
-export const ANSWER_ELEMENTS_MAX: number = 3 * limits.partitionsMax;
+export const ANSWER_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
 /**
  * Returns the total length of lists of numbers, or throws if it is too large. They are not counted when a

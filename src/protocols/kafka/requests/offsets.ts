@@ -5,7 +5,7 @@ import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
-import * as limits from "../limits.ts";
+import * as serviceLimits from "../../../server/service/limits.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
 import { answerPartitions } from "./elements.ts";
 import { isolationOf } from "./isolation.ts";
@@ -49,7 +49,7 @@ export async function listOffsets(
     subject: call.subject,
     observer: call.services.observer,
     isolation: isolationOf(isolationLevel),
-    endMs: performance.now() + limits.kafkaSearchMs,
+    endMs: performance.now() + serviceLimits.kafkaSearchMs,
     signal: call.ending,
   };
   // A request for many partitions gets no more turns than a request for one.

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { misconfigured, ProglogError } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
 import { isDefaultModel } from "./default-model.ts";
@@ -225,7 +226,7 @@ class CasbinPolicy implements Policy {
   async prepare(requests: Iterable<Request>): Promise<void> {
     let count = 0;
     for (const request of requests) {
-      if (++count % limits.policyDecisionsPerTurn === 0) await nextTurn();
+      if (++count % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
       if (!this.#enforcer.isQuick(request)) continue;
       try {
         this.allows(...request);

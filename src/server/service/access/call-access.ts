@@ -11,7 +11,7 @@ import {
   withoutHint,
 } from "#base";
 import type { TopicLookup } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { HiddenTopics, SortedTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Action, Permission } from "./permissions.ts";
@@ -190,7 +190,7 @@ export class CallAccess {
     added?: GroupClaims,
   ): ProglogError | undefined {
     const obstacle = this.#obstacleIn(claims) ?? (added && this.#obstacleIn(added));
-    const name = JSON.stringify(group.slice(0, limits.topicNameCharsMax));
+    const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
     // Only the log names the topic.
     const why =
       obstacle?.topic === undefined
@@ -218,7 +218,7 @@ export class CallAccess {
       if (consumers.get(list)?.has(this.caller.subject) === true) continue;
       for (const topic of list) {
         if (!this.#consumes(topic)) return;
-        if (++count % limits.policyDecisionsPerTurn === 0) await nextTurn();
+        if (++count % baseLimits.policyDecisionsPerTurn === 0) await nextTurn();
       }
       consumers.set(list, (consumers.get(list) ?? new Set<string>()).add(this.caller.subject));
     }

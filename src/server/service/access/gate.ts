@@ -1,7 +1,7 @@
 import type { Duplex } from "node:stream";
 import { PendingMap, ProglogError, silentObserver, sourcesOf } from "#base";
 import type { Observer, TopicLookup } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { Account } from "../memory/meter.ts";
 import type { Topics } from "../topics.ts";
 import { CallAccess } from "./call-access.ts";
@@ -108,7 +108,7 @@ export class Gate {
   #sourcesOf(topic: string): readonly string[] {
     const topics = this.#topics;
     const sources = sourcesOf(topic, topics);
-    if (topic.length < limits.topicNameCharsMax || this.#watched.has(topic)) return sources;
+    if (topic.length < baseLimits.topicNameCharsMax || this.#watched.has(topic)) return sources;
     const log = topics?.partition?.({ topic, partition: 0 });
     if (log === undefined) return sources;
     this.#watched.add(topic);
@@ -141,9 +141,9 @@ export class Gate {
     this.#observer.log(error === undefined ? "info" : "warn", `access.${outcome}`, {
       subject: caller?.subject,
       peer: caller?.peer,
-      method: method.slice(0, limits.errorTextCharsMax),
-      log: topic.slice(0, limits.topicNameCharsMax),
-      ...(group !== undefined && { group: group.slice(0, limits.topicNameCharsMax) }),
+      method: method.slice(0, baseLimits.errorTextCharsMax),
+      log: topic.slice(0, baseLimits.topicNameCharsMax),
+      ...(group !== undefined && { group: group.slice(0, baseLimits.topicNameCharsMax) }),
       code: error?.code,
       reason: error?.message,
     });

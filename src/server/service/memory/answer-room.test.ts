@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { AnswerRoom } from "./answer-room.ts";
 import { Meter } from "./meter.ts";
 import type { Account } from "./meter.ts";
 
-const MIB = limits.recordBytesMax;
+const MIB = baseLimits.recordBytesMax;
 
 interface Connection {
   readonly account: Account;

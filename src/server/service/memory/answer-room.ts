@@ -1,3 +1,4 @@
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { onAbort } from "#base";
 import { Linked, LinkedList } from "../linked-list.ts";
@@ -93,7 +94,7 @@ export class AnswerRoom {
     const { unread, meter, isClosed } = this.#account;
     // A closed account counts no answers, so it would never fill up.
     if (isClosed) return true;
-    const coming = this.#places * limits.recordBytesMax;
+    const coming = this.#places * baseLimits.recordBytesMax;
     return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
   }
 
@@ -114,7 +115,7 @@ export class AnswerRoom {
     setImmediate(() => {
       this.#isTurnAwaited = false;
       this.#producedBytes = 0;
-      this.#admitWaiting(limits.answersBytesPerTurn / limits.recordBytesMax);
+      this.#admitWaiting(limits.answersBytesPerTurn / baseLimits.recordBytesMax);
     });
   }
 

@@ -1,6 +1,7 @@
 import { totalmem } from "node:os";
 import { getHeapStatistics } from "node:v8";
 import { heldEntries, Quota, Shares } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
@@ -36,7 +37,7 @@ export class Meter {
   readonly callsBytesMax: number;
   #bytes = 0;
   readonly #held: typeof heldEntries;
-  readonly #calls = new Quota(limits.callsMax, limits.clientShareOfFree);
+  readonly #calls = new Quota(limits.callsMax, baseLimits.clientShareOfFree);
   readonly #callsBytes: Quota;
   readonly #accounts = new Set<Account>();
   /** The number of changes so far. `Account.movedAt` uses it as a logical clock. */
@@ -47,7 +48,7 @@ export class Meter {
     const { memory, heap } = processMemory();
     this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
     this.callsBytesMax = callsBytesMax ?? limits.callsHeapShare * heap;
-    this.#callsBytes = new Quota(this.callsBytesMax, limits.clientShareOfFree);
+    this.#callsBytes = new Quota(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 
   /**
@@ -62,7 +63,7 @@ export class Meter {
   /** The room that a large batch needs, because its size is not known before it is decompressed. */
   get largeBatchBytes(): number {
     const shareBytes = Math.floor(limits.largeBatchMeterShare * this.bytesMax);
-    return Math.min(limits.readableBatchBytesMax, shareBytes);
+    return Math.min(baseLimits.readableBatchBytesMax, shareBytes);
   }
 
   get changes(): number {

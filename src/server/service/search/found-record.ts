@@ -1,6 +1,6 @@
 import { VarintReader } from "#base";
 import type { FoundRecord, RecordCursor, RecordHeader } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { PartitionReader } from "../topics.ts";
 
 /** What a record and a header add to an answer besides their content, at most. */
@@ -63,7 +63,7 @@ function copyHeaders(
   const headers: RecordHeader[] = [];
   const reader = new VarintReader(bytes, headersStart, bytes.length);
   let total = 0;
-  while (headers.length < Math.min(headerCount, limits.recordHeadersMax)) {
+  while (headers.length < Math.min(headerCount, baseLimits.recordHeadersMax)) {
     const keyLength = reader.read();
     if (total + keyLength > bytesMax) break;
     const key = Buffer.from(bytes.buffer, bytes.byteOffset + reader.at, keyLength).toString();

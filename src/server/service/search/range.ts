@@ -1,5 +1,5 @@
 import { batchBaseOffset, batchEndOffset } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { PartitionReader } from "../topics.ts";
 
 /** The part of one partition that a search has not covered yet. It shrinks at one of its ends. */
@@ -71,7 +71,7 @@ export class SearchRange {
     const bytes = all.reduce((sum, batch) => sum + batch.length, 0);
     const end = batchEndOffset(all.at(-1) as Uint8Array);
     const batches = all.filter((batch) => batchBaseOffset(batch) < this.to);
-    this.#readBytes = Math.min(limits.readChunkBytes, 4 * bytes);
+    this.#readBytes = Math.min(baseLimits.readChunkBytes, 4 * bytes);
     if (!this.#isBackward) return { batches, boundary: end, bytes };
     if (end < this.to) {
       this.#readOffsets = Math.ceil((this.to - end) / 2);

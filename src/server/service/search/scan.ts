@@ -11,6 +11,7 @@ import {
 import type { Clock, FoundRecord, RecordCursor, SearchLimit, SearchQuery } from "#base";
 import { cursorIn, inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { LargeBatches } from "../tails/large-batches.ts";
@@ -31,10 +32,13 @@ export interface ScanHost {
 }
 
 /** The memory of an answer, or of the matches of one batch. */
-export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + limits.recordBytesMax;
+export const ANSWER_MEMORY_BYTES: number = limits.searchAnswerBytesMax + baseLimits.recordBytesMax;
 /** One read, a small batch after decompression, and its matches. */
 const STEP_MEMORY_BYTES =
-  limits.readChunkBytes + limits.batchBytesMax + limits.smallInflatedBytesMax + ANSWER_MEMORY_BYTES;
+  baseLimits.readChunkBytes +
+  baseLimits.batchBytesMax +
+  baseLimits.smallInflatedBytesMax +
+  ANSWER_MEMORY_BYTES;
 
 /** The work for a record besides its bytes, as a number of bytes. */
 const RECORD_WORK_BYTES = 64;
@@ -62,7 +66,7 @@ export class Scan {
     this.#query = query;
     this.#ranges = ranges;
     this.#finder = query.text === "" ? undefined : new TextFinder(query);
-    this.#countMax = Math.min(query.limit, limits.searchRecordsMax);
+    this.#countMax = Math.min(query.limit, baseLimits.searchRecordsMax);
     const first = ranges[0]?.log.partition ?? 0;
     this.#ranking = new Ranking(this.#countMax, ({ partition, offset }) => {
       ranges[partition - first]?.closeAt(offset);

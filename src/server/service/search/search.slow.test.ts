@@ -5,6 +5,7 @@ import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
 import { encodeBatch, ProglogError, searchQueryOf, seededRandom, systemClock } from "#base";
 import { searchPages } from "#clients/core";
 import type { Clock, RecordInput, SearchOptions, SearchPage } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Tails } from "../tails/tails.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -186,7 +187,7 @@ describe("a search", () => {
 
   test("ends a page at the limits of time and bytes, and returns its memory", async () => {
     const topic = new Topic(1);
-    const batch = batchOf({ value: Buffer.alloc(limits.recordBytesMax - 100) });
+    const batch = batchOf({ value: Buffer.alloc(baseLimits.recordBytesMax - 100) });
     const [log] = topic.logs as [MemoryCommitLog];
     // The same bytes stand for many batches.
     Object.defineProperty(log, "highWatermark", { value: 1_000 });

@@ -15,7 +15,7 @@ import {
 } from "#base";
 import type { HeldRange, SearchBound, SearchLimit, SearchPage, SearchRequest } from "#base";
 import type { CallAccess } from "../access/call-access.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { Tails } from "../tails/tails.ts";
 import { tailsOf } from "../targets.ts";
@@ -55,7 +55,7 @@ export async function searchRecords(
   }
   const host = { clock: tails.clock, large: tails.large, subject, signal, holding };
   const page = await pageOf(ranges, () => scanInTurns(tails, host, request, ranges));
-  return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
+  return withFields(page, { heldBack: held.slice(0, baseLimits.heldRangesMax) });
 }
 
 type Scanned = readonly [SearchLimit, SearchPage["records"]];

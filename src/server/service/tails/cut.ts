@@ -33,6 +33,7 @@ import {
   inflateSmallBatch,
   isUnreadable,
 } from "#storage/compression";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 
@@ -51,7 +52,7 @@ export async function cutRun(
   const [first, ...later] = read;
   const pieces = first === undefined ? [] : await cut(first, offset, subject);
   const all = [...pieces, ...later];
-  const batches = sizeOf(all) <= limits.batchBytesMax ? all : pieces;
+  const batches = sizeOf(all) <= baseLimits.batchBytesMax ? all : pieces;
   return { batches, inflated: undefined, isCut: true };
 }
 
@@ -68,7 +69,7 @@ async function cut(batch: Uint8Array, offset: number, subject?: string): Promise
     const pieces = await (small === undefined
       ? largeTurns.run(() => cutLarge(batch, offset, subject), subject)
       : piecesOf(batch, small.records, offset));
-    return sizeOf(pieces) <= limits.batchBytesMax ? pieces : [marked(batch)];
+    return sizeOf(pieces) <= baseLimits.batchBytesMax ? pieces : [marked(batch)];
   } catch (caught) {
     if (isUnreadable(caught)) return [marked(batch)];
     throw caught;
@@ -80,7 +81,7 @@ async function cutLarge(
   offset: number,
   subject?: string,
 ): Promise<Uint8Array[]> {
-  const bytesMax = limits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
+  const bytesMax = baseLimits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
   return piecesOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
 }
 

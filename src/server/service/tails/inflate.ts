@@ -1,7 +1,7 @@
 import { isCompressed } from "#base";
 import { inflateSmallBatch } from "#storage/compression";
 import { storedBatchError } from "../failures.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { isStoredLarge } from "./large-batches.ts";
 import type { Run } from "./page.ts";
 
@@ -28,7 +28,7 @@ export async function inflateRun(batches: readonly Uint8Array[], subject?: strin
   for (const [index, batch] of batches.entries()) {
     if (isStoredLarge(batch)) return endedAt(index);
     if (!isCompressed(batch)) continue;
-    if (bytes >= limits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
+    if (bytes >= baseLimits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
     const small = await inflateSmallBatch(batch, subject).catch((caught: unknown) => {
       if (index === 0) throw storedBatchError(caught);
     });

@@ -12,12 +12,13 @@ import { inflateBatch } from "#storage/compression";
 import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { storedBatchError } from "../failures.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
 
 /** Whether a batch is too large for a page even as it is stored. */
 export function isStoredLarge(batch: Uint8Array): boolean {
-  return batch.length > limits.batchBytesMax;
+  return batch.length > baseLimits.batchBytesMax;
 }
 
 /** A reader of a large batch. */

@@ -6,6 +6,7 @@ import { withoutRecords } from "../../../../test/support/removed-records.ts";
 import { decodeConsumeResponse } from "#api/codecs";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, encodeBatch } from "#base";
 import { CONSUME_RESPONSES } from "../../../protocols/grpc/consume-stream.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { asPlainRun, inflateRun } from "./inflate.ts";
 import { KeptPages, PageCache, RecordPage, trimBatches } from "./page.ts";
@@ -89,7 +90,7 @@ test("compressed batches are decompressed first, up to the memory limit", async 
   const unknown = compressed(plain, records, 7);
   await assert.rejects(inflateRun([unknown]), { code: "UNSUPPORTED_COMPRESSION" });
 
-  const half = encodeBatch([{ value: Buffer.alloc(limits.readChunkBytes / 2) }], { nowMs: 1 });
+  const half = encodeBatch([{ value: Buffer.alloc(baseLimits.readChunkBytes / 2) }], { nowMs: 1 });
   const run = await inflateRun(Array.from({ length: 20 }, () => compressed(half)));
   assert.equal(run.batches.length, 2);
 

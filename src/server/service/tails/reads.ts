@@ -1,6 +1,6 @@
 import type { Semaphore } from "#base";
 import type { PartitionReader } from "../topics.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { Run, TailFormat } from "./page.ts";
 
 /** One read from the disk, for all streams at the same offset. */
@@ -41,7 +41,7 @@ export interface TailReader {
 
 /**
  * Reads records that are not in memory for the streams that follow the log. At most
- * `limits.tailReadsMax` reads hold memory at a time. A read releases its place when all of its
+ * `tailReadsMax` reads hold memory at a time. A read releases its place when all of its
  * streams have processed the result. Each stream does so before it starts another read, so all of
  * them make progress.
  */
@@ -99,7 +99,7 @@ export class TailReads {
   async #perform(read: TailRead): Promise<void> {
     read.erasures = this.#log.erasures;
     try {
-      const batches = await this.#log.read(read.offset, limits.readChunkBytes);
+      const batches = await this.#log.read(read.offset, baseLimits.readChunkBytes);
       read.run = await this.#runOf(batches, read.offset, read.holder);
     } catch (error) {
       read.error = error;

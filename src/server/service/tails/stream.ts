@@ -3,6 +3,7 @@ import type { ColdRead, ProglogError } from "#base";
 import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Linked } from "../linked-list.ts";
 import { asPlainRun } from "./inflate.ts";
@@ -345,7 +346,7 @@ export class TailStream extends TailEntry implements TailReader {
   }
 
   #runInMemory(): Run | undefined {
-    const batches = this.#tails.log.readCached(this.#offset, limits.readChunkBytes);
+    const batches = this.#tails.log.readCached(this.#offset, baseLimits.readChunkBytes);
     if (batches === undefined || batches.length === 0) return undefined;
     return this.format.kind === "batches" ? { batches, inflated: undefined } : asPlainRun(batches);
   }

@@ -13,6 +13,8 @@ import {
 } from "#storage/log";
 import type { Erasure, Frames, OffsetIndex, PartitionId } from "#storage/log";
 import { inParallel } from "../catalog/view.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { keyOf, objectOf, rangeOf } from "./row.ts";
 import type { Row, Section } from "./row.ts";
@@ -132,7 +134,7 @@ export class IndexedPack {
     for (const place of places.sort((a, b) => a.position - b.position)) {
       const to = this.#firstEnd(offsets, place.position);
       const last = runs.at(-1);
-      const isNear = last !== undefined && place.position <= last.to + limits.fetchGapBytesMax;
+      const isNear = last !== undefined && place.position <= last.to + logLimits.fetchGapBytesMax;
       if (isNear && to - last.from <= limits.readBytesMax) {
         last.to = Math.max(last.to, to);
         last.places.push(place);
@@ -151,12 +153,12 @@ export class IndexedPack {
     const [own, next] = [offsets.row(at), offsets.row(at + 1)];
     const isAlone = own?.position === position && next?.index === own.index + 1;
     const ownEnd = isAlone ? next.position : 0;
-    return Math.max(ownEnd, Math.min(end, position + 2 * limits.indexIntervalBytes));
+    return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
   }
 
   /** The start of a frame behind all entries of a place. */
   #endOf(offsets: OffsetIndex, position: number): number {
-    const later = offsets.row(firstRowFrom(offsets, position + limits.indexIntervalBytes));
+    const later = offsets.row(firstRowFrom(offsets, position + baseLimits.indexIntervalBytes));
     return later?.position ?? this.#row.sectionBytes.log;
   }
 
@@ -176,7 +178,7 @@ export class IndexedPack {
     await download(from, to);
     const open = places.findLast(
       ({ position, isComplete }) =>
-        decodedTo < position + limits.indexIntervalBytes && !isComplete(seen),
+        decodedTo < position + baseLimits.indexIntervalBytes && !isComplete(seen),
     );
     if (open === undefined) return;
     const end = this.#endOf(offsets, open.position);

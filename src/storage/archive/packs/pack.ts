@@ -17,7 +17,7 @@ import {
   partsIn,
 } from "#storage/log";
 import type { Cursor, Frames, KnownErasure, PrefixMarker } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as logLimits from "../../log/limits.ts";
 import type { ObjectBody } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { encodeRow, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
@@ -236,6 +236,6 @@ function prepared(
 
 /** Views of at most `copyStepBytes`. */
 export function* inSteps(bytes: Uint8Array): Generator<Uint8Array, void, undefined> {
-  for (let at = 0; at < bytes.length; at += limits.copyStepBytes)
-    yield bytes.subarray(at, at + limits.copyStepBytes);
+  for (let at = 0; at < bytes.length; at += logLimits.copyStepBytes)
+    yield bytes.subarray(at, at + logLimits.copyStepBytes);
 }

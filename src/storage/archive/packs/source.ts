@@ -18,6 +18,7 @@ import {
 } from "#storage/log";
 import type { Entry } from "#base";
 import type { Cursor, Frames, Log, PrefixMarker, SideState } from "#storage/log";
+import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 import { erasureTable } from "./cleanup.ts";
@@ -252,13 +253,13 @@ export class PackSource implements BackupSource {
     bytesMax: number,
     { signal, erased }: LogPackOptions,
   ): AsyncGenerator<readonly Frames[]> {
-    let readBytes = limits.copyStepBytes;
+    let readBytes = logLimits.copyStepBytes;
     for (let next = fromIndex, bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
       const entries = await this.#entries.read(next, toIndex, readBytes);
       if (erased !== undefined && erased.count > 0) await eraseIn(entries, erased);
       const wantedBytes = limits.readEntriesMin * (entries.at(-1)?.payload.length ?? 0);
-      readBytes = Math.max(limits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
+      readBytes = Math.max(logLimits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
       next += entries.length;
       const steps = framesInSteps(entries);
       for (const step of steps) bytes += step.bytes.length;

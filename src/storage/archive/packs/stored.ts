@@ -5,7 +5,8 @@ import { equalBytes, ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { cursorOfMarker, decodeSide, FrameReader, markerOf, OffsetIndex } from "#storage/log";
 import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as logLimits from "../../log/limits.ts";
 import type { ByteRange, CallOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
@@ -185,7 +186,7 @@ export async function readEntries(
     for (const entry of step) {
       entries.push(entry);
       bytes += entry.payload.length;
-      if (bytes >= limits.writeBytesMax) return entries;
+      if (bytes >= baseLimits.writeBytesMax) return entries;
     }
   }
   return entries;
@@ -224,7 +225,7 @@ export async function* entriesAt(
         yield entries;
         if (next <= lastIndex) continue;
         // Reading to the end lets a store use the connection again.
-        if (leftBytes <= limits.copyStepBytes)
+        if (leftBytes <= logLimits.copyStepBytes)
           await reader.bytes(leftBytes).then(() => reader.isAtEnd());
         return;
       }

@@ -10,6 +10,8 @@ import { crc32 } from "node:zlib";
 import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
 import { cursorOfMarker, FrameReader, logWire } from "#storage/log";
 import type { Frames, PrefixMarker } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
+import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { inSteps, PackBuilder } from "./pack.ts";
@@ -53,7 +55,7 @@ export async function receivePack(
 ): Promise<Pack> {
   const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
   try {
-    const sideBytes = await nextLength(reader, limits.sideFileBytesMax);
+    const sideBytes = await nextLength(reader, logLimits.sideFileBytesMax);
     const start = logWire.decodeMarker(await reader.bytes(sideBytes));
     if (start.firstIndex !== fromIndex)
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
@@ -79,7 +81,7 @@ async function receiveFrames(
   const decoder = new FrameReader(cursorOfMarker(start), invalid);
   const kept: Uint8Array[] = [];
   // The read that reaches the limit of a pack is its last one.
-  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + limits.largeEntryBytesMax);
+  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return kept;

@@ -1,5 +1,7 @@
 import { firstIndexWhere } from "#base";
 import type { OffsetIndex } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
+import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import { keyOf } from "../packs/row.ts";
@@ -9,7 +11,7 @@ import type { ReadAccess } from "../packs/stored.ts";
 import type { ByteRange } from "../stores/object-store.ts";
 
 /** It allows for a run of emptied entries, which share one frame, also if that does not compress. */
-const NEAR_BYTES = limits.indexIntervalBytes + limits.emptiedRunBytesWanted + 1024;
+const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 
 /** The offset indexes of the packs that were read last. Concurrent reads share one download. */
 export class PackIndexes {

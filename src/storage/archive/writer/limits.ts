@@ -1,5 +1,3 @@
-export * from "../limits.ts";
-
 const MiB = 1024 * 1024;
 const MINUTE_MS = 60 * 1000;
 const DAY_MS = 24 * 60 * MINUTE_MS;

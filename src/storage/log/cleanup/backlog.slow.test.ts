@@ -10,6 +10,7 @@ import type { TopicSettings } from "#base";
 import { encodeLogStart } from "../format/log-start.ts";
 import { encodeParts, encodeRemovals, encodeTopicChange } from "../format/topic-entry.ts";
 import type { Erasure } from "../format/topic-entry.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
@@ -230,7 +231,7 @@ test("segments wait for their deletion instead of a rewrite, but not for ever", 
   const rig = await Rig.with(["busy"]);
   await rig.fill(20, { busy: 3_900 });
   await rig.remove("busy");
-  await rig.run(limits.reclaimPauseMs + limits.retentionIntervalMs);
+  await rig.run(limits.reclaimPauseMs + baseLimits.retentionIntervalMs);
   assert.deepEqual(rig.rewritten, []);
   await rig.run(limits.reclaimWaitMs);
   assert.ok(rig.onDisk("busy").length <= 2);

@@ -9,10 +9,11 @@ import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { openLog } from "../../../clients/embedded/open-log.ts";
 import type { OpenLogOptions } from "../../../clients/embedded/open-log.ts";
 import type { EmbeddedRecords } from "../../../clients/embedded/records.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { planChange } from "../topics/topic-changes.ts";
 
-const PASS_MS = limits.retentionIntervalMs;
+const PASS_MS = baseLimits.retentionIntervalMs;
 const YEAR_MS = 365 * 86_400_000;
 
 async function quietLog(t: TestContext, options: OpenLogOptions = {}) {

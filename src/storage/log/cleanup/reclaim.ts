@@ -1,5 +1,6 @@
 import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
@@ -124,7 +125,7 @@ export class Reclaim {
       for (const each of waiting) {
         if (lane.signal.aborted) break;
         if (await lane.attempt(() => this.#freeIn(each, rate)))
-          this.#busyUntilMs = clock.monotonic() + 2 * limits.retentionIntervalMs;
+          this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       }
     };
     const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));

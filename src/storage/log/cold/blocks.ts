@@ -4,7 +4,7 @@
  */
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { Segment } from "../segment/segment.ts";
 
@@ -48,8 +48,8 @@ export async function blocksOf(
     const { index, position } = rowAt(first);
     const { index: to, position: endPosition } = rowAt(after);
     // All entries of a row but the last one end within the interval of the index.
-    const smallEnd = rowAt(after - 1).position + limits.indexIntervalBytes;
-    const ownBytes = Math.max(limits.indexIntervalBytes, 4 * recordBytes * (until - from));
+    const smallEnd = rowAt(after - 1).position + baseLimits.indexIntervalBytes;
+    const ownBytes = Math.max(baseLimits.indexIntervalBytes, 4 * recordBytes * (until - from));
     const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
     const bytes = (isForeign ? smallEnd : endPosition) - position;
     return { from: index, to, likelyTo: isForeign ? to - 1 : to, position, bytes, end: until };
@@ -58,7 +58,7 @@ export async function blocksOf(
     return parts.slice(0, BLOCKS_MAX).map(({ position, offset }, at) => {
       const first = firstWhere((row) => row.position > position) - 1;
       let after = first + 1;
-      const endPosition = Math.min(sizeBytes, position + limits.indexIntervalBytes);
+      const endPosition = Math.min(sizeBytes, position + baseLimits.indexIntervalBytes);
       while (rowAt(after).position < endPosition) after += 1;
       return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity);
     });

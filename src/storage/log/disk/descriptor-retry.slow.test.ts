@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { diskError, FaultDisk } from "../../../../sim/disk/index.ts";
 import { seededRandom } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { retryingDisk } from "./descriptor-retry.ts";
 import { unreadable } from "./disk-errors.ts";
 
@@ -82,7 +82,7 @@ test("a persistent shortage is reported after five minutes", async () => {
   let waitedMs = 0;
   const wait = (ms: number): Promise<void> => Promise.resolve(void (waitedMs += ms));
   await assert.rejects(retryingDisk(disk, { wait }).open("/a", "read"), { code: "ENFILE" });
-  assert.ok(waitedMs >= limits.shortageWaitMs && waitedMs < 2 * limits.shortageWaitMs);
+  assert.ok(waitedMs >= baseLimits.shortageWaitMs && waitedMs < 2 * baseLimits.shortageWaitMs);
 });
 
 test("a spare descriptor is released only for a lack of descriptors, and used at once", async () => {

@@ -3,6 +3,7 @@ import { devNull } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { isOutOfDescriptors, isShortage, systemClock } from "#base";
 import type { Observer } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 import { callsOf } from "./disk.ts";
@@ -19,7 +20,7 @@ export interface RetryingDiskOptions {
 /**
  * A disk that repeats calls which fail because the system has no file descriptors or memory left
  * (`isShortage`). Otherwise a log would stop at the next segment, and readers would report lost
- * records. After `limits.shortageWaitMs` the error is thrown, because a process that leaks
+ * records. After `baseLimits.shortageWaitMs` the error is thrown, because a process that leaks
  * descriptors recovers only by a restart. File fsyncs are never repeated.
  */
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
@@ -52,10 +53,10 @@ class Retries {
       try {
         return await call();
       } catch (error) {
-        if (!isShortage(error) || waitedMs >= limits.shortageWaitMs) throw error;
+        if (!isShortage(error) || waitedMs >= baseLimits.shortageWaitMs) throw error;
         this.#log(error);
         if (isOutOfDescriptors(error) && this.#freeDescriptor()) continue;
-        const pauseMs = Math.min(Math.max(waitedMs, 1), limits.shortagePauseMs);
+        const pauseMs = Math.min(Math.max(waitedMs, 1), baseLimits.shortagePauseMs);
         await (this.#options.wait ?? delay)(pauseMs);
         waitedMs += pauseMs;
       }
@@ -69,7 +70,7 @@ class Retries {
 
   #log(error: unknown): void {
     const now = systemClock.monotonic();
-    if (now - this.#loggedAt < limits.shortageLogIntervalMs) return;
+    if (now - this.#loggedAt < baseLimits.shortageLogIntervalMs) return;
     this.#loggedAt = now;
     const remedy = isOutOfDescriptors(error)
       ? "raise the limit of open files (ulimit -n, LimitNOFILE)"

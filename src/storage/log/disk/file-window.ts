@@ -1,4 +1,5 @@
 import { heldEntries } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
@@ -77,7 +78,7 @@ export class FileWindow {
     const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
     if (wanted < length) return false;
     const bytes = this.#allocate(wanted);
-    const largeBytes = length > limits.entryPayloadBytesMax ? wanted : 0;
+    const largeBytes = length > baseLimits.entryPayloadBytesMax ? wanted : 0;
     heldEntries.bytes += largeBytes;
     let read: number;
     try {

@@ -11,7 +11,7 @@ import {
   unsupportedFormat,
 } from "#base";
 import type { Entry, EntryType } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 
 /**
  * The frame of an entry: a header of 48 bytes, little-endian, then the payload.
@@ -25,7 +25,7 @@ import * as limits from "../limits.ts";
 export const ENTRY_HEADER_BYTES = 48;
 const AFTER_CHECKSUM = 8;
 const LENGTH_MIN = ENTRY_HEADER_BYTES - AFTER_CHECKSUM;
-const LENGTH_MAX = LENGTH_MIN + limits.largeEntryBytesMax;
+const LENGTH_MAX = LENGTH_MIN + baseLimits.largeEntryBytesMax;
 
 /** The size of a fence: a header, the commit index, and the salt of the segment. */
 export const FENCE_BYTES = 64;
@@ -247,7 +247,7 @@ export function assertEntry(entry: Entry): void {
     "only entries of type `records` contain records, at least one",
   );
   assert(
-    entry.payload.length <= limits.largeEntryBytesMax,
+    entry.payload.length <= baseLimits.largeEntryBytesMax,
     "the payload is one batch, or parts of about the same size",
   );
 }

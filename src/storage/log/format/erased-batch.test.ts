@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { compressed, packed, withCount } from "../../../../test/support/compressed.ts";
 import { BATCH_CODEC, decodeBatch } from "#base";
 import { inflateBounded as inflate } from "#storage/compression";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { eraseRecords } from "./erased-batch.ts";
 
 const three = packed(
@@ -34,7 +34,7 @@ for (const [name, [batch, to]] of Object.entries(UNREADABLE)) {
 }
 
 test("a large batch has another result for each erasure", async () => {
-  const value = Buffer.alloc(limits.smallInflatedBytesMax);
+  const value = Buffer.alloc(baseLimits.smallInflatedBytesMax);
   const batch = packed([{ value }, { value: Buffer.from("short") }]);
   for (const from of [0, 1, 0]) {
     const records = decodeBatch(await eraseRecords(batch, [{ from, to: from + 1 }]), { inflate });

@@ -20,6 +20,7 @@ import {
 } from "#base";
 import type { RecordCursor } from "#base";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 /** Offsets from `from` up to but not including `to`. */
@@ -110,14 +111,14 @@ function dropOldResults(): void {
   let count = 0;
   for (const [key, result] of [...largeResults].reverse()) {
     if (count >= limits.erasedBatchesKeptMax) largeResults.delete(key);
-    count += Math.ceil((result?.length ?? 1) / limits.batchBytesMax);
+    count += Math.ceil((result?.length ?? 1) / baseLimits.batchBytesMax);
   }
 }
 
 /** The batch with other records. Stops as soon as they are too large. */
 async function withGzip(batch: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
   // Only a large batch shows that the log has the level for one.
-  const { batchBytesMax, largeBatchBytesMax } = limits;
+  const { batchBytesMax, largeBatchBytesMax } = baseLimits;
   const bytesMax = batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;

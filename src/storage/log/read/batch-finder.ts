@@ -29,6 +29,7 @@ import {
   readPartHead,
 } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -531,7 +532,7 @@ export function readRun(
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
-  const chunkBytes = 2 * limits.indexIntervalBytes;
+  const chunkBytes = 2 * baseLimits.indexIntervalBytes;
   onRead?.(last - first + chunkBytes);
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;
@@ -539,7 +540,7 @@ export function readRun(
     await window.load(first, Math.max(0, Math.min(last + chunkBytes, sizeBytes) - first));
     const batches: FoundBatch[] = [];
     for (const [i, row] of run.entries()) {
-      const rowEnd = row.position + limits.indexIntervalBytes;
+      const rowEnd = row.position + baseLimits.indexIntervalBytes;
       const end = Math.min(rowEnd, run[i + 1]?.position ?? sizeBytes, sizeBytes);
       for (let position = row.position; position < end;) {
         const total = (await window.load(position, 4))
@@ -550,7 +551,7 @@ export function readRun(
           position += total;
           continue;
         }
-        if (isAhead && total > limits.entryPayloadBytesMax)
+        if (isAhead && total > baseLimits.entryPayloadBytesMax)
           return { batches, isDamaged: false, isPostponed: true };
         const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
         const at = window.at(position);
@@ -569,7 +570,7 @@ const largeReads = new Semaphore(limits.largeEntryReadsMax);
 
 /** Large frames take turns, which limits their memory, and the checksums in one turn of the event loop. */
 function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
-  if (bytes <= limits.entryPayloadBytesMax) return window.load(position, bytes);
+  if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
   return largeReads.run(() => window.load(position, bytes));
 }
 

@@ -12,7 +12,7 @@ import type { Isolation, TransactionResult } from "#base";
 import { recordsLost } from "../disk/disk-errors.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
@@ -161,7 +161,7 @@ export class TransactionFilter {
     const known = this.#markers.get(producerId);
     if (known !== undefined && known.offset >= to) return known.result;
     const limitOffset = this.#deps.table.partition(this.#id)?.nextOffset ?? 0;
-    const options = { maxBytes: limits.readChunkBytes, limitOffset };
+    const options = { maxBytes: baseLimits.readChunkBytes, limitOffset };
     for (let offset = to; offset < limitOffset;) {
       const later = await this.#deps.read(offset, options).catch((error: unknown) => {
         if (!hasCode(error, "DATA_LOSS")) throw error;

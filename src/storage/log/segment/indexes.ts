@@ -1,6 +1,7 @@
 import { crc32 } from "node:zlib";
 import { assert, ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
 import type { Entry } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { grown, PartsIndex } from "./parts-index.ts";
 
@@ -71,7 +72,7 @@ export class Indexes {
     this.#framePosition = position;
     // Emptied entries are stored together, thousands in a few KiB.
     const isNear =
-      position - this.#lastPosition < limits.indexIntervalBytes &&
+      position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
     if (isNear && entry.term === this.#lastTerm) return;
     this.#lastPosition = position;

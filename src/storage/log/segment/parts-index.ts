@@ -14,7 +14,7 @@ import type { Entry } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
 import { hasParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { ABORTED_ROW_BYTES, AbortedRanges } from "./aborted-ranges.ts";
 
 /** Where the batches of a partition are in a segment, from an offset on. */
@@ -102,7 +102,7 @@ export class PartsIndex {
   #add(id: PartitionId, offset: number, position: number): void {
     const before = this.#lastOf(id);
     const last = before === NONE ? undefined : this.#position[before];
-    if (last !== undefined && position - last < limits.indexIntervalBytes) return;
+    if (last !== undefined && position - last < baseLimits.indexIntervalBytes) return;
     if (this.#rows === this.#offset.length) this.#grow();
     this.#topicId[this.#rows] = id.topicId;
     this.#partition[this.#rows] = id.partition;

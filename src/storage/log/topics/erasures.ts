@@ -27,6 +27,7 @@ import {
   payloadWithParts,
 } from "../format/topic-entry.ts";
 import type { Erasure, PartitionId } from "../format/topic-entry.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
 const ROW_BYTES = 40;
@@ -203,8 +204,8 @@ export function checkErasure(
   if (from >= to) {
     throw invalid(`there are no records from offset ${from} up to but not including ${to}`);
   }
-  if (to - from > limits.batchRecordsMax) {
-    const message = `at most ${limits.batchRecordsMax} records can be erased at once, not ${to - from}`;
+  if (to - from > baseLimits.batchRecordsMax) {
+    const message = `at most ${baseLimits.batchRecordsMax} records can be erased at once, not ${to - from}`;
     throw invalid(message);
   }
   if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
@@ -237,7 +238,7 @@ export async function tryErasure(
   for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
     // Open and aborted records can be erased too.
     const isolation = "uncommitted" as const;
-    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to, isolation };
+    const options = { maxBytes: baseLimits.readChunkBytes, limitOffset: range.to, isolation };
     let batches: Uint8Array[];
     try {
       batches = await withFetches(records.readBatches.bind(records, from, options));
@@ -278,7 +279,7 @@ export async function withoutErased(
     const erased = await (left.length === 0 ? erasing : erasing.catch(() => undefined));
     if (erased === undefined) break;
     left.push(erased);
-    const isLarge = claimedInflatedBytes(batch) > limits.smallInflatedBytesMax;
+    const isLarge = claimedInflatedBytes(batch) > baseLimits.smallInflatedBytesMax;
     if (isCompressed(batch) && (erased !== batch || isLarge)) break;
   }
   return left;
@@ -324,8 +325,9 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   );
   const payload = payloadWithParts(entry, parts);
   // Only an entry that was large shows that the log has the level for one.
-  const wasLarge = parts.reduce((sum, part) => sum + part.formerBytes, 0) > limits.batchBytesMax;
-  const bytesMax = wasLarge ? limits.largeEntryBytesMax : limits.entryPayloadBytesMax;
+  const wasLarge =
+    parts.reduce((sum, part) => sum + part.formerBytes, 0) > baseLimits.batchBytesMax;
+  const bytesMax = wasLarge ? baseLimits.largeEntryBytesMax : baseLimits.entryPayloadBytesMax;
   if (payload.length <= bytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);

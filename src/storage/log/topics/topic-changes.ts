@@ -13,7 +13,7 @@ import {
 } from "#base";
 import type { TopicSettings } from "#base";
 import type { TopicChange } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { Topic, TopicTable } from "./topic-table.ts";
 
 /** An operator's change of a topic. It is checked when it is decided. */
@@ -103,8 +103,8 @@ function sorted(settings: TopicSettings): [string, string][] {
 }
 
 function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
-  const { partitionsMax, topicStateBytesMax } = limits;
-  // Topics of the reserve (`limits.topicsReserved`) must not prevent changes of settings.
+  const { partitionsMax, topicStateBytesMax } = baseLimits;
+  // Topics of the reserve (`topicsReserved`) must not prevent changes of settings.
   const fits = more === 0 || partitionCount + more <= partitionsMax;
   if (fits && encodedBytes <= topicStateBytesMax) return;
   throw limitError(

@@ -1,6 +1,6 @@
 import { markerBatch } from "#base";
 import type { ProducerIdentity, TransactionResult } from "#base";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import type { TopicPart } from "../format/topic-entry.ts";
 import { encodeTransaction, NEW_PRODUCER_ID } from "../format/transaction-entry.ts";
 import type { FirstOffset } from "../format/transaction-entry.ts";
@@ -45,6 +45,6 @@ export function encodeEnd(
 
 /** The producer that fences this one: with the next epoch, or with a new id after the last epoch. */
 export function successorOf({ id, epoch }: ProducerIdentity): ProducerIdentity {
-  if (epoch < limits.transactionEpochMax) return { id, epoch: epoch + 1 };
+  if (epoch < baseLimits.transactionEpochMax) return { id, epoch: epoch + 1 };
   return { id: NEW_PRODUCER_ID, epoch: 0 };
 }

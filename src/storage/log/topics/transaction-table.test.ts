@@ -19,7 +19,7 @@ import {
   NEW_PRODUCER_ID,
 } from "../format/transaction-entry.ts";
 import type { TransactionChange } from "../format/transaction-entry.ts";
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../base/limits.ts";
 import { TopicTable, transactionsIn } from "./topic-table.ts";
 import { encodeEnd, successorOf } from "./transaction-end.ts";
 import type { TransactionRow } from "./transaction-table.ts";
@@ -149,11 +149,11 @@ test("owners get their shares back, also of a deleted topic, and rows are in the
 });
 
 test("after the last epoch comes a new producer id", () => {
-  const last = { id: 5, epoch: limits.transactionEpochMax };
+  const last = { id: 5, epoch: baseLimits.transactionEpochMax };
   assert.deepEqual(successorOf(last), { id: NEW_PRODUCER_ID, epoch: 0 });
 });
 
 test("the end of the largest transaction fits into an entry", () => {
-  const markers = limits.transactionPartitionsMax * (PART_HEAD_BYTES + MARKER_BYTES + 20);
-  assert.ok(markers + 2 * limits.transactionOffsetBytesMax < limits.entryPayloadBytesMax);
+  const markers = baseLimits.transactionPartitionsMax * (PART_HEAD_BYTES + MARKER_BYTES + 20);
+  assert.ok(markers + 2 * baseLimits.transactionOffsetBytesMax < baseLimits.entryPayloadBytesMax);
 });

@@ -3,6 +3,7 @@ import { limitError, ProglogError, rejected } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
 import type { Attachment } from "../attachments.ts";
+import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
@@ -37,7 +38,7 @@ export function planChanges(
   const attachments: Attachment[] = [];
   const firsts = new Map<string, ScheduleResult>();
   const results = changes.map((change): PlannedResult => {
-    const { id, dedupeId, dedupeMs = limits.dedupeMsDefault } = change;
+    const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
     if (dedupeId === undefined) return planChange(context, topic, change, nowMs, attachments);
     const first = firsts.get(dedupeId);
     if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
@@ -66,7 +67,7 @@ export function planChanges(
 function timeOf(change: ScheduleChange, nowMs: number): number {
   const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
-  if (atMs <= nowMs + limits.recordDelayMsMax) return atMs;
+  if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
 }
 

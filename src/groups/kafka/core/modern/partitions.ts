@@ -1,4 +1,4 @@
-import * as limits from "../limits.ts";
+import * as baseLimits from "../../../../base/limits.ts";
 import type { GroupPartition } from "../stored.ts";
 
 /** A partition as one number, for sets and maps. It is never stored. */
@@ -10,12 +10,12 @@ export interface TopicPartitions {
 }
 
 export function keyOf(topicId: number, partition: number): PartitionKey {
-  return topicId * limits.topicPartitionsMax + partition;
+  return topicId * baseLimits.topicPartitionsMax + partition;
 }
 
 export function partitionOf(key: PartitionKey): GroupPartition {
-  const partition = key % limits.topicPartitionsMax;
-  return { topicId: (key - partition) / limits.topicPartitionsMax, partition };
+  const partition = key % baseLimits.topicPartitionsMax;
+  return { topicId: (key - partition) / baseLimits.topicPartitionsMax, partition };
 }
 
 /** Leaves out numbers that no partition can have, because their keys would be of other topics. */
@@ -23,7 +23,7 @@ export function keysOf(topics: readonly TopicPartitions[]): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topicId, partitions } of topics) {
     for (const each of partitions) {
-      if (each >= 0 && each < limits.topicPartitionsMax) keys.add(keyOf(topicId, each));
+      if (each >= 0 && each < baseLimits.topicPartitionsMax) keys.add(keyOf(topicId, each));
     }
   }
   return keys;

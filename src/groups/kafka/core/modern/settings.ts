@@ -3,6 +3,7 @@ import { isTopicName } from "#base";
 import type { ConsumerHeartbeatReply } from "../action.ts";
 import { GROUP_ERROR } from "../error-codes.ts";
 import type { ConsumerHeartbeatEvent as Heartbeat } from "../event.ts";
+import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { consumerError } from "../replies.ts";
 import { ASSIGNORS } from "./assignors.ts";
@@ -33,7 +34,8 @@ export function refusalOfFields(event: Heartbeat): ConsumerHeartbeatReply | unde
 
 function problemOf(event: Heartbeat): string | undefined {
   const { memberId, memberEpoch, instanceId, rackId, names } = event;
-  const { groupNameCharsMax, partitionsMax } = limits;
+  const { groupNameCharsMax } = limits;
+  const { partitionsMax } = baseLimits;
   for (const id of [memberId, instanceId, rackId]) {
     if (id === null || (id !== "" && id.length <= groupNameCharsMax)) continue;
     return `the ids of a member, its instance and its rack must have 1 to ${groupNameCharsMax} characters`;
