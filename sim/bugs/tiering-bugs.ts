@@ -4,7 +4,7 @@ import type { Mistake } from "./bug.ts";
 export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "evicts-on-tail",
-    file: "src/storage/archive/tiering/cold-packs.ts",
+    file: "src/storage/archive/cold-source/cold-packs.ts",
     find: "verified(from.index, to.index)",
     replace: "verified(from.index, Math.min(to.index, listed.head.verifiedEnd))",
     why: "a server evicts a segment whose end is in no verified pack",
@@ -18,14 +18,14 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "evicts-for-foreign-head",
-    file: "src/storage/archive/tiering/cold-packs.ts",
+    file: "src/storage/archive/cold-source/cold-packs.ts",
     find: "listed.head.owner !== this.#options.log.clusterId",
     replace: "false",
     why: "a server relies on the archive of another cluster",
   },
   {
     name: "evicts-across-gap",
-    file: "src/storage/archive/tiering/listed-packs.ts",
+    file: "src/storage/archive/cold-source/listed-packs.ts",
     find: " || row.before.index > next",
     replace: "",
     why: "a server evicts entries between two packs",
@@ -75,14 +75,14 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "fetch-keeps-old-head",
-    file: "src/storage/archive/tiering/cold-packs.ts",
+    file: "src/storage/archive/cold-source/cold-packs.ts",
     find: "listed = await unlessAborted(this.#list(), signal);",
     replace: "",
     why: "a pack that the leader has rewritten counts as lost",
   },
   {
     name: "outage-is-data-loss",
-    file: "src/storage/archive/tiering/cold-packs.ts",
+    file: "src/storage/archive/cold-source/cold-packs.ts",
     find: 'new ProglogError("UNAVAILABLE", message, { cause })',
     replace:
       'new ProglogError("DATA_LOSS", message, { details: { from_index: "1", to_index: "1000000" } })',

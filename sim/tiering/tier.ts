@@ -1,7 +1,11 @@
 import { ProglogError } from "../../src/base/index.ts";
 import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import { packSourceOf } from "../../src/agent/archive/pack-source.ts";
-import { relianceOf, startTiering, type TieredLog } from "../../src/agent/archive/tiering.ts";
+import {
+  relianceOf,
+  startTiering,
+  type TieredLog,
+} from "../../src/agent/archive/cold-source-setup.ts";
 import { ArchiveWriter, fillForJoin, planJoin } from "../../src/storage/archive/index.ts";
 import type { CommandOptions, WriterLimits } from "../../src/storage/archive/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";

@@ -12,7 +12,7 @@ import { checkNewCluster, hasUnreadablePacks, prepareJoin } from "./archive/join
 import { backupsOf } from "./archive/pack-source.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
-import { checkColdArchive } from "./archive/tiering.ts";
+import { checkColdArchive } from "./archive/cold-source-setup.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";

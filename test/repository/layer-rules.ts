@@ -109,7 +109,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
 export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/agent/archive/loss.ts",
   "src/agent/archive/pack-source.ts",
-  "src/agent/archive/tiering.ts",
+  "src/agent/archive/cold-source-setup.ts",
   "src/agent/cluster/cluster.ts",
   "src/agent/commit-log.ts",
   "src/agent/data-log.ts",

@@ -31,20 +31,20 @@ export function withoutSeaweed(row: string): RowResult[] | undefined {
 export class Bucket implements AsyncDisposable {
   readonly endpoint: string;
   readonly seaweed: Seaweed;
-  readonly #front: Child;
+  readonly #proxy: Child;
 
-  private constructor(seaweed: Seaweed, front: Child, endpoint: string) {
+  private constructor(seaweed: Seaweed, proxy: Child, endpoint: string) {
     this.seaweed = seaweed;
-    this.#front = front;
+    this.#proxy = proxy;
     this.endpoint = endpoint;
   }
 
   static async start(): Promise<Bucket> {
     const seaweed = await launchSeaweed({ volumesMax: VOLUMES_MAX });
-    const front = await Child.start("store-front-process", [seaweed.endpoint, String(DELAY_MS)]);
-    const endpoint = (await front.call("endpoint")) as string;
+    const proxy = await Child.start("store-proxy-process", [seaweed.endpoint, String(DELAY_MS)]);
+    const endpoint = (await proxy.call("endpoint")) as string;
     Object.assign(env, seaweed.env, { AWS_ENDPOINT_URL_S3: endpoint });
-    return new Bucket(seaweed, front, endpoint);
+    return new Bucket(seaweed, proxy, endpoint);
   }
 
   location(prefix: string): string {
@@ -53,24 +53,24 @@ export class Bucket implements AsyncDisposable {
 
   /** Of the S3 server and the proxy. */
   get cpuSeconds(): number {
-    return cpuSeconds(this.seaweed.pid) + this.#front.cpuSeconds;
+    return cpuSeconds(this.seaweed.pid) + this.#proxy.cpuSeconds;
   }
 
   /** The bodies of all answers so far. */
   async sentBytes(): Promise<number> {
-    return (await this.#front.call("sentBytes")) as number;
+    return (await this.#proxy.call("sentBytes")) as number;
   }
 
   /** No request gets an answer during the work. */
   async hanging<T>(work: () => Promise<T>): Promise<T> {
-    await this.#front.call("hang");
+    await this.#proxy.call("hang");
     const result = await work();
-    await this.#front.call("answer");
+    await this.#proxy.call("answer");
     return result;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#front[Symbol.asyncDispose]();
+    await this.#proxy[Symbol.asyncDispose]();
     await this.seaweed.stop();
   }
 }

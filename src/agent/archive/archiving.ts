@@ -10,7 +10,7 @@ import * as limits from "../limits.ts";
 import { failureWithin } from "./failure-within.ts";
 import { LossGuard } from "./loss.ts";
 import { packSourceOf } from "./pack-source.ts";
-import { relianceOf, startTiering } from "./tiering.ts";
+import { relianceOf, startTiering } from "./cold-source-setup.ts";
 
 /** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
 export function storeOf(

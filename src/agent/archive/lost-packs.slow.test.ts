@@ -24,7 +24,7 @@ import { MemoryStore } from "../../storage/archive/testing/memory-store.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import { restoreDataDirectory } from "./restore.ts";
 import type { RestoreDirectoryOptions } from "./restore.ts";
-import { startTiering } from "./tiering.ts";
+import { startTiering } from "./cold-source-setup.ts";
 
 const PASSING = { takeOver: true, force: true, allowLostPacks: true } as const;
 

@@ -49,7 +49,7 @@ import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
 import { skipSchemaIds } from "./schema-ids.ts";
-import { relianceOf } from "./tiering.ts";
+import { relianceOf } from "./cold-source-setup.ts";
 
 const END = { kind: "end" } as const;
 

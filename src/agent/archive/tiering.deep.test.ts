@@ -16,7 +16,7 @@ import type { Agent } from "../agent.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
 import { restoreDataDirectory } from "./restore.ts";
-import { startTiering } from "./tiering.ts";
+import { startTiering } from "./cold-source-setup.ts";
 
 const SEGMENT_BYTES = 64 * 1024;
 const TIERED = { segmentBytes: SEGMENT_BYTES, localBytes: 8 * SEGMENT_BYTES };

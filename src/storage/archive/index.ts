@@ -49,5 +49,5 @@ export type { LostRange } from "./restore/lost-ranges.ts";
 export { lacksLastPack, listLastPack } from "./restore/left-out.ts";
 export { Survey } from "./restore/survey.ts";
 export { type ColdRestore, restoreLog } from "./restore/restore.ts";
-export { fillForJoin, planJoin } from "./tiering/cold-start.ts";
-export { ColdPacks } from "./tiering/cold-packs.ts";
+export { fillForJoin, planJoin } from "./cold-source/join-and-restore.ts";
+export { ColdPacks } from "./cold-source/cold-packs.ts";

@@ -38,8 +38,8 @@ export const tailObjectBytesMax: number = 16 * MiB;
  */
 export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
-/** A pack is rewritten if removed records are at least this share of its entries. */
-export const rewrittenShareMin = 0.5;
+/** A pack is rewritten if removed records are at least this fraction of its entries. */
+export const rewrittenFractionMin = 0.5;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */
 export const restoreSyncBytes: number = 4 * MiB;
 /** The objects that a restore keeps in memory because it reads them again: the tail, and one pack. */
@@ -50,9 +50,9 @@ export const readAheadBytesMax: number = 32 * MiB;
 /** About the size of an entry whose records are removed: as it is appended, and in a rewritten segment. */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;
-/** A restore rewrites its segments when it has added this size of such entries, and this share of the log. */
+/** A restore rewrites its segments when it has added this size of such entries, and this fraction of the log. */
 export const restoreReclaimBytesMin: number = MiB;
-export const restoreReclaimShareMin: number = 1 / 8;
+export const restoreReclaimFractionMin: number = 1 / 8;
 /** How often a restore or a check reads `head` again without getting further. */
 export const rereadsMax = 8;
 /** What an entry counts for `restoreSyncBytes` besides its payload: about its memory. */

@@ -59,11 +59,11 @@ async function loseAllDisks(): Promise<Figures> {
   await untilArchived(cluster.addresses.join(","));
   await shop.progress(20);
   // The store gets nothing more, so the clients stop after the archive's end.
-  lab.front.intercept = () => () => Promise.resolve();
+  lab.proxy.intercept = () => () => Promise.resolve();
   await shop.stop();
   await shop[Symbol.asyncDispose]();
   await Promise.all([0, 1, 2].map((at) => cluster.end(at, "SIGKILL")));
-  lab.front.intercept = undefined;
+  lab.proxy.intercept = undefined;
   for (const at of [0, 1, 2]) cluster.wipe(at);
   await cluster.move();
 

@@ -1,6 +1,6 @@
 /** The leader is killed at the first request of its claim, then at the second, and so on into its uploads. */
 import assert from "node:assert/strict";
-import type { Deliver } from "../../../src/storage/archive/testing/store-front.ts";
+import type { Deliver } from "../../../src/storage/archive/testing/store-proxy.ts";
 import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
@@ -48,10 +48,10 @@ async function run(part: number): Promise<Figures> {
     let position = 0;
     let release = (): void => undefined;
     let held: { readonly kind: string; readonly deliver: Deliver } | undefined;
-    lab.front.intercept = (method, url) => {
+    lab.proxy.intercept = (method, url) => {
       const kind = kindOf(method, url);
       if (!isChosen(position++, kind)) return undefined;
-      lab.front.intercept = undefined;
+      lab.proxy.intercept = undefined;
       return (deliver) => {
         held = { kind, deliver };
         return new Promise<void>((resolve) => (release = resolve));

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { openStore } from "../../../src/storage/archive/index.ts";
-import { StoreFront } from "../../../src/storage/archive/testing/store-front.ts";
+import { StoreProxy } from "../../../src/storage/archive/testing/store-proxy.ts";
 import { ClusterClient } from "../../../src/clients/node/index.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { startSeaweed } from "../../support/seaweed.ts";
@@ -23,20 +23,20 @@ const COMMAND_MS_MAX = 180_000;
 export class Lab implements AsyncDisposable {
   readonly folder: string;
   /** Servers reach the store through it; commands do not. */
-  readonly front: StoreFront;
+  readonly proxy: StoreProxy;
   readonly #seaweed: Seaweed;
   #directories = 0;
 
-  private constructor(folder: string, seaweed: Seaweed, front: StoreFront) {
+  private constructor(folder: string, seaweed: Seaweed, proxy: StoreProxy) {
     this.folder = folder;
     this.#seaweed = seaweed;
-    this.front = front;
+    this.proxy = proxy;
   }
 
   static async open(): Promise<Lab> {
     const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-archive-")));
     const seaweed = await startSeaweed();
-    return new Lab(folder, seaweed, await StoreFront.start(seaweed.endpoint));
+    return new Lab(folder, seaweed, await StoreProxy.start(seaweed.endpoint));
   }
 
   location(prefix: string): string {
@@ -45,7 +45,7 @@ export class Lab implements AsyncDisposable {
 
   /** The variables of a server. */
   get env(): Readonly<Record<string, string>> {
-    return { ...this.#seaweed.env, AWS_ENDPOINT_URL_S3: this.front.endpoint };
+    return { ...this.#seaweed.env, AWS_ENDPOINT_URL_S3: this.proxy.endpoint };
   }
 
   /** A path that does not exist yet. */
@@ -87,12 +87,12 @@ export class Lab implements AsyncDisposable {
   async interruptedRestore(location: string, dataDir: string): Promise<void> {
     const args = [MAIN, "restore", location, "--data-dir", dataDir];
     const child = spawn(process.execPath, args, { env: cleanEnvironment(this.env) });
-    this.front.intercept = () =>
+    this.proxy.intercept = () =>
       existsSync(join(dataDir, "logs", "default", "raft.state"))
         ? () => Promise.resolve(child.kill("SIGKILL"))
         : undefined;
     assert.deepEqual(await once(child, "exit"), [null, "SIGKILL"]);
-    this.front.intercept = undefined;
+    this.proxy.intercept = undefined;
   }
 
   /** The keys of all objects that contain a text. */
@@ -108,7 +108,7 @@ export class Lab implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.front[Symbol.asyncDispose]();
+    await this.proxy[Symbol.asyncDispose]();
     await this.#seaweed[Symbol.asyncDispose]();
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 });
   }

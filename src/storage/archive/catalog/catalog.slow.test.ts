@@ -203,8 +203,8 @@ describe("a claim", () => {
     const { store, source } = writer;
     await writer.tail(9, 12);
     await Writer.claiming(store, (await serverOf(orders(2, program))).source());
-    const start = (place: MemoryStore, check?: () => void) =>
-      takeOverForStart({ store: place, owner: "two", giveUpAfterMs: 0, check });
+    const start = (other: MemoryStore, check?: () => void) =>
+      takeOverForStart({ store: other, owner: "two", giveUpAfterMs: 0, check });
     const empty = new MemoryStore(new Map([["probe-1", Uint8Array.of(1)]]));
     assert.equal(await start(empty), undefined);
     await Writer.claiming(empty, source);

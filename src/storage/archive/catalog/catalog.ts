@@ -64,7 +64,7 @@ export type CatalogChange = Partial<
     Pick<CatalogState, "packs">
 >;
 
-/** The state of a place without an archive. */
+/** The state of a location without an archive. */
 export function emptyState(kind: ArchiveKind, owner: string, random: Random): CatalogState {
   const numbers = { token: 0, epoch: 0, packsEnd: 0, featureLevel: 0, goalIndex: 0 };
   const lists = { pages: [], rows: [], tails: [], erasures: [], lostPacks: [] };
@@ -105,7 +105,7 @@ export class Catalog {
   readonly ports: CatalogPorts;
   /** The store may have packs or pages that `head` does not list. */
   hasGarbage = true;
-  readonly #turn = new Semaphore(1);
+  readonly #lock = new Semaphore(1);
   /** The keys of packs that their uploader may still list. */
   readonly #uploads = new Set<string>();
   #state: CatalogState;
@@ -170,7 +170,7 @@ export class Catalog {
    * change may still take effect.
    */
   update(change: (state: CatalogState) => CatalogChange): Promise<void> {
-    return this.#turn.run(async () => {
+    return this.#lock.run(async () => {
       await this.#settle();
       const { packs = this.packs, ...fields } = change(this.#state);
       const { pages, rows } = await this.#storePages(packs);
@@ -193,7 +193,7 @@ export class Catalog {
 
   /** Completes an `update` whose outcome is unknown. */
   settle(): Promise<void> {
-    return this.#turn.run(() => this.#settle());
+    return this.#lock.run(() => this.#settle());
   }
 
   /** Throws `deposed` unless the stored `head` still has this epoch. */
@@ -209,7 +209,7 @@ export class Catalog {
    * list again. The test is right for all objects that exist while the epoch is this one.
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
-    return this.#turn.run(async () => {
+    return this.#lock.run(async () => {
       // Otherwise the packs of a write that takes effect later would count as unused.
       await this.#settle();
       const { head, packs } = this.#state;

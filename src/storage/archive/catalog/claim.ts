@@ -13,7 +13,7 @@ import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { isMissingObject, readRow } from "../packs/stored.ts";
 import { commandText, rebuildSteps } from "../stores/advice.ts";
-import type { Place } from "../stores/advice.ts";
+import type { NamedStore } from "../stores/advice.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import { Catalog, commandPorts, deposed, emptyState, isDeposed } from "./catalog.ts";
 import type { CatalogPorts, CatalogState, CommandOptions } from "./catalog.ts";
@@ -55,7 +55,7 @@ export interface ClaimRequest {
   readonly start?: { readonly vacantEpoch: number };
   /** For a server that may have cold segments. */
   readonly reliance?: Reliance | undefined;
-  /** For a server: it begins anew in a place that an operator has emptied, despite its own late uploads. */
+  /** For a server: it begins anew in a location that an operator has emptied, despite its own late uploads. */
   readonly beginsAnew?: { readonly former: FormerArchive | undefined };
 }
 
@@ -73,7 +73,7 @@ export function refusalOf(error: ProglogError): "foreign" | "diverged" | undefin
   return reason === "foreign" || reason === "diverged" ? reason : undefined;
 }
 
-/** Creates the archive in an empty place. Throws `CONFIGURATION` if the log may not continue it. */
+/** Creates the archive in an empty location. Throws `CONFIGURATION` if the log may not continue it. */
 export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -173,7 +173,7 @@ const NO_TAIL: TailChain = { objects: [], epochs: [], nextIndex: 0, missingIndex
 interface Inspected {
   readonly listing?: Listing;
   readonly end?: Cursor | undefined;
-  /** The highest epoch of the objects in a place without `head`. */
+  /** The highest epoch of the objects in a location without `head`. */
   readonly usedEpoch?: number;
   /** Of the log, after the archive was read. */
   readonly commitIndex: number;
@@ -181,29 +181,29 @@ interface Inspected {
 
 /** `lastExact` is the last index that can be restored, if one is known. */
 export function firstUploadUnfinished(
-  place: Place,
+  store: NamedStore,
   { head, nextIndex }: Pick<ArchiveView, "head" | "nextIndex">,
   lastExact?: number,
 ): ProglogError {
   const flags = `--data-dir DIRECTORY --to-index ${lastExact ?? 0}`;
   const restore =
-    lastExact === undefined ? "" : `run ${commandText("restore", place, flags)}, and `;
+    lastExact === undefined ? "" : `run ${commandText("restore", store, flags)}, and `;
   return misconfigured(
-    `the first upload to ${place.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
+    `the first upload to ${store.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
       `Let its server finish it. If that is lost, ${restore}use another location for the archive`,
   );
 }
 
 /** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
-export function checkOwner(place: Place, head: HeadSummary, request: ClaimRequest): void {
-  const { location } = place;
+export function checkOwner(store: NamedStore, head: HeadSummary, request: ClaimRequest): void {
+  const { location } = store;
   if (request.start !== undefined && head.isReserved) {
     // The owner can have claimed the archive again since the start looked at it, or have begun tiering.
     const isVacant = head.epoch === request.start.vacantEpoch && !head.isOnlyCopy;
-    if (!isVacant) throw reservedArchive(place, head);
+    if (!isVacant) throw reservedArchive(store, head);
   }
   if (request.isTakeOver === true && head.owner !== request.owner)
-    checkTakeOver(place, head, request.isForced);
+    checkTakeOver(store, head, request.isForced);
   const isRebuilt = head.owner === NO_OWNER;
   // A rebuild guesses the kind, except that an only copy is always continuous.
   if (head.kind !== request.kind && (!isRebuilt || head.isOnlyCopy)) {
@@ -218,13 +218,13 @@ export function checkOwner(place: Place, head: HeadSummary, request: ClaimReques
   const leaving = beforeLeaving(request.reliance);
   const otherwise =
     leaving === ""
-      ? `Use another location. If the archive's cluster has lost all its disks, restore it with ${commandText("restore", place, `--data-dir DIRECTORY --take-over${flags}`)}. `
+      ? `Use another location. If the archive's cluster has lost all its disks, restore it with ${commandText("restore", store, `--data-dir DIRECTORY --take-over${flags}`)}. `
       : `If that cluster replaces this one, stop this server. ${leaving}`;
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, `--data-dir DIRECTORY${flags}`)}. ` +
-        `If its log is behind the archive, ${stepsIfBehind(place, head, request.reliance)}`;
+      : `${otherwise}If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", store, `--data-dir DIRECTORY${flags}`)}. ` +
+        `If its log is behind the archive, ${stepsIfBehind(store, head, request.reliance)}`;
   throw new ProglogError(
     "CONFIGURATION",
     `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
@@ -343,7 +343,7 @@ export type FormerArchive = Pick<CatalogState, "head" | "packs">;
 
 /**
  * A writer that runs while an operator empties its archive leaves objects there, and no `head`. They must
- * not keep it from beginning anew. A place that has lost only its `head` must stay as it is, for a rebuild.
+ * not keep it from beginning anew. A location that has lost only its `head` must stay as it is, for a rebuild.
  *
  * Returns the highest epoch of such remains. A new archive continues after it, so that its sweep deletes
  * them. Throws `DATA_LOSS` if a pack may have been listed, or if the tail is that of another log.

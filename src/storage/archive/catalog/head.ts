@@ -19,7 +19,7 @@ import { decodeRow, encodeRow } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import type { ReadableStore } from "../packs/stored.ts";
 import { rebuildSteps } from "../stores/advice.ts";
-import type { Place } from "../stores/advice.ts";
+import type { NamedStore } from "../stores/advice.ts";
 import { bytesOf } from "../stores/body.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 
@@ -32,7 +32,7 @@ export type ArchiveKind = "backup" | "continuous";
 
 /** The first bytes of `head`. They have their own checksum, because servers read them often. */
 export interface HeadSummary {
-  /** Random. It tells an archive from an earlier one in the same place. */
+  /** Random. It tells an archive from an earlier one in the same location. */
   readonly archiveId: number;
   /** Random for each write. It tells a writer whether a write without an answer took effect. */
   readonly token: number;
@@ -184,10 +184,10 @@ function encodeRest(head: Head): Uint8Array {
   return fields.finishAsView();
 }
 
-function damaged(place: Place, why: string): ProglogError {
+function damaged(store: NamedStore, why: string): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `${HEAD_KEY} in the archive ${place.location} is damaged: it ${why}. To write it again, ${rebuildSteps(place, { hasHead: true })}`,
+    `${HEAD_KEY} in the archive ${store.location} is damaged: it ${why}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
     { details: { key: HEAD_KEY } },
   );
 }
@@ -203,14 +203,14 @@ export function epochOfHead(bytes: Uint8Array): number | undefined {
   return isKnown ? getU64(bytes, AT.epoch) : undefined;
 }
 
-function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
-  if (bytes.length < SUMMARY_BYTES) throw damaged(place, "is truncated");
-  if (!hasSummary(bytes)) throw damaged(place, "has a wrong checksum");
+function decodeSummary(bytes: Uint8Array, store: NamedStore): HeadSummary {
+  if (bytes.length < SUMMARY_BYTES) throw damaged(store, "is truncated");
+  if (!hasSummary(bytes)) throw damaged(store, "has a wrong checksum");
   const version = getU32(bytes, AT.version);
   const kind = KINDS[bytes[AT.kind] as number];
   if (!VERSIONS.includes(version) || kind === undefined) {
     throw unsupportedFormat(
-      `the archive ${place.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+      `the archive ${store.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
     );
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
@@ -230,11 +230,11 @@ function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
 }
 
 /** Throws `DATA_LOSS` or `UNSUPPORTED_FORMAT`. */
-export function decodeHead(bytes: Uint8Array, place: Place): Head {
-  const summary = decodeSummary(bytes, place);
+export function decodeHead(bytes: Uint8Array, store: NamedStore): Head {
+  const summary = decodeSummary(bytes, store);
   const rest = bytes.subarray(SUMMARY_BYTES);
-  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) throw damaged(place, "has a wrong checksum");
-  const fields = new FieldReader(rest, (why) => damaged(place, why));
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) throw damaged(store, "has a wrong checksum");
+  const fields = new FieldReader(rest, (why) => damaged(store, why));
   const list = <T>(read: () => T): T[] => {
     const items: T[] = [];
     for (let left = fields.u32(); left > 0; left--) items.push(read());
@@ -250,7 +250,7 @@ export function decodeHead(bytes: Uint8Array, place: Place): Head {
   }));
   const rows = list(() => {
     const row = decodeRow(fields.bytesAsView());
-    if (row === undefined) throw damaged(place, "has an invalid row");
+    if (row === undefined) throw damaged(store, "has an invalid row");
     return row;
   });
   const tails = list(() => ({ epoch: fields.u64(), end: fields.u64() || Infinity }));

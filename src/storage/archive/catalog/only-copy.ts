@@ -4,7 +4,7 @@ import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import { commandText, rebuildSteps } from "../stores/advice.ts";
-import type { Place } from "../stores/advice.ts";
+import type { NamedStore } from "../stores/advice.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
 import { commandPorts } from "./catalog.ts";
 import type { Catalog, CommandOptions } from "./catalog.ts";
@@ -47,7 +47,7 @@ export function peekHead(options: CommandOptions): Promise<HeadSummary | undefin
 
 /** Why this is not the archive with the id; undefined if it is, or if there is no id. */
 export function wrongArchive(
-  { location }: Place,
+  { location }: NamedStore,
   head: HeadSummary | undefined,
   archiveId: string | undefined,
 ): ProglogError | undefined {
@@ -60,18 +60,18 @@ export function wrongArchive(
   );
 }
 
-/** Throws `CONFIGURATION` unless a server may write to the place. It cannot upload what it has evicted. */
+/** Throws `CONFIGURATION` unless a server may write to the location. It cannot upload what it has evicted. */
 export function checkReliance(
-  place: Place,
+  store: NamedStore,
   head: HeadSummary | undefined,
   reliance: Reliance,
 ): void {
-  const wrong = wrongArchive(place, head, reliance.archiveId);
+  const wrong = wrongArchive(store, head, reliance.archiveId);
   if (wrong !== undefined) throw wrong;
   if (head === undefined || !reliance.isCold(head.packsEnd, Infinity)) return;
   throw misconfigured(
-    `the head of ${place.location} lists packs up to index ${head.packsEnd - 1}, and this server has evicted later entries. ` +
-      `If head is an older copy, ${rebuildSteps(place, { hasHead: true })}`,
+    `the head of ${store.location} lists packs up to index ${head.packsEnd - 1}, and this server has evicted later entries. ` +
+      `If head is an older copy, ${rebuildSteps(store, { hasHead: true })}`,
   );
 }
 
@@ -89,7 +89,7 @@ export function beforeLeaving(reliance: Reliance | undefined): string {
  * deletes a record: the restore continues the packs that the cold segments need, and the other way only reads them.
  */
 export function stepsIfBehind(
-  place: Place,
+  store: NamedStore,
   { isOnlyCopy }: HeadSummary,
   reliance: Reliance | undefined,
 ): string {
@@ -99,14 +99,14 @@ export function stepsIfBehind(
       ? ""
       : "first run it with this archive and --local-bytes 0 until it has no cold bytes, which needs a disk for all records. Then ";
   return (
-    `continue with the archive's records: run ${commandText("restore", place, flags)}, and start the server there. ` +
+    `continue with the archive's records: run ${commandText("restore", store, flags)}, and start the server there. ` +
     "Keep the present directory, because only it has the records that were appended after the recovery. " +
     `To continue with the log of the recovered server instead, ${download}give it another --archive`
   );
 }
 
 /** Throws `CONFIGURATION` if a take-over could destroy the records of a cluster that still runs. */
-export function checkTakeOver({ location }: Place, head: HeadSummary, isForced = false): void {
+export function checkTakeOver({ location }: NamedStore, head: HeadSummary, isForced = false): void {
   if (!head.isOnlyCopy || isForced) return;
   throw misconfigured(
     `${location} has the only copy of its cluster's older records, because that cluster has used --local-bytes. ` +

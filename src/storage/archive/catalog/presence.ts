@@ -9,7 +9,7 @@ import { misconfigured, printable, sleep } from "#base";
 import type { Clock, ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import { commandText } from "../stores/advice.ts";
-import type { Place } from "../stores/advice.ts";
+import type { NamedStore } from "../stores/advice.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
 import { PROBE_PREFIX } from "../stores/conditions.ts";
 import type { CatalogPorts } from "./catalog.ts";
@@ -45,13 +45,16 @@ async function isAsked({ store, signal }: CatalogPorts): Promise<boolean> {
 }
 
 /** The error for a start that may not take the archive. */
-export function reservedArchive(place: Place, { owner, isOnlyCopy }: HeadSummary): ProglogError {
+export function reservedArchive(
+  store: NamedStore,
+  { owner, isOnlyCopy }: HeadSummary,
+): ProglogError {
   const why = isOnlyCopy
     ? `has the only copy of the older records of the cluster ${printable(owner)}, whose server does not use`
     : `belongs to the cluster ${printable(owner)}, whose server is running without`;
   return misconfigured(
-    `${place.location} ${why} --archive-restore, so this start does not take it over. ` +
-      `To replace that server, stop it for good, and run ${commandText("restore", place, "--data-dir DIRECTORY --take-over --force")}. ` +
-      `For a copy of its records, run ${commandText("restore", place, "--data-dir DIRECTORY")}, and start with another --archive`,
+    `${store.location} ${why} --archive-restore, so this start does not take it over. ` +
+      `To replace that server, stop it for good, and run ${commandText("restore", store, "--data-dir DIRECTORY --take-over --force")}. ` +
+      `For a copy of its records, run ${commandText("restore", store, "--data-dir DIRECTORY")}, and start with another --archive`,
   );
 }

@@ -56,7 +56,7 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
-  // Each repetition has fewer packs. An older copy can take the place of a damaged one.
+  // Each repetition has fewer packs. An older copy can replace a damaged one.
   do {
     const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);

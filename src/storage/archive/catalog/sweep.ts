@@ -44,7 +44,7 @@ async function sweep(
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
     if (keys.length === 0) return;
-    // After the listing, so that no key is that of a later writer or of a new archive in this place.
+    // After the listing, so that no key is that of a later writer or of a new archive in this location.
     await catalog.confirm();
     await store.delete(keys, { signal });
     deleted += keys.length;

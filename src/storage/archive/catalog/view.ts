@@ -50,8 +50,8 @@ export function noArchive({ location }: ListableStore): ProglogError {
 }
 
 /**
- * Undefined only if the store has confirmed that the place is empty. Throws `DATA_LOSS` if `head`,
- * a page or a tail object is missing or damaged, and `CONFIGURATION` if the place has other files.
+ * Undefined only if the store has confirmed that the location is empty. Throws `DATA_LOSS` if `head`,
+ * a page or a tail object is missing or damaged, and `CONFIGURATION` if the location has other files.
  */
 export async function readArchive(
   store: ListableStore,
@@ -145,7 +145,7 @@ function tailMissing({ location }: ListableStore, index: number): ProglogError {
 /**
  * Calls `use` with a listing. If either meets `DATA_LOSS`, the writer may have deleted an object
  * meanwhile, or a listing in another order may have missed an upload and shown the next one. So a loss
- * counts only if the same one repeats under the same `head`. Undefined if the place is empty. `admit`
+ * counts only if the same one repeats under the same `head`. Undefined if the location is empty. `admit`
  * can reject a `head` before its pages are read.
  */
 export async function withListing<T>(

@@ -248,9 +248,9 @@ export async function* packsWithRemoved(
     if (row.after.index > state.cursor.index || topics.isIncomplete) return;
     if (next?.before.index !== row.after.index) continue;
     if (row.after.index <= state.control.logStart.index) continue;
-    const share = shareBelow(lowestOffset, row.before.offset, row.after.offset);
-    const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - share);
-    const wantedBytes = row.sectionBytes.log * limits.rewrittenShareMin;
+    const removedFraction = shareBelow(lowestOffset, row.before.offset, row.after.offset);
+    const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - removedFraction);
+    const wantedBytes = row.sectionBytes.log * limits.rewrittenFractionMin;
     if (goesAtMostBytes < wantedBytes) continue;
     const [before, after] = [await topicsBefore(row), await topicsBefore(next)];
     if (before === undefined || after === undefined) continue;

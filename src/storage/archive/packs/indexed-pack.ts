@@ -36,17 +36,17 @@ interface Seen {
   readonly ends: Map<string, number>;
 }
 
-/** A row of an index. Its entries begin less than `indexIntervalBytes` behind `position`. */
-interface Place {
+/** The entries of one row of an index. They begin less than `indexIntervalBytes` behind `position`. */
+interface Lookup {
   readonly position: number;
   readonly isComplete: (seen: Seen) => boolean;
 }
 
-/** Places that one request reads. */
+/** Lookups that one request reads. */
 interface Run {
   readonly from: number;
   to: number;
-  readonly places: Place[];
+  readonly lookups: Lookup[];
 }
 
 export type TakeEntry = (entry: Entry) => Promise<void> | void;
@@ -77,18 +77,18 @@ export class IndexedPack {
   async readIndexes(indexes: readonly number[], take: TakeEntry): Promise<void> {
     if (indexes.length === 0) return;
     const offsets = await this.#openOffsets();
-    const places = indexes.map((index) => ({
+    const lookups = indexes.map((index) => ({
       position: offsets.rowForIndex(index)?.position ?? 0,
       isComplete: ({ nextIndex }: Seen) => nextIndex > index,
     }));
-    await this.#read(places, take);
+    await this.#read(lookups, take);
   }
 
   /** Passes the entries with batches in these ranges, and some around them: in no order, and some twice. */
   async readRanges(ranges: readonly Erasure[], take: TakeEntry): Promise<void> {
     const wanted = new Erasures();
     for (const range of ranges) wanted.add({ ...range, index: 0 });
-    const places: Place[] = [];
+    const lookups: Lookup[] = [];
     for (const [at, id] of wanted.all.entries()) {
       const former = wanted.all[at - 1];
       if (former !== undefined && comparePartitions(former, id) === 0) continue;
@@ -98,10 +98,10 @@ export class IndexedPack {
         const to = rows[number + 1]?.offset ?? Infinity;
         const end = to > offset ? wanted.within(id, { from: offset, to }).at(-1)?.to : undefined;
         if (end !== undefined)
-          places.push({ position, isComplete: ({ ends }) => (ends.get(key) ?? 0) >= end });
+          lookups.push({ position, isComplete: ({ ends }) => (ends.get(key) ?? 0) >= end });
       }
     }
-    await this.#read(places, take);
+    await this.#read(lookups, take);
   }
 
   /** Passes all entries, and checks every byte. This needs no index, so it also reads a tail object. */
@@ -127,24 +127,24 @@ export class IndexedPack {
     });
   }
 
-  async #read(places: Place[], take: TakeEntry): Promise<void> {
-    if (places.length === 0) return;
+  async #read(lookups: Lookup[], take: TakeEntry): Promise<void> {
+    if (lookups.length === 0) return;
     const offsets = await this.#openOffsets();
     const runs: Run[] = [];
-    for (const place of places.sort((a, b) => a.position - b.position)) {
-      const to = this.#firstEnd(offsets, place.position);
+    for (const lookup of lookups.sort((a, b) => a.position - b.position)) {
+      const to = this.#firstEnd(offsets, lookup.position);
       const last = runs.at(-1);
-      const isNear = last !== undefined && place.position <= last.to + logLimits.fetchGapBytesMax;
+      const isNear = last !== undefined && lookup.position <= last.to + logLimits.fetchGapBytesMax;
       if (isNear && to - last.from <= limits.readBytesMax) {
         last.to = Math.max(last.to, to);
-        last.places.push(place);
-      } else runs.push({ from: place.position, to, places: [place] });
+        last.lookups.push(lookup);
+      } else runs.push({ from: lookup.position, to, lookups: [lookup] });
     }
     await inParallel(runs, (run) => downloads.run(() => this.#readRun(offsets, run, take)));
   }
 
   /**
-   * Where the first request for a place ends. The last entry of a place can be a large one of another
+   * Where the first request for a lookup ends. The last entry of a lookup can be a large one of another
    * partition, so a large entry is read at once only if it is the first.
    */
   #firstEnd(offsets: OffsetIndex, position: number): number {
@@ -156,13 +156,13 @@ export class IndexedPack {
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
   }
 
-  /** The start of a frame behind all entries of a place. */
+  /** The start of a frame behind all entries of a lookup. */
   #endOf(offsets: OffsetIndex, position: number): number {
     const later = offsets.row(firstRowFrom(offsets, position + baseLimits.indexIntervalBytes));
     return later?.position ?? this.#row.sectionBytes.log;
   }
 
-  async #readRun(offsets: OffsetIndex, { from, to, places }: Run, take: TakeEntry): Promise<void> {
+  async #readRun(offsets: OffsetIndex, { from, to, lookups }: Run, take: TakeEntry): Promise<void> {
     const seen: Seen = { nextIndex: 0, ends: new Map() };
     const decoder = new FrameReader(undefined, (why) => this.#damaged(why));
     let decodedTo = from;
@@ -176,7 +176,7 @@ export class IndexedPack {
       }
     };
     await download(from, to);
-    const open = places.findLast(
+    const open = lookups.findLast(
       ({ position, isComplete }) =>
         decodedTo < position + baseLimits.indexIntervalBytes && !isComplete(seen),
     );

@@ -96,7 +96,7 @@ export function objectOf(row: Row): ListedObject {
   return { key: keyOf(row), sizeBytes: objectBytes(row) };
 }
 
-/** The place of a section in its object. */
+/** The position of a section in its object. */
 export function rangeOf({ sectionBytes }: RowFacts, section: Section): ByteRange {
   const earlier = SECTIONS.slice(0, SECTIONS.indexOf(section));
   const from = earlier.reduce((sum, each) => sum + sectionBytes[each], 0);

@@ -179,10 +179,10 @@ export async function readEntries(
 ): Promise<Entry[]> {
   const isAtStart = row.kind === "tail" || fromIndex === row.before.index;
   const first = isAtStart ? undefined : (await readOffsetIndex(access, row)).rowForIndex(fromIndex);
-  const place = { from: first?.position ?? 0, to: row.sectionBytes.log };
+  const byteRange = { from: first?.position ?? 0, to: row.sectionBytes.log };
   const entries: Entry[] = [];
   let bytes = 0;
-  for await (const step of entriesAt(access, row, place, { fromIndex, toIndex })) {
+  for await (const step of entriesAt(access, row, byteRange, { fromIndex, toIndex })) {
     for (const entry of step) {
       entries.push(entry);
       bytes += entry.payload.length;
@@ -193,25 +193,25 @@ export async function readEntries(
 }
 
 /**
- * The entries that an object has of a range, in steps. `place` has their frames in the section `log`.
+ * The entries that an object has of a range, in steps. `byteRange` has their frames in the section `log`.
  * Only the checksums of these frames are checked.
  */
 export async function* entriesAt(
   access: ReadAccess,
   row: Row,
-  place: ByteRange,
+  byteRange: ByteRange,
   { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
   const { from } = rangeOf(row, "log");
   const reader = await open(access, objectOf(row), {
-    from: from + place.from,
-    to: from + place.to,
+    from: from + byteRange.from,
+    to: from + byteRange.to,
   });
-  const decoder = new FrameReader(place.from === 0 ? row.before : undefined, damaged);
+  const decoder = new FrameReader(byteRange.from === 0 ? row.before : undefined, damaged);
   const lastIndex = Math.min(toIndex, row.after.index - 1);
   let next = fromIndex;
-  let leftBytes = place.to - place.from;
+  let leftBytes = byteRange.to - byteRange.from;
   try {
     for await (const piece of reader.pieces(leftBytes)) {
       leftBytes -= piece.length;

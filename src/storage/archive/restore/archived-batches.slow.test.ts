@@ -30,7 +30,7 @@ class CountingStore extends MemoryStore {
 const nameOf = ({ topicId, partition }: PartitionId, offset: number): string =>
   `${topicId}/${partition}/${offset}`;
 
-/** Archives a server. `search` returns the first offsets of the batches that it gets, and the share that it downloads. */
+/** Archives a server. `search` returns the first offsets of the batches that it gets, and the fraction that it downloads. */
 async function archived(server: Server) {
   const store = new CountingStore();
   await backUp(store, server);
@@ -131,12 +131,12 @@ test("a topic and its deleted letters cost their own batches, and the indexes on
   const { users, letters, brief, found, search, packs } = await interleaved();
   assert.ok(packs.length > 3);
   for (const id of [users, DEFAULT_PARTITION]) {
-    const share = await search([allOf(id)]);
-    assert.ok(share < 0.03, `${share}`);
+    const fraction = await search([allOf(id)]);
+    assert.ok(fraction < 0.03, `${fraction}`);
     for (let offset = 0; offset < 6; offset++) assert.ok(found.includes(nameOf(id, offset)));
   }
-  const share = await search([], isOfUsers);
-  assert.ok(share < 0.06, `${share}`);
+  const fraction = await search([], isOfUsers);
+  assert.ok(fraction < 0.06, `${fraction}`);
   for (let offset = 0; offset < 6; offset++) assert.ok(found.includes(nameOf(letters, offset)));
   for (const id of brief) assert.ok(found.includes(nameOf(id, 0)));
   assert.equal(await search([], () => false), 0);

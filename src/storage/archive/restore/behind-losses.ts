@@ -14,7 +14,7 @@ import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
-import { resetCold, sideBefore, whyUnreadable } from "../tiering/cold-start.ts";
+import { resetCold, sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import { PackRun } from "../writer/pack-run.ts";
 import { guessState } from "./guessed-state.ts";
 import type { Guess } from "./guessed-state.ts";

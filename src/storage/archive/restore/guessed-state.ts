@@ -25,7 +25,7 @@ import {
 import type { PrefixMarker, ReplayedState, TopicTable } from "#storage/log";
 import type { Withdrawn } from "../catalog/withdrawn.ts";
 import type { Row } from "../packs/row.ts";
-import { sideBefore, whyUnreadable } from "../tiering/cold-start.ts";
+import { sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import type { Reading } from "./reading.ts";
 import { entriesOf } from "./survey.ts";
 

@@ -39,7 +39,7 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
   for (const topic of log.topics.sorted) {
     for (const own of topic.partitions) {
       const { partition } = own;
-      const place = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
+      const where = { topic: topic.name, partition, isInternal: isInternalTopic(topic) };
       // The copy has the offsets that compaction has passed, in the entries of its round.
       for (const source of own.copy === undefined ? [own] : [own.copy, own]) {
         const lowest = source.ownLowestOffset;
@@ -49,12 +49,12 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
         const open = kind === "lost" ? openRangeOf(before, source) : undefined;
         if (open !== undefined)
           ranges.push({
-            ...place,
+            ...where,
             kind: "undecided",
             from: Math.max(open.from, lowest),
             to: open.to,
           });
-        ranges.push({ ...place, kind, from, to });
+        ranges.push({ ...where, kind, from, to });
       }
     }
   }

@@ -234,9 +234,9 @@ describe("a restore", () => {
       const bytes = store.objects.get(key) ?? assert.fail(key);
       const row = rows.find((each) => keyOf(each) === key);
       const ranges = row === undefined ? [] : SECTIONS.map((section) => rangeOf(row, section));
-      const places = [20, bytes.length - 9, ...ranges.map(({ from, to }) => (from + to) >>> 1)];
+      const positions = [20, bytes.length - 9, ...ranges.map(({ from, to }) => (from + to) >>> 1)];
       const variants = [
-        ...[...new Set(places)].map((at) => bytes.with(at, (bytes[at] ?? 0) ^ 1)),
+        ...[...new Set(positions)].map((at) => bytes.with(at, (bytes[at] ?? 0) ^ 1)),
         bytes.subarray(0, -1),
         // Nothing lists the last tail object.
         ...(row === view.tail[1] ? [] : [undefined]),
@@ -613,7 +613,7 @@ describe("the archive as a source of entries", () => {
       clock,
       lastSource,
     });
-    for (let turn = 0; turn < 1_000 && log.damage.length > 0; turn++) {
+    for (let attempt = 0; attempt < 1_000 && log.damage.length > 0; attempt++) {
       clock.advance(500);
       await new Promise(setImmediate);
     }

@@ -17,7 +17,7 @@ import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
-import { resetCold, sideBefore } from "../tiering/cold-start.ts";
+import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
 import type { ArchivePoint } from "./damage.ts";
@@ -192,7 +192,7 @@ class Restore {
     const { log } = this.#options;
     const bytesMin = Math.max(
       limits.restoreReclaimBytesMin,
-      log.sizeBytes * limits.restoreReclaimShareMin,
+      log.sizeBytes * limits.restoreReclaimFractionMin,
     );
     if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.wholeFromIndex) return;
     this.#emptiedBytes = 0;
@@ -296,12 +296,12 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
     for (const each of partitions) keptBytes += each.sizeBytes;
   const batchBytes = sum((row) => row.batchBytes);
   const totalBytes = sizeOf(rows);
-  const keptShare = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
+  const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
   // An entry without its records has about the size of a header until its segment is rewritten.
-  const emptied = sum(({ before, after }) => after.index - before.index) * (1 - keptShare);
+  const emptied = sum(({ before, after }) => after.index - before.index) * (1 - keptFraction);
   const emptiedBytes = Math.min(
     emptied * limits.emptiedEntryBytes,
     emptied * limits.packedEntryBytes + limits.packBytesMax,
   );
-  return Math.ceil(Math.min(totalBytes, totalBytes * keptShare + emptiedBytes));
+  return Math.ceil(Math.min(totalBytes, totalBytes * keptFraction + emptiedBytes));
 }

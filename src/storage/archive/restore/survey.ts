@@ -7,7 +7,7 @@ import { keyOf, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { entriesAt, isMissingObject, readObject, readSide } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
-import { type Unreadable, whyUnreadable } from "../tiering/cold-start.ts";
+import { type Unreadable, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import type { RestorePlan } from "./plan.ts";
 import { sizeOf } from "./reading.ts";
 import type { Progress, ReadOptions } from "./reading.ts";
@@ -119,6 +119,6 @@ export function entriesOf(
   row: Row,
   fromIndex: number = row.before.index,
 ): ReturnType<typeof entriesAt> {
-  const place = { from: 0, to: row.sectionBytes.log };
-  return entriesAt(access, row, place, { fromIndex, toIndex: row.after.index - 1 });
+  const byteRange = { from: 0, to: row.sectionBytes.log };
+  return entriesAt(access, row, byteRange, { fromIndex, toIndex: row.after.index - 1 });
 }

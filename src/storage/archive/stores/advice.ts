@@ -2,7 +2,7 @@
 import type { ObjectStore } from "./object-store.ts";
 
 /** A store, as far as a message needs it. */
-export type Place = Pick<ObjectStore, "location" | "commandWords">;
+export type NamedStore = Pick<ObjectStore, "location" | "commandWords">;
 
 /** The settings of an S3 store that have a flag. */
 export interface S3Flags {
@@ -31,8 +31,8 @@ export function s3Words(location: string, settings: S3Flags): string {
 }
 
 /** `"proglog COMMAND LOCATION FLAGS"`, with its quotes. */
-export function commandText(command: string, place: Place, flags: string): string {
-  return `"proglog ${command} ${place.commandWords ?? shellWord(place.location)} ${flags}"`;
+export function commandText(command: string, store: NamedStore, flags: string): string {
+  return `"proglog ${command} ${store.commandWords ?? shellWord(store.location)} ${flags}"`;
 }
 
 export function isTarName(location: string): boolean {
@@ -40,9 +40,12 @@ export function isTarName(location: string): boolean {
 }
 
 /** The steps that write `head` again, beginning in lower case. A rebuild never replaces a `head`. */
-export function rebuildSteps(place: Place, { hasHead }: { readonly hasHead: boolean }): string {
-  const isTar = isTarName(place.location);
-  const rebuilt = isTar ? { location: "DIRECTORY" } : place;
+export function rebuildSteps(
+  store: NamedStore,
+  { hasHead }: { readonly hasHead: boolean },
+): string {
+  const isTar = isTarName(store.location);
+  const rebuilt = isTar ? { location: "DIRECTORY" } : store;
   return [
     ...(isTar ? ["unpack the tar file into a directory"] : []),
     ...(hasHead ? ["move head and each head.NUMBER out of the archive"] : []),

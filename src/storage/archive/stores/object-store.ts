@@ -1,7 +1,7 @@
 import { ProglogError } from "#base";
 
 /**
- * The place of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
+ * The location of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
  *
  * Every failure is a `ProglogError`. `UNAVAILABLE` may pass, and a write that fails with it may
  * still take effect later. `CONFIGURATION` (credentials, a missing bucket) and `RESOURCE_EXHAUSTED`

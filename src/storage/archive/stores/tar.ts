@@ -190,7 +190,7 @@ export class TarWriter implements AsyncDisposable {
   readonly location: string;
   readonly #output: TarOutput;
   readonly #clock: Clock;
-  readonly #turns = new Semaphore(1);
+  readonly #lock = new Semaphore(1);
   #failure: Error | undefined;
 
   constructor(output: TarOutput, clock: Clock) {
@@ -200,7 +200,7 @@ export class TarWriter implements AsyncDisposable {
   }
 
   put(key: string, body: ObjectBody, { signal }: CallOptions = {}): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       await this.#output.write(encodeHeader(key, body.sizeBytes, FILE_MODE, this.#clock.now()));
       for await (const chunk of checkedChunks(key, body, signal)) await this.#output.write(chunk);
       await this.#output.write(new Uint8Array(paddingBytes(body.sizeBytes)));
@@ -209,7 +209,7 @@ export class TarWriter implements AsyncDisposable {
 
   /** Writes the end mark, without which no reader accepts the file. */
   finish(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       await this.#output.write(new Uint8Array(END_BYTES));
       await this.#output.commit();
     });
@@ -219,8 +219,8 @@ export class TarWriter implements AsyncDisposable {
     return this.#output.close();
   }
 
-  #inTurn(write: () => Promise<void>): Promise<void> {
-    return this.#turns.run(async () => {
+  #exclusively(write: () => Promise<void>): Promise<void> {
+    return this.#lock.run(async () => {
       if (this.#failure !== undefined) throw this.#failure;
       try {
         await write();

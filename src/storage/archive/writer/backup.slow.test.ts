@@ -28,15 +28,15 @@ describe("a backup", () => {
     assert.equal(first.entries, program.lastIndex);
     await assertRestores(store, program);
     await server.follow(program.grow(random, 30));
-    const shares: number[] = [];
+    const fractions: number[] = [];
     const second = await runBackup({
       store,
       source: server.source(),
       limits,
-      onProgress: ({ doneEntries, totalEntries }) => shares.push(doneEntries / totalEntries),
+      onProgress: ({ doneEntries, totalEntries }) => fractions.push(doneEntries / totalEntries),
     });
     assert.equal(second.entries, program.lastIndex - first.lastIndex);
-    assert.deepEqual([shares[0], shares.at(-1)], [0, 1]);
+    assert.deepEqual([fractions[0], fractions.at(-1)], [0, 1]);
     assert.ok((await viewOf(store)).head.pages.length > 0);
     await assertRestores(store, program);
     await assertRestores(store, program, first.lastIndex);
@@ -200,7 +200,7 @@ describe("a backup", () => {
     await assert.rejects(time.answer(run), { code: "UNAVAILABLE" });
   });
 
-  test("changes nothing in a place with other files, another cluster or other entries", async () => {
+  test("changes nothing in a location with other files, another cluster or other entries", async () => {
     const server = await serverOf(orders(5));
     const store = new MemoryStore();
     await runBackup({ store, source: server.source() });
@@ -212,10 +212,13 @@ describe("a backup", () => {
       [store, (await serverOf(orders(4))).source(), /log ends at index 6.*archive at index 7/],
       [store, (await serverOf(other)).source(), /different entries at index 7/],
     ] as const;
-    for (const [place, source, message] of cases) {
-      const before = new Map(place.objects);
-      await assert.rejects(runBackup({ store: place, source }), { code: "CONFIGURATION", message });
-      assert.deepEqual(place.objects, before);
+    for (const [target, source, message] of cases) {
+      const before = new Map(target.objects);
+      await assert.rejects(runBackup({ store: target, source }), {
+        code: "CONFIGURATION",
+        message,
+      });
+      assert.deepEqual(target.objects, before);
     }
   });
 

@@ -49,7 +49,7 @@ export interface BackupSummary {
 }
 
 /**
- * Brings a backup up to a read barrier, or creates it in an empty place. Then it applies erasures and
+ * Brings a backup up to a read barrier, or creates it in an empty location. Then it applies erasures and
  * the retention. After a failure, the points of earlier runs can still be restored, and the next run
  * continues after the packs that this one has listed.
  */

@@ -1,7 +1,7 @@
 /**
  * How far the scrub has come, for the next leader. `docs/internals/format.md` describes the bytes.
  *
- * It is only a hint, so it needs no place in `head` and no fence: if the object is lost or damaged, or a
+ * It is only a hint, so it needs no field in `head` and no fence: if the object is lost or damaged, or a
  * former leader overwrites it with an earlier state, some objects are read once more.
  */
 import { crc32 } from "node:zlib";

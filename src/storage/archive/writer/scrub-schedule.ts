@@ -67,9 +67,9 @@ export class ScrubSchedule {
     const ahead = needed.filter((object) => !isPassed(object));
     ahead.sort((a, b) => a.nextIndex - b.nextIndex);
     const again = passed.filter(({ key }) => unproven.has(key));
-    // In turns, so that a new leader soon reports known damage, and advances the round despite it.
-    const turns = ahead.flatMap((object, at) => [object, ...again.slice(at, at + 1)]);
-    return [...turns, ...again.slice(ahead.length)];
+    // Round robin, so that a new leader soon reports known damage, and advances the round despite it.
+    const alternating = ahead.flatMap((object, at) => [object, ...again.slice(at, at + 1)]);
+    return [...alternating, ...again.slice(ahead.length)];
   }
 
   /** Call this for the objects of `due`, in their order. */

@@ -60,11 +60,11 @@ export class HttpClient {
         ...(asksFirst ? { expect: "100-continue" } : {}),
       },
     });
-    return new Exchange(request, outgoing, this.#clock, this.#turns).start(asksFirst);
+    return new S3Exchange(request, outgoing, this.#clock, this.#turns).start(asksFirst);
   }
 }
 
-class Exchange {
+class S3Exchange {
   readonly #request: http.ClientRequest;
   readonly #outgoing: Outgoing;
   readonly #clock: Clock;

@@ -83,7 +83,7 @@ describe("the address of an S3 store", () => {
     );
   });
 
-  test("invalid places and keys are rejected, and no message has a password", () => {
+  test("invalid locations and keys are rejected, and no message has a password", () => {
     const env = { AWS_ACCESS_KEY_ID: "key", AWS_SECRET_ACCESS_KEY: "hunter2" };
     const cases: [string, Record<string, string>, RegExp][] = [
       ["s3://", {}, /not that of a bucket/],

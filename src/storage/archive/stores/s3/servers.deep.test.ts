@@ -13,7 +13,7 @@ import { startTestServer } from "#clients/test-server";
 import { launchMinio, MINIO_KMS_KEY } from "../../testing/minio.ts";
 import { KEYS, type S3Server } from "../../testing/s3-server.ts";
 import { keysIn, LONG, read, testWriting, text } from "../../testing/store-contract.ts";
-import { StoreFront } from "../../testing/store-front.ts";
+import { StoreProxy } from "../../testing/store-proxy.ts";
 import { bodyOf } from "../body.ts";
 import type { ObjectStore } from "../object-store.ts";
 import { openStore } from "../open-store.ts";
@@ -87,13 +87,13 @@ function testServer(start: () => Promise<S3Server>): void {
     const [bucket, location] = [storeAt(path), `s3://${path}`];
     const env = { ...s3.env, PROGLOG_ADDRESS: server.address };
     let records = 0;
-    const backUp = async (place: string): Promise<void> => {
+    const backUp = async (location: string): Promise<void> => {
       await server.client().produce({ value: `record ${records++}` });
-      await succeeds(["backup", place], env);
+      await succeeds(["backup", location], env);
     };
-    const assertWhole = async (place: string): Promise<void> => {
+    const assertWhole = async (location: string): Promise<void> => {
       const dataDir = join(folder, `data-${records}`);
-      await succeeds(["restore", place, "--data-dir", dataDir], env);
+      await succeeds(["restore", location, "--data-dir", dataDir], env);
       assert.equal((await succeeds(["log", "export", dataDir])).split("\n").length - 1, records);
     };
     // Like the usual tools, the copies delete nothing at their destination.
@@ -148,24 +148,24 @@ describe("SeaweedFS as a store", NEEDS_SEAWEED, () => {
 
   test("after Ctrl-C at any request, the backup is intact, and no server starts from a restore", async (t) => {
     await using server = await startTestServer();
-    await using front = await StoreFront.start(s3.endpoint);
+    await using proxy = await StoreProxy.start(s3.endpoint);
     const folder = makeFolder(t);
     const location = `s3://${s3.bucket}/interrupted`;
     const env = { ...s3.env, PROGLOG_ADDRESS: server.address };
     const client = server.client();
     /** Interrupts while the answer to this request is due. False if the command needs fewer. */
     const interrupted = async (args: string[], request: number): Promise<boolean> => {
-      const run = beginCli([...args, "--archive-endpoint", front.endpoint], env);
-      const last = front.requests + request;
-      front.intercept = () =>
-        front.requests !== last
+      const run = beginCli([...args, "--archive-endpoint", proxy.endpoint], env);
+      const last = proxy.requests + request;
+      proxy.intercept = () =>
+        proxy.requests !== last
           ? undefined
           : async (deliver) => {
               await deliver();
               run.signal("SIGINT");
             };
       const { code, stdout, stderr } = await run.ended;
-      if (front.requests < last && code === 0) return false;
+      if (proxy.requests < last && code === 0) return false;
       assert.deepEqual([code, stdout], [130, ""], stderr);
       assert.match(stderr, /^(reading .*\n)?proglog: interrupted\. .*run the command again/);
       return true;

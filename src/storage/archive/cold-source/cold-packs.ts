@@ -136,11 +136,11 @@ export class ColdPacks implements ColdSource {
       try {
         if (row === undefined)
           throw new ProglogError("DATA_LOSS", `no pack in ${store.location} has entry ${next}`);
-        const place = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
-        if (place.to - place.from >= limits.replayRequestBytesMin)
+        const byteRange = await unlessAborted(this.#indexes.find(row, next, toIndex), signal);
+        if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin)
           this.#indexes.fetchAhead(listed.from(row.after.index));
         const range = { fromIndex: next, toIndex };
-        for await (const entries of entriesAt({ store, signal }, row, place, range)) {
+        for await (const entries of entriesAt({ store, signal }, row, byteRange, range)) {
           next += entries.length;
           failures.length = 0;
           yield { entries, row };

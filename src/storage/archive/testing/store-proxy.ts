@@ -15,7 +15,7 @@ export type Interceptor = (
 ) => ((deliver: Deliver) => Promise<unknown>) | undefined;
 
 /** An HTTP proxy on loopback in front of an S3 server, which delays or intercepts requests. */
-export class StoreFront implements AsyncDisposable {
+export class StoreProxy implements AsyncDisposable {
   /** Added to each request, like the distance to a cloud. */
   delayMs = 0;
   intercept: Interceptor | undefined;
@@ -32,10 +32,10 @@ export class StoreFront implements AsyncDisposable {
   }
 
   /** `store`: the URL of the S3 server. */
-  static async start(store: string): Promise<StoreFront> {
-    const front = new StoreFront(store);
-    await once(front.#server.listen(0, "127.0.0.1"), "listening");
-    return front;
+  static async start(store: string): Promise<StoreProxy> {
+    const proxy = new StoreProxy(store);
+    await once(proxy.#server.listen(0, "127.0.0.1"), "listening");
+    return proxy;
   }
 
   get endpoint(): string {
