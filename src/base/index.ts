@@ -12,6 +12,7 @@ export type * from "./records/append.ts";
 export * from "./abort.ts";
 export { Arena, type Piece } from "./arena.ts";
 export * from "./assert.ts";
+export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
 export * from "./bytes.ts";
 export { cached } from "./cached.ts";

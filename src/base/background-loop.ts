@@ -1,0 +1,167 @@
+import { onAbort } from "./abort.ts";
+import type { Clock } from "./clock.ts";
+
+export interface BackgroundLoopOptions {
+  /** Names the job, such as `log.scrub`. */
+  readonly name: string;
+  /** Its timers decide whether a waiting loop keeps the process alive. */
+  readonly clock: Clock;
+  /**
+   * Does what is due, and returns the pause before the next step in milliseconds. After `Infinity`, the loop is idle.
+   * After 0, the next step begins in the same turn of the event loop, so return 0 only after progress.
+   *
+   * A step handles the errors that its job expects. An error that it throws is a bug: see `ended`.
+   */
+  readonly step: () => number | Promise<number>;
+  /** Stops the loop. */
+  readonly signal?: AbortSignal | undefined;
+  /** Calls back in the next turn of the event loop. With it, `pause(0)` waits for that turn instead of a timer. */
+  readonly schedule?: ((callback: () => void) => void) | undefined;
+}
+
+/**
+ * Repeats the step of one background job, such as retention or the scrub. Every step of every job begins in `run`, and
+ * a step that limits its rate waits in `pause`. So a rule about what may run beside appends belongs in these two.
+ *
+ *     idle ── start ──► waiting ── the timer, or wake ──► stepping
+ *      ▲                   ▲                                 │
+ *      │                   └────── the step returns a pause ─┤
+ *      └────────────────────────── or returns Infinity ──────┘
+ *
+ * A new loop is idle. `stop` is final, and is allowed in every state. The steps of one loop never overlap.
+ */
+export class BackgroundLoop {
+  readonly name: string;
+  /**
+   * Resolves when the loop has stopped and its last step has ended. If a step throws, the loop stops and this rejects.
+   * Unless the owner awaits it, that rejection is unhandled and ends the process, as a bug must.
+   */
+  readonly ended: Promise<void>;
+  readonly #options: BackgroundLoopOptions;
+  readonly #stop = new AbortController();
+  /** Each ends a running pause. */
+  readonly #pauses = new Set<() => void>();
+  #end!: { readonly resolve: () => void; readonly reject: (error: unknown) => void };
+  /** Resolves after the step that was queued last. Never rejects. */
+  #last: Promise<unknown> = Promise.resolve();
+  #cancelTimer: (() => void) | undefined;
+  #isStepping = false;
+  /** What `wake` and `start` have asked for during the present step. */
+  #isWoken = false;
+  #startAfterMs = Infinity;
+
+  constructor(options: BackgroundLoopOptions) {
+    this.name = options.name;
+    this.#options = options;
+    this.ended = new Promise((resolve, reject) => (this.#end = { resolve, reject }));
+    const release = onAbort(options.signal, () => this.stop());
+    onAbort(this.signal, release);
+  }
+
+  /** Aborted when the loop stops. */
+  get signal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  /** Whether the loop's own step runs, or is about to. */
+  get isStepping(): boolean {
+    return this.#isStepping;
+  }
+
+  /**
+   * Plans a step, unless one is planned. A running step may already have decided that nothing is left to do, so a
+   * call during a step takes effect if that step returns `Infinity`.
+   */
+  start(afterMs: number): void {
+    if (this.signal.aborted || this.#cancelTimer !== undefined) return;
+    if (this.#isStepping) this.#startAfterMs = Math.min(this.#startAfterMs, afterMs);
+    else if (afterMs <= 0) this.wake();
+    else if (afterMs !== Infinity)
+      this.#cancelTimer = this.#options.clock.after(afterMs, () => this.wake());
+  }
+
+  /**
+   * Begins a step without a pause, also in an idle loop. A running step may have missed the reason for the call, so
+   * one more follows it, however many calls there were.
+   */
+  wake(): void {
+    if (this.signal.aborted) return;
+    this.#isWoken = true;
+    if (this.#isStepping) return;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#isStepping = true;
+    void this.run(() => this.#step());
+  }
+
+  /**
+   * Runs a step for a caller, after those that are running or queued, and never within this call. The caller gets its
+   * result or its error, and the plan of the loop stays as it is. This also works after `stop`.
+   */
+  run<T>(step: () => T | Promise<T>): Promise<T> {
+    const done = this.#last.then(step);
+    this.#last = done.then(ignore, ignore);
+    return done;
+  }
+
+  /** Waits within a step. Ends early at `stop`, at `endPauses`, or if the signal is aborted. Never rejects. */
+  pause(ms: number, signal?: AbortSignal): Promise<void> {
+    const { clock, schedule } = this.#options;
+    if (ms === 0 && schedule !== undefined) return new Promise((resolve) => schedule(resolve));
+    if (this.signal.aborted || signal?.aborted === true) return Promise.resolve();
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#pauses.delete(end);
+        cancel();
+        release();
+        resolve();
+      };
+      const cancel = clock.after(ms, end);
+      const release = onAbort(signal, end);
+      this.#pauses.add(end);
+    });
+  }
+
+  /** Ends the running pauses. Later ones wait again. */
+  endPauses(): void {
+    for (const end of this.#pauses) end();
+  }
+
+  /** Begins no further step of its own. A running step continues, and should watch `signal`. */
+  stop(): void {
+    this.#stop.abort();
+    this.#cancelTimer?.();
+    this.endPauses();
+    void this.#last.then(this.#end.resolve);
+  }
+
+  /** Stops, and waits for the running step and for those that callers have queued. */
+  close(): Promise<void> {
+    this.stop();
+    return this.ended;
+  }
+
+  async #step(): Promise<void> {
+    // This step sees everything that has happened until here.
+    this.#isWoken = false;
+    this.#startAfterMs = Infinity;
+    let pauseMs = Infinity;
+    try {
+      if (!this.signal.aborted) pauseMs = await this.#options.step();
+    } catch (error) {
+      this.#end.reject(error);
+      this.stop();
+    }
+    this.#isStepping = false;
+    this.#planAfter(pauseMs);
+  }
+
+  #planAfter(pauseMs: number): void {
+    if (this.#isWoken) this.wake();
+    else this.start(pauseMs === Infinity ? this.#startAfterMs : pauseMs);
+  }
+}
+
+function ignore(): void {
+  // The caller of `run` has the outcome.
+}
