@@ -1,4 +1,4 @@
-import type { MembersSeen } from "../../src/agent/dependencies.ts";
+import type { MembersSeen } from "../../src/agent/cluster/known-servers.ts";
 import { below, chance, ProglogError, type Random } from "../../src/base/index.ts";
 import type { ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import { OneCluster, Participants } from "../checkers/index.ts";

@@ -1,4 +1,4 @@
-import type { MembersSeen } from "../../src/agent/dependencies.ts";
+import type { MembersSeen } from "../../src/agent/cluster/known-servers.ts";
 import { assert, below, chance, type Random } from "../../src/base/index.ts";
 import type { Links, World } from "../world/index.ts";
 import type { Host } from "./host.ts";

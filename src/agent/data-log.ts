@@ -9,7 +9,7 @@ import { ProducerTable, Replica } from "#cluster/replica";
 import type { ReplicaOptions } from "#cluster/replica";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
-import type { AgentPorts } from "./dependencies.ts";
+import type { AgentPorts } from "./environment.ts";
 import * as baseLimits from "../base/limits.ts";
 
 /** Has the id of the cluster from whose archive a new server has filled its log. */

@@ -1,8 +1,8 @@
 import { membersOf, ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import type { Replica } from "#cluster/replica";
-import type { MembersSeen } from "../dependencies.ts";
 import * as limits from "../limits.ts";
+import type { MembersSeen } from "./known-servers.ts";
 
 export interface AutopilotOptions {
   /** A server is removed after this time without contact. 0: never. */

@@ -21,7 +21,6 @@ import type { PeerDescription, Replica, ServerDescription } from "#cluster/repli
 import { partitionIn, permissionOfMethod } from "#server/service";
 import type { CallAccess, Caller, ClusterControl, Gate, Handlers } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
-import type { MembersSeen } from "../dependencies.ts";
 import type { Eraser } from "../erasure/eraser.ts";
 import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -29,7 +28,8 @@ import * as limits from "../limits.ts";
 import { tieringOf } from "../report/tiering.ts";
 import type { AppendDrain } from "./append-drain.ts";
 import { CommandSender } from "./command-sender.ts";
-import { replicasSeen } from "./gossip-tags.ts";
+import { replicasSeen } from "./known-servers.ts";
+import type { MembersSeen } from "./known-servers.ts";
 import { transferTo } from "./leadership-transfer.ts";
 import { listOpen } from "./open-transactions.ts";
 import { OwnRemoval } from "./removals.ts";

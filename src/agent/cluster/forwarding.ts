@@ -2,7 +2,7 @@ import type { Observer } from "#base";
 import { ClusterLog } from "#cluster/replica";
 import type { ClusterLogOptions, Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
-import type { AgentPorts } from "../dependencies.ts";
+import type { AgentPorts } from "../environment.ts";
 import type { AppendDrain } from "./append-drain.ts";
 
 interface ForwardingDeps {

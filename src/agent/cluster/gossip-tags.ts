@@ -1,7 +1,3 @@
-import type { ConfigurationMember } from "#base";
-import { replicaOf } from "#cluster/membership";
-import type { MembersSeen } from "../dependencies.ts";
-
 /** Names of the gossip tags that describe a server. */
 export const TAG = {
   role: "role",
@@ -18,15 +14,3 @@ export const TAG = {
 
 /** Value of `TAG.role`: a member of the cluster, or a server that can become one. */
 export const REPLICA_ROLE = "replica";
-
-const NAMED = { role: TAG.role, isRole: REPLICA_ROLE, replicaId: TAG.replicaId };
-
-/** The other servers that gossip reports as alive; none before gossip has started. */
-export function replicasSeen(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
-  if (membership === undefined) return [];
-  return membership
-    .members()
-    .filter(({ status, name }) => status === "alive" && name !== membership.name)
-    .map((member) => replicaOf(member, NAMED))
-    .filter((replica) => replica !== undefined);
-}

@@ -8,7 +8,7 @@ import { ManualClock, PeerServer, until } from "../../cluster/transport/testing/
 import * as transportLimits from "../../cluster/transport/limits.ts";
 import type { Security } from "../security.ts";
 import { Links } from "./links.ts";
-import { PeerAddresses } from "./peer-addresses.ts";
+import { PeerAddresses } from "./known-servers.ts";
 
 const CLUSTER_X = "00".repeat(16);
 const CLUSTER_Y = "11".repeat(16);

@@ -32,9 +32,16 @@ import type {
   Refused,
 } from "#cluster/transport";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
-import type { AgentPorts, PeerSecurity } from "../dependencies.ts";
+import type { AgentPorts } from "../environment.ts";
+import type { Security } from "../security.ts";
 import * as transportLimits from "../../cluster/transport/limits.ts";
-import type { PeerAddresses } from "./peer-addresses.ts";
+import type { PeerAddresses } from "./known-servers.ts";
+
+/** The part of `Security` that authenticates other servers. */
+export type PeerSecurity = Pick<
+  Security,
+  "context" | "dialContext" | "peerOf" | "rejectsPeers" | "remedyFor"
+>;
 
 interface LinksOptions {
   readonly directory: DataDirectory;

@@ -4,9 +4,9 @@ import { candidates, nextStep } from "#cluster/membership";
 import type { ReconcileStep } from "#cluster/membership";
 import type { Replica } from "#cluster/replica";
 import type { HelloAnswer } from "#cluster/transport";
-import type { MembersSeen } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import { replicasSeen } from "./gossip-tags.ts";
+import { replicasSeen } from "./known-servers.ts";
+import type { MembersSeen } from "./known-servers.ts";
 import type { Links } from "./links.ts";
 
 export interface ReconcilerDeps {

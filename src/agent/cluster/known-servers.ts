@@ -1,9 +1,13 @@
 import type { ConfigurationMember } from "#base";
+import { replicaOf } from "#cluster/membership";
+import type { Membership } from "#cluster/membership";
 import type { PeerDescription } from "#cluster/replica";
 import type { PeerAddress } from "#cluster/transport";
 import { parseAddress } from "../config/values.ts";
-import type { MembersSeen } from "../dependencies.ts";
-import { TAG } from "./gossip-tags.ts";
+import { REPLICA_ROLE, TAG } from "./gossip-tags.ts";
+
+/** The part of `Membership` that lists members. */
+export type MembersSeen = Pick<Membership, "name" | "members" | "subscribe">;
 
 /**
  * The current addresses of the other servers. The log stores members only by name, because addresses can change. They
@@ -59,4 +63,16 @@ export class PeerAddresses {
     if (!isNamed) return undefined;
     return { host: `${name}${own.host.slice(this.#ownName.length)}`, port: own.port };
   }
+}
+
+const NAMED = { role: TAG.role, isRole: REPLICA_ROLE, replicaId: TAG.replicaId };
+
+/** The other servers that gossip reports as alive; none before gossip has started. */
+export function replicasSeen(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
+  if (membership === undefined) return [];
+  return membership
+    .members()
+    .filter(({ status, name }) => status === "alive" && name !== membership.name)
+    .map((member) => replicaOf(member, NAMED))
+    .filter((replica) => replica !== undefined);
 }
