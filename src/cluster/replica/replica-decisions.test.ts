@@ -13,24 +13,24 @@ test("a repeated committed batch gets the first answer", async () => {
   const batch = encodeBatch([record, record], { nowMs: 1, stamp });
   const first = await replica.appendBatch(batch.slice());
   clock.ms += 1_000;
-  const entries = log.entries.length;
+  const entries = log.lastIndex;
   assert.deepEqual(await replica.appendBatch(batch), { ...first, duplicate: true });
-  assert.equal(log.entries.length, entries);
+  assert.equal(log.lastIndex, entries);
 });
 
 test("a repeated batch that is being written waits for it", async () => {
-  const { log, replica } = await startFixture();
+  const { disk, replica } = await startFixture();
   const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
-  log.automatic = false;
+  disk.holds = "sync";
   const together = [
     replica.append(record, { stamp }),
     replica.append(record, { stamp }),
     replica.append(record),
   ];
-  await log.syncBegun();
+  await disk.held();
   const later = replica.append(record, { stamp });
   assert.ok(await isPending(Promise.race([...together, later])));
-  log.endSync();
+  disk.release();
   const [first, second, other] = await Promise.all(together);
   assert.deepEqual(second, { ...first, duplicate: true });
   assert.deepEqual([first?.duplicate, first?.baseOffset, other?.baseOffset], [false, 0, 1]);
@@ -76,15 +76,15 @@ test("of six batches in flight, the sixth is refused and can be repeated", async
 });
 
 test("a refused sequence is answered after the batches that the decision depends on", async () => {
-  const { log, replica } = await startFixture();
+  const { disk, replica } = await startFixture();
   const producer = await replica.createProducer("");
-  log.automatic = false;
+  disk.holds = "sync";
   const first = replica.append(record, { stamp: { ...producer, sequence: 0 } });
   const gap = replica.append(record, { stamp: { ...producer, sequence: 2 } });
   const refused = rejects(gap, "SEQUENCE_GAP", true);
-  await log.syncBegun();
+  await disk.held();
   assert.ok(await isPending(gap));
-  log.endSync();
+  disk.release();
   await Promise.all([first, refused]);
 });
 
@@ -94,11 +94,11 @@ test("unknown producers, gaps and forgotten sequences are refused, and nothing i
   const send = (sequence: number, id = producer.id): Promise<AppendAnswer> =>
     replica.append(record, { stamp: { ...producer, id, sequence } });
   for (let sequence = 0; sequence < 6; sequence++) await send(sequence);
-  const entries = log.entries.length;
+  const entries = log.lastIndex;
   await rejects(send(0, 4711), "UNKNOWN_PRODUCER", true);
   await rejects(send(7), "SEQUENCE_GAP", true);
   await rejects(send(0), "DUPLICATE_SEQUENCE", false);
-  assert.equal(log.entries.length, entries);
+  assert.equal(log.lastIndex, entries);
 });
 
 test("by Kafka's rule, an unknown producer is accepted with its epoch", async () => {
@@ -134,7 +134,7 @@ test("Kafka's rule does not open the producer of another subject", async () => {
 
 test("a new producer fences one of another cluster that has its id", async () => {
   const { log, replica } = await startFixture();
-  const id = (log.entries.at(-1)?.index ?? 0) + 3;
+  const id = log.lastIndex + 3;
   const stamp = { id, epoch: 0, sequence: 0 };
   await replica.append(record, { stamp, adoptsProducer: true });
   assert.deepEqual(await replica.createProducer(""), { id, epoch: 1 });
@@ -195,12 +195,12 @@ test("all parts of a record are compared, except a timestamp assigned by the ser
 // --- conditions -----------------------------------------------------------------------------------
 
 test("of many appends for the same offset one succeeds; the others are refused after it is committed", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, replica } = await startFixture();
+  disk.holds = "sync";
   const appends = Array.from({ length: 10 }, () => replica.append(record, { expectedOffset: 0 }));
-  await log.syncBegun();
+  await disk.held();
   assert.ok(await isPending(Promise.race(appends)));
-  log.endSync();
+  disk.release();
   const settled = await Promise.allSettled(appends);
   assert.deepEqual(
     settled.map(({ status }) => status),
@@ -214,8 +214,8 @@ test("of many appends for the same offset one succeeds; the others are refused a
 });
 
 test("a refusal that depends on no pending entry is answered without a write", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, replica } = await startFixture();
+  disk.holds = "sync";
   await rejects(replica.append(record, { expectedOffset: 9 }), "OFFSET_MISMATCH", true);
 });
 

@@ -1,25 +1,32 @@
 import assert from "node:assert/strict";
+import { setImmediate as afterTurn } from "node:timers/promises";
 import { test } from "node:test";
-import { ProglogError } from "#base";
 import type { AppendAnswer, AppendStream, ConfigurationMember } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import * as limits from "./limits.ts";
-import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
-import { FakeLog } from "./testing/fake-log.ts";
-import { fixtureOptions, isPending, record, rejects, startFixture } from "./testing/harness.ts";
+import {
+  entriesOf,
+  fixtureOptions,
+  isPending,
+  openLogFixture,
+  record,
+  rejects,
+  startFixture,
+} from "./testing/harness.ts";
 
 // --- failures -------------------------------------------------------------------------------------
 
 test("when the log fails, pending appends have an unknown outcome, and others are refused as not appended", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, replica } = await startFixture();
+  disk.holds = "sync";
   const written = replica.append(record);
   const refused = replica.append(record, { expectedOffset: 77 });
-  await log.syncBegun();
+  await disk.held();
   const waiting = replica.append(record);
-  log.die();
+  disk.fail("EIO");
   await rejects(written, "STORAGE_FAILED", false);
   await rejects(refused, "STORAGE_FAILED", true);
   await rejects(waiting, "STORAGE_FAILED", true);
@@ -30,16 +37,21 @@ test("when the log fails, pending appends have an unknown outcome, and others ar
 });
 
 test("a log that failed while idle fails the next append", async () => {
-  const { log, replica } = await startFixture();
-  log.die();
+  const { log, disk, logClock, replica } = await startFixture();
+  disk.holds = "sync";
+  logClock.advance(logLimits.idleFenceMs);
+  await disk.held();
+  disk.fail("EIO");
+  await afterTurn();
+  assert.equal(log.failure?.code, "STORAGE_FAILED", "the fsync of the idle fence has failed");
   await rejects(replica.append(record), "STORAGE_FAILED", false);
 });
 
 test("on a full disk the group is refused, and appends continue when there is space", async () => {
-  const { log, replica } = await startFixture();
+  const { disk, replica } = await startFixture();
   const producer = await replica.createProducer("");
   const stamp = { ...producer, sequence: 0 };
-  log.automatic = false;
+  disk.holds = "write";
   const stream: AppendStream = {};
   const sent = [
     replica.append(record),
@@ -47,11 +59,11 @@ test("on a full disk the group is refused, and appends continue when there is sp
     replica.append(record, { stamp }),
     replica.append(record, { stream }),
   ].map((append) => rejects(append, "RESOURCE_EXHAUSTED", true));
-  await log.syncBegun();
+  await disk.held();
   const behind = rejects(replica.append(record, { stream }), "RESOURCE_EXHAUSTED", true);
   const free = replica.append(record);
-  log.takeBack();
-  log.automatic = true;
+  disk.fail("ENOSPC");
+  disk.resume();
   await Promise.all([...sent, behind]);
   const answer = await free;
   assert.deepEqual([answer.baseOffset, answer.term], [0, 2], "a new leadership, as after a crash");
@@ -60,14 +72,17 @@ test("on a full disk the group is refused, and appends continue when there is sp
 });
 
 test("entries that were durable before the disk was full are acknowledged", async () => {
-  const { log, replica } = await startFixture();
+  // Each entry has a segment of its own, so one round needs several writes.
+  const { disk, replica } = await startFixture({ segmentBytesMax: 1 });
   const stamp = { ...(await replica.createProducer("")), sequence: 0 };
-  log.automatic = false;
+  disk.holds = "write";
   const kept = replica.append(record, { stamp });
   const lost = replica.append(record);
   const repeated = replica.append(record, { stamp });
-  await log.syncBegun();
-  log.takeBack(1);
+  await disk.held();
+  disk.release();
+  await disk.held();
+  disk.fail("ENOSPC");
   assert.equal((await kept).baseOffset, 0);
   await rejects(lost, "RESOURCE_EXHAUSTED", true);
   assert.equal((await repeated).baseOffset, 0);
@@ -80,7 +95,7 @@ test("a learner added while the disk is full receives messages", async () => {
     send: () => undefined,
     connect: (members: readonly ConfigurationMember[]) => void (connected = members),
   };
-  const { log, replica } = await startFixture(undefined, { peers });
+  const { log, disk, replica } = await startFixture(undefined, { peers });
   const save = log.saveHardState.bind(log);
   let release = (): void => undefined;
   const held = new Promise<void>((resolve) => (release = resolve));
@@ -91,16 +106,16 @@ test("a learner added while the disk is full receives messages", async () => {
       await save(state);
     };
   });
-  log.automatic = false;
+  disk.holds = "write";
   const member = { replicaId: 9, name: "two" };
   const added = replica.members.addLearner(member);
-  await log.syncBegun();
+  await disk.held();
   const lost = rejects(replica.append(record), "UNAVAILABLE", false);
-  log.endSync();
+  disk.release();
   await saving;
-  await log.syncBegun();
-  log.takeBack();
-  log.automatic = true;
+  await disk.held();
+  disk.fail("ENOSPC");
+  disk.resume();
   log.saveHardState = save;
   release();
   await Promise.all([added, lost]);
@@ -109,50 +124,55 @@ test("a learner added while the disk is full receives messages", async () => {
 });
 
 test("below the reserve, new data is refused, duplicates are answered, and log starts are accepted", async () => {
-  const { log, replica } = await startFixture();
+  const { log, disk, logClock, replica } = await startFixture();
+  const setCapacity = async (bytes: number): Promise<void> => {
+    disk.capacityBytes = bytes;
+    // The log reads the free space again when it is asked for admission after this interval.
+    logClock.advance(logLimits.freeBytesCheckIntervalMs);
+    log.admission();
+    await afterTurn();
+  };
   const stamp = { ...(await replica.createProducer("")), sequence: 0 };
   await replica.append(record, { stamp });
   await replica.append(record);
-  log.refusal = new ProglogError("RESOURCE_EXHAUSTED", "nearly full", { notAppended: true });
+  await setCapacity(logLimits.freeBytesMin);
   await rejects(replica.append(record), "RESOURCE_EXHAUSTED", true);
   await rejects(replica.createProducer("new"), "RESOURCE_EXHAUSTED", true);
   assert.equal((await replica.append(record, { stamp })).duplicate, true);
   await replica.deleteBefore(1);
   assert.equal(replica.lowestOffset, 1);
-  log.refusal = undefined;
+  await setCapacity(Infinity);
   assert.equal((await replica.append(record)).baseOffset, 2);
 });
 
 test("with a full disk at the start, the first entry is delayed, not the start", async () => {
-  const producers = new ProducerTable();
-  const log = new FakeLog(producers);
-  log.automatic = false;
+  const { log, disk, producers } = await openLogFixture();
+  disk.holds = "write";
   const starting = Replica.start({ ...fixtureOptions, log, producers });
-  await log.syncBegun();
-  log.takeBack();
+  await disk.held();
+  disk.fail("ENOSPC");
   const replica = await starting;
   assert.equal(replica.servers().servers[0]?.isLeader, false);
   const refused = rejects(replica.append(record), "RESOURCE_EXHAUSTED", true);
-  await log.syncBegun();
-  log.takeBack();
+  await disk.held();
+  disk.fail("ENOSPC");
   await refused;
-  log.automatic = true;
+  disk.resume();
   assert.equal((await replica.append(record)).baseOffset, 0);
-  assert.equal(log.entries[0]?.type, ENTRY_TYPE.noop);
+  assert.equal((await entriesOf(log))[0]?.type, ENTRY_TYPE.noop);
 });
 
 test("too many pending appends are refused, by bytes and by number, until some are answered", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, replica } = await startFixture();
+  disk.holds = "sync";
   const value = new Uint8Array(baseLimits.recordBytesMax);
   const waiting: Promise<AppendAnswer>[] = [];
   for (let bytes = 0; bytes + value.length < baseLimits.proposalsBytesMax; bytes += value.length) {
     waiting.push(replica.append({ value }));
   }
   await rejects(replica.append({ value }), "RESOURCE_EXHAUSTED", true);
-  await log.syncBegun();
-  log.automatic = true;
-  log.endSync();
+  await disk.held();
+  disk.resume();
   await Promise.all(waiting);
   await replica.append({ value });
 
@@ -171,12 +191,12 @@ test("an append with an aborted signal is refused", async () => {
 });
 
 test("an abort rejects the caller, but the append continues", async () => {
-  const { log, clock, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, clock, replica } = await startFixture();
+  disk.holds = "sync";
   const controller = new AbortController();
   const { signal } = controller;
   const written = replica.append(record, { signal });
-  await log.syncBegun();
+  await disk.held();
   const queued = replica.append(record, { signal });
   const other = replica.append(record);
   clock.advance(limits.abandonedSweepIntervalMs);
@@ -185,24 +205,23 @@ test("an abort rejects the caller, but the append continues", async () => {
   clock.advance(limits.abandonedSweepIntervalMs);
   await rejects(written, "DEADLINE_EXCEEDED", false);
   await rejects(queued, "DEADLINE_EXCEEDED", false);
-  log.automatic = true;
-  log.endSync();
+  disk.resume();
   assert.equal((await other).baseOffset, 2);
   clock.advance(limits.abandonedSweepIntervalMs);
   assert.equal(clock.timerCount, 1, "only the retention timer remains");
 });
 
 test("close answers accepted appends, refuses others, and leaves no timers", async () => {
-  const { log, clock, replica } = await startFixture();
+  const { disk, clock, replica } = await startFixture();
   let calls = 0;
   replica.onCommit(() => (calls += 1));
-  log.automatic = false;
+  disk.holds = "sync";
   const append = replica.append(record, { signal: new AbortController().signal });
-  await log.syncBegun();
+  await disk.held();
   const closing = replica.close();
   await rejects(replica.append(record), "UNAVAILABLE", true);
   assert.ok(await isPending(closing));
-  log.endSync();
+  disk.release();
   await append;
   await closing;
   await replica.close();

@@ -1,60 +1,62 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { test } from "node:test";
-import { decodeBatch, encodeBatch, readBatchHeader, silentObserver } from "#base";
+import { decodeBatch, encodeBatch, readBatchHeader, silentObserver, soleVoter } from "#base";
 import type { Configuration } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
+import type { LogStart } from "#storage/log";
 import type { CommitLog } from "../../agent/commit-log.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as logLimits from "../../storage/log/limits.ts";
 import * as limits from "./limits.ts";
-import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
-import { FakeLog } from "./testing/fake-log.ts";
 import {
   bytesOf,
+  entriesOf,
   fixtureOptions,
   isPending,
   offsets,
+  openLogFixture,
   record,
-  recordEntries,
   rejects,
   startFixture,
+  writtenRecords,
 } from "./testing/harness.ts";
 
 // --- start ----------------------------------------------------------------------------------------
 
-test("the leader of an empty log has term 1, and its first entry is a no-op", async () => {
-  const { log, replica } = await startFixture();
-  assert.deepEqual(log.savedHardStates, [], "the vote in term 1 is part of the new log");
+test("the leader of an empty log has term 1, and its first entry is a no-op", async (t) => {
+  const { log, producers } = await openLogFixture();
+  const saves = t.mock.method(log, "saveHardState");
+  await using replica = await Replica.start({ ...fixtureOptions, log, producers });
+  assert.equal(saves.mock.callCount(), 0, "the vote in term 1 is part of the new log");
   assert.equal(replica.term, 1);
   assert.deepEqual(
-    log.entries.map(({ type, term, index }) => ({ type, term, index })),
+    (await entriesOf(log)).map(({ type, term, index }) => ({ type, term, index })),
     [{ type: ENTRY_TYPE.noop, term: 1, index: 1 }],
   );
   assert.equal(log.commitIndex, 1);
   assert.equal((await replica.append(record)).baseOffset, 0);
 });
 
-test("each later start increases the term before anything is appended", async () => {
-  const producers = new ProducerTable();
-  const log = new FakeLog(producers);
+test("each later start increases the term before anything is appended", async (t) => {
+  const { log, producers } = await openLogFixture();
+  const saves = t.mock.method(log, "saveHardState");
   for (const term of [1, 2, 3]) {
     const replica = await Replica.start({ ...fixtureOptions, log, producers });
     assert.equal((await replica.append(record)).term, term);
     await replica.close();
   }
   assert.deepEqual(
-    log.savedHardStates.map(({ term }) => term),
+    saves.mock.calls.map(({ arguments: [saved] }) => saved.term),
     [2, 3],
   );
 });
 
 test("all events have names of the same form", async () => {
-  const producers = new ProducerTable();
   const told: string[] = [];
   const observer = { ...silentObserver, log: (_: unknown, name: string) => void told.push(name) };
-  const log = new FakeLog(producers);
+  const { log, producers } = await openLogFixture();
   await using replica = await Replica.start({ ...fixtureOptions, log, producers, observer });
   await replica.append(record);
   assert.ok(told.includes("replica.became-leader"), told.join());
@@ -62,8 +64,7 @@ test("all events have names of the same form", async () => {
 });
 
 test("existing entries are committed at once", async () => {
-  const producers = new ProducerTable();
-  const log = new FakeLog(producers);
+  const { log, producers } = await openLogFixture();
   await using first = await Replica.start({ ...fixtureOptions, log, producers });
   await first.append(record);
   await using second = await Replica.start({ ...fixtureOptions, log, producers });
@@ -72,15 +73,12 @@ test("existing entries are committed at once", async () => {
 
 test("a log with other voters gets no leader without them", async () => {
   const other = { replicaId: 8, name: "two" };
-  const prepare = (log: FakeLog): void => {
-    const alone = log.control.configuration;
-    const configuration: Configuration = { ...alone, voters: [...alone.voters, other] };
-    Object.defineProperty(log, "hardState", { value: { ...log.hardState, configuration } });
-  };
-  const { log, replica } = await startFixture(prepare);
+  const alone = soleVoter({ replicaId: 7, name: "one" });
+  const configuration: Configuration = { ...alone, voters: [...alone.voters, other] };
+  const { log, replica } = await startFixture({ initial: { configuration, vote: 7 } });
   assert.equal(replica.status.role, "follower");
   await rejects(replica.append(record), "NOT_LEADER", true);
-  assert.equal(log.entries.length, 0);
+  assert.equal(log.lastIndex, 0);
   await replica.close();
 });
 
@@ -109,13 +107,13 @@ test("the replica has the interface that the services use", async () => {
 // --- groups and packing ---------------------------------------------------------------------------
 
 test("nothing is acknowledged before it is durable", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { disk, replica } = await startFixture();
+  disk.holds = "sync";
   const append = replica.append(record);
-  await log.syncBegun();
+  await disk.held();
   assert.ok(await isPending(append));
   assert.equal(replica.highWatermark, 0);
-  log.endSync();
+  disk.release();
   const answer = { baseOffset: 0, recordCount: 1, term: 1, timestampMs: 1_000_000 };
   assert.deepEqual(await append, { ...answer, duplicate: false });
   assert.equal(replica.highWatermark, 1);
@@ -126,7 +124,7 @@ test("single records that arrive together share one batch, in order", async () =
   const values = ["a", "b", "c", "d"];
   const appends = values.map((value) => replica.append({ value: bytesOf(value) }));
   assert.deepEqual(offsets(await Promise.all(appends)), [0, 1, 2, 3]);
-  const [entry, ...more] = recordEntries(log);
+  const [entry, ...more] = await writtenRecords(log);
   assert.ok(entry !== undefined && more.length === 0);
   assert.equal(entry.recordCount, 4);
   const decoded = decodeBatch(entry.payload);
@@ -137,22 +135,22 @@ test("single records that arrive together share one batch, in order", async () =
 });
 
 test("appends that arrive while a group is written share the next group", async () => {
-  const { log, replica } = await startFixture();
-  log.automatic = false;
+  const { log, disk, replica } = await startFixture();
+  disk.holds = "sync";
   const first = replica.append(record);
-  await log.syncBegun();
+  await disk.held();
   const later = [replica.append(record), replica.append(record)];
   await afterTurn();
   later.push(replica.append(record));
-  const before = log.syncCount;
-  log.endSync();
+  const before = disk.syncCount;
+  disk.release();
   await first;
-  await log.syncBegun();
-  log.endSync();
+  await disk.held();
+  disk.release();
   assert.deepEqual(offsets(await Promise.all(later)), [1, 2, 3]);
-  assert.equal(log.syncCount, before + 1);
+  assert.equal(disk.syncCount, before + 1);
   assert.deepEqual(
-    recordEntries(log).map(({ recordCount }) => recordCount),
+    (await writtenRecords(log)).map(({ recordCount }) => recordCount),
     [1, 3],
   );
 });
@@ -171,36 +169,36 @@ test("records with a stamp or an expected offset get their own batch, and the or
   ]);
   assert.deepEqual(offsets(answers), [0, 1, 2, 3, 4, 5, 7]);
   assert.deepEqual(
-    recordEntries(log).map(({ recordCount }) => recordCount),
+    (await writtenRecords(log)).map(({ recordCount }) => recordCount),
     [2, 1, 1, 1, 2, 1],
   );
   assert.deepEqual(
-    recordEntries(log).map(({ payload }) => readBatchHeader(payload).producerId),
+    (await writtenRecords(log)).map(({ payload }) => readBatchHeader(payload).producerId),
     [-1, producer.id, -1, -1, -1, -1],
   );
 });
 
 test("batches and groups stay within their limits", async () => {
-  const { log, replica } = await startFixture();
+  const { log, disk, replica } = await startFixture();
   const value = new Uint8Array(baseLimits.recordBytesMax);
   const appends = Array.from({ length: 9 }, () => replica.append({ value }));
-  const before = log.syncCount;
+  const before = disk.syncCount;
   assert.deepEqual(offsets(await Promise.all(appends)), [0, 1, 2, 3, 4, 5, 6, 7, 8]);
-  for (const entry of recordEntries(log))
+  for (const entry of await writtenRecords(log))
     assert.ok(entry.payload.length <= baseLimits.batchBytesMax);
-  assert.equal(log.syncCount - before, 3, "three records of 1 MiB fit below 4 MiB");
+  assert.equal(disk.syncCount - before, 3, "three records of 1 MiB fit below 4 MiB");
 });
 
 test("one turn decides a limited number of appends, even of empty records", async () => {
-  const { log, replica } = await startFixture();
+  const { log, disk, replica } = await startFixture();
   const appends = Array.from({ length: limits.roundProposalsMax + 1 }, () =>
     replica.append({ value: null }),
   );
-  const before = log.syncCount;
+  const before = disk.syncCount;
   await Promise.all(appends);
-  assert.equal(log.syncCount - before, 2);
+  assert.equal(disk.syncCount - before, 2);
   assert.deepEqual(
-    recordEntries(log).map(({ recordCount }) => recordCount),
+    (await writtenRecords(log)).map(({ recordCount }) => recordCount),
     [limits.roundProposalsMax, 1],
   );
 });
@@ -212,10 +210,10 @@ test("only base offset and leader epoch are written into a client's batch", asyn
   const original = sent.slice();
   const answer = await replica.appendBatch(sent);
   assert.deepEqual([answer.baseOffset, answer.recordCount], [1, 2]);
-  const stored = recordEntries(log)[1]?.payload ?? new Uint8Array();
+  const stored = (await writtenRecords(log))[1]?.payload ?? new Uint8Array();
   assert.equal(readBatchHeader(stored).baseOffset, 1);
   assert.equal(readBatchHeader(stored).leaderEpoch, 1);
-  assert.deepEqual(stored.subarray(16), original.subarray(16));
+  assert.deepEqual(Uint8Array.from(stored.subarray(16)), original.subarray(16));
 });
 
 test("a record without a timestamp gets the server's, and timestamps never decrease", async () => {
@@ -228,7 +226,9 @@ test("a record without a timestamp gets the server's, and timestamps never decre
     [first, second, third].map(({ timestampMs }) => timestampMs),
     [1_000_000, 123, 1_000_000],
   );
-  const times = recordEntries(log).map(({ payload }) => decodeBatch(payload)[0]?.timestampMs);
+  const times = (await writtenRecords(log)).map(
+    ({ payload }) => decodeBatch(payload)[0]?.timestampMs,
+  );
   assert.deepEqual(times, [1_000_000, 123, 1_000_000]);
 });
 
@@ -247,11 +247,11 @@ test("listeners are called whenever the high watermark rises, until they unsubsc
 // --- reads ----------------------------------------------------------------------------------------
 
 test("only committed records are read", async () => {
-  const { log, replica } = await startFixture();
+  const { disk, replica } = await startFixture();
   await replica.append(record);
-  log.automatic = false;
+  disk.holds = "sync";
   const append = replica.append(record);
-  await log.syncBegun();
+  await disk.held();
   assert.equal((await replica.read(0, 1000)).length, 1);
   assert.deepEqual(await replica.read(1, 1000), []);
   assert.deepEqual(replica.readCached(1, 1000), []);
@@ -259,20 +259,20 @@ test("only committed records are read", async () => {
   assert.equal(replica.readCached(2, 1000), undefined);
   const error = await rejects(replica.read(2, 1000), "OFFSET_OUT_OF_RANGE", false);
   assert.deepEqual(error.details, { offset: "2", lowest: "0", highest: "0", next: "1" });
-  log.endSync();
+  disk.release();
   await append;
   assert.equal((await replica.read(1, 1000)).length, 1);
 });
 
 test("a time reached only by uncommitted records has no offset", async () => {
-  const { log, clock, replica } = await startFixture();
+  const { disk, clock, replica } = await startFixture();
   await replica.append(record);
   clock.ms += 1_000;
-  log.automatic = false;
+  disk.holds = "sync";
   const append = replica.append(record);
-  await log.syncBegun();
+  await disk.held();
   assert.equal(await replica.offsetAtTime(clock.ms), undefined);
-  log.endSync();
+  disk.release();
   await append;
   assert.equal(await replica.offsetAtTime(clock.ms), 1);
 });
@@ -306,17 +306,18 @@ test("reads with invalid arguments or an aborted signal are refused", async () =
 
 // --- retention ------------------------------------------------------------------------------------
 
-test("a changed retention rule is one entry, and keeps the log start", async () => {
+test("a changed retention rule is one entry, and keeps the log start", async (t) => {
   const { log, replica } = await startFixture();
+  const started = t.mock.method(log, "startAt");
   await Promise.all([replica.append(record), replica.append(record)]);
   await replica.deleteBefore(1);
   await replica.setRetention({ retentionBytes: 5, retentionMs: 6 });
-  const entries = log.entries.length;
+  const entries = log.lastIndex;
   await replica.setRetention({ retentionBytes: 5, retentionMs: 6 });
-  assert.equal(log.entries.length, entries);
+  assert.equal(log.lastIndex, entries);
   const start = { index: 1, offset: 1, retentionBytes: 5, retentionMs: 6 };
   assert.deepEqual(log.control.logStart, start);
-  assert.deepEqual(log.startedAt.at(-1), start);
+  assert.deepEqual(started.mock.calls.at(-1)?.arguments, [start]);
 });
 
 test("the log start never decreases, and never exceeds the committed records", async () => {
@@ -324,37 +325,44 @@ test("the log start never decreases, and never exceeds the committed records", a
   await Promise.all([replica.append(record), replica.append(record), replica.append(record)]);
   await Promise.all([replica.deleteBefore(2), replica.deleteBefore(1)]);
   assert.equal(replica.lowestOffset, 2);
-  const entries = log.entries.length;
+  const entries = log.lastIndex;
   await replica.deleteBefore(1);
-  assert.equal(log.entries.length, entries, "without anything to delete, no entry is appended");
+  assert.equal(log.lastIndex, entries, "without anything to delete, no entry is appended");
   await rejects(replica.deleteBefore(4), "OFFSET_OUT_OF_RANGE", false);
   await rejects(replica.read(1, 10), "OFFSET_OUT_OF_RANGE", false);
-  assert.equal(log.startedAt.at(-1)?.offset, 2);
+  assert.equal(log.lowestOffset, 2);
 });
 
-test("retention runs periodically and continues unfinished deletions", async () => {
+test("retention runs periodically and continues unfinished deletions", async (t) => {
   const { log, clock, replica } = await startFixture();
+  let planned: LogStart | undefined;
+  let segmentsLeft = 0;
+  const startAt = log.startAt.bind(log);
+  t.mock.method(log, "planRetention", () => planned);
+  const started = t.mock.method(log, "startAt", (start: LogStart) =>
+    startAt(start).then(() => segmentsLeft),
+  );
   await replica.append(record);
-  const passes = log.startedAt.length;
+  const passes = started.mock.callCount();
   clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
-  assert.equal(log.startedAt.length, passes, "nothing to do");
+  assert.equal(started.mock.callCount(), passes, "nothing to do");
 
-  log.planned = { ...log.control.logStart, offset: 1 };
-  log.segmentsLeft = 3;
+  planned = { ...log.control.logStart, offset: 1 };
+  segmentsLeft = 3;
   clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   await afterTurn();
   assert.equal(replica.lowestOffset, 1);
-  assert.equal(log.startedAt.length, passes + 2, "until a call deletes nothing");
+  assert.equal(started.mock.callCount(), passes + 2, "until a call deletes nothing");
 
-  log.planned = undefined;
-  log.segmentsLeft = 0;
+  planned = undefined;
+  segmentsLeft = 0;
   clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
   await afterTurn();
-  assert.equal(log.startedAt.length, passes + 3, "the rest of the same log start");
+  assert.equal(started.mock.callCount(), passes + 3, "the rest of the same log start");
   clock.advance(baseLimits.retentionIntervalMs);
   await afterTurn();
-  assert.equal(log.startedAt.length, passes + 3);
+  assert.equal(started.mock.callCount(), passes + 3);
 });

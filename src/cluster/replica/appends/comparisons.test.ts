@@ -23,68 +23,58 @@ import { Proposal } from "./proposals.ts";
 
 const other: RecordInput = { value: bytesOf("other") };
 
-/** A disk read that the test ends. */
-function heldRead({ log }: Fixture): { readonly end: () => void; readonly fail: () => void } {
-  let end = (): void => undefined;
-  let fail = (): void => undefined;
-  log.diskRead = new Promise((resolve, reject) => {
-    end = resolve;
-    fail = (): void => reject(new ProglogError("DATA_LOSS", "the disk lost the record"));
-  });
-  log.diskRead.catch(() => undefined);
-  return { end, fail };
-}
+/** The log keeps no batch in memory, so each comparison reads the disk. */
+const UNCACHED = { tailCacheBytesMax: 0 };
 
 /**
  * A replica whose producer has appended `record` with `stamp`. The batch is on disk, not in memory.
  */
 async function startWithOriginal(): Promise<Fixture & { readonly stamp: ProducerStamp }> {
-  const fixture = await startFixture();
-  const { log, replica } = fixture;
+  const fixture = await startFixture(UNCACHED);
+  const { replica } = fixture;
   const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
   await replica.append(record, { stamp });
-  log.isCold = true;
   return { ...fixture, stamp };
 }
 
 test("equal records are duplicates independent of compression; different records are not", async () => {
-  const { log, replica } = await startFixture(undefined, { inflate: inflateInPieces });
-  const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
-  const text = { key: bytesOf("k"), value: bytesOf("abc ".repeat(50_000)), headers: [] };
-  const headers = [{ key: "h", value: bytesOf("w") }];
-  const plain = (nowMs: number, second: RecordInput = { ...record, headers }): Uint8Array =>
-    encodeBatch([text, second], { nowMs, stamp });
-  const gzipped = (batch: Uint8Array, level: number): Uint8Array =>
-    compressed(batch, gzipSync(batch.subarray(BATCH_OVERHEAD_BYTES), { level }));
-  const first = gzipped(plain(1), 9);
-  const again = [gzipped(plain(1), 1), gzipped(plain(77), 6), plain(1), first.slice()];
-  const others = [gzipped(plain(1, record), 9), plain(1, other)];
-  assert.notDeepEqual(again[0], first);
-  // In the turn of the first attempt, from memory, and from disk.
-  const sent = replica.appendBatch(first);
-  for (const isCold of [false, false, true]) {
-    log.isCold = isCold;
-    const answers = again.map((batch) => replica.appendBatch(batch.slice()));
-    const refused = others.map((batch) =>
-      rejects(replica.appendBatch(batch.slice()), "SEQUENCE_GAP", true),
-    );
-    for (const answer of await Promise.all(answers)) {
-      assert.deepEqual(answer, { ...(await sent), duplicate: true });
+  for (const logOptions of [{}, UNCACHED]) {
+    const { log, replica } = await startFixture(logOptions, { inflate: inflateInPieces });
+    const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+    const text = { key: bytesOf("k"), value: bytesOf("abc ".repeat(50_000)), headers: [] };
+    const headers = [{ key: "h", value: bytesOf("w") }];
+    const plain = (nowMs: number, second: RecordInput = { ...record, headers }): Uint8Array =>
+      encodeBatch([text, second], { nowMs, stamp });
+    const gzipped = (batch: Uint8Array, level: number): Uint8Array =>
+      compressed(batch, gzipSync(batch.subarray(BATCH_OVERHEAD_BYTES), { level }));
+    const first = gzipped(plain(1), 9);
+    const again = [gzipped(plain(1), 1), gzipped(plain(77), 6), plain(1), first.slice()];
+    const others = [gzipped(plain(1, record), 9), plain(1, other)];
+    assert.notDeepEqual(again[0], first);
+    // In the turn of the first attempt, and then from memory or from disk.
+    const sent = replica.appendBatch(first);
+    for (let attempt = 0; attempt < 2; attempt++) {
+      const answers = again.map((batch) => replica.appendBatch(batch.slice()));
+      const refused = others.map((batch) =>
+        rejects(replica.appendBatch(batch.slice()), "SEQUENCE_GAP", true),
+      );
+      for (const answer of await Promise.all(answers)) {
+        assert.deepEqual(answer, { ...(await sent), duplicate: true });
+      }
+      await Promise.all(refused);
     }
-    await Promise.all(refused);
+    assert.equal(log.nextOffset, 2);
   }
-  assert.equal(log.nextOffset, 2);
 });
 
-test("while a repeated batch is read, its producer waits in order, and other appends continue", async () => {
-  const fixture = await startFixture();
-  const { log, replica } = fixture;
+test("while a repeated batch is read, its producer waits in order, and other appends continue", async (t) => {
+  const { log, disk, replica } = await startFixture(UNCACHED);
   const [a, b] = [await replica.createProducer("a"), await replica.createProducer("b")];
   const send = (stamp: ProducerStamp, its = record): Promise<AppendAnswer> =>
     replica.append(its, { stamp });
   for (const sequence of [0, 1]) await send({ ...a, sequence });
-  log.isCold = true;
-  const disk = heldRead(fixture);
+  const reads = t.mock.method(log, "readBatches");
+  disk.holds = "read";
   const stream: AppendStream = {};
   const inStream = (its: RecordInput, stamp?: ProducerStamp): Promise<AppendAnswer> =>
     replica.append(its, { stream, stamp });
@@ -93,20 +83,23 @@ test("while a repeated batch is read, its producer waits in order, and other app
   const going = [send({ ...b, sequence: 0 }), replica.append(record), send({ ...b, sequence: 1 })];
   assert.deepEqual(offsets(await Promise.all(going)), [2, 3, 4]);
   assert.ok(await isPending(Promise.race([...waiting, ...streamed])));
-  disk.end();
+  disk.resume();
   const answers = await Promise.all([...waiting, ...streamed]);
   assert.deepEqual(
     answers.map(({ duplicate }) => duplicate),
     [true, true, true, false, true, false],
   );
   assert.deepEqual(offsets(answers.slice(0, 3)), [0, 0, 1]);
-  assert.deepEqual([...log.readOffsets].sort(), [0, 1], "each batch is read once");
+  assert.deepEqual(
+    reads.mock.calls.map(({ arguments: [offset] }) => offset).sort(),
+    [0, 1],
+    "each batch is read once",
+  );
   await rejects(send({ ...a, sequence: 0 }, other), "SEQUENCE_GAP", true);
 });
 
 test("after a refused repetition, later appends of the stream are refused, even if it needed a disk read", async () => {
-  const fixture = await startWithOriginal();
-  const { log, replica, stamp } = fixture;
+  const { log, replica, stamp } = await startWithOriginal();
   const stream: AppendStream = {};
   await Promise.all([
     rejects(replica.append(other, { stamp, stream }), "SEQUENCE_GAP", true),
@@ -116,52 +109,57 @@ test("after a refused repetition, later appends of the stream are refused, even 
 });
 
 test("a producer that is fenced while its batch is read gets `PRODUCER_FENCED`", async () => {
-  const fixture = await startWithOriginal();
-  const { replica, stamp } = fixture;
-  const disk = heldRead(fixture);
+  const { disk, replica, stamp } = await startWithOriginal();
+  disk.holds = "read";
   const refused = rejects(replica.append(record, { stamp }), "PRODUCER_FENCED", true);
   await replica.createProducer("p");
-  disk.end();
+  disk.resume();
   await refused;
 });
 
-test("the wait for the disk has a timeout, after which the outcome is unknown", async () => {
-  const fixture = await startWithOriginal();
-  const { log, clock, replica, stamp } = fixture;
-  const disk = heldRead(fixture);
+test("the wait for the disk has a timeout, after which the outcome is unknown", async (t) => {
+  const { log, disk, clock, replica, stamp } = await startWithOriginal();
+  const reads = t.mock.method(log, "readBatches");
+  disk.holds = "read";
   for (let attempt = 0; attempt < 3; attempt++) {
     const refused = rejects(replica.append(record, { stamp }), "UNAVAILABLE", false);
     await isPending(refused);
     clock.advance(limits.comparisonMsMax);
     await refused;
   }
-  disk.end();
+  disk.resume();
   assert.equal((await replica.append(record, { stamp })).duplicate, true);
-  assert.deepEqual(log.readOffsets, [0], "one read served all attempts");
+  assert.deepEqual(
+    reads.mock.calls.map(({ arguments: [offset] }) => offset),
+    [0],
+    "one read served all attempts",
+  );
 });
 
-test("a damaged original is not acknowledged; for a deleted one, the stamp decides", async () => {
-  const fixture = await startWithOriginal();
-  const { log, replica, stamp } = fixture;
-  const disk = heldRead(fixture);
-  disk.fail();
+test("a damaged original is not acknowledged", async () => {
+  const { disk, replica, stamp } = await startWithOriginal();
+  disk.inject({ kind: "read", always: true }, { error: "EIO" });
   for (const its of [record, other]) {
     await rejects(replica.append(its, { stamp }), "DATA_LOSS", false);
   }
-  const later = heldRead(fixture);
+});
+
+test("for a deleted original, the stamp decides", async () => {
+  const { disk, replica, stamp } = await startWithOriginal();
+  disk.holds = "read";
   const answer = replica.append(other, { stamp });
   assert.ok(await isPending(answer));
-  await log.startAt({ index: 9, offset: 1, retentionBytes: 0, retentionMs: 0 });
-  later.end();
+  await replica.deleteBefore(1);
+  // The deletion of a segment closes its file.
+  disk.fail("EBADF");
+  disk.resume();
   assert.equal((await answer).duplicate, true, "deleted during the read");
   assert.equal((await replica.append(other, { stamp })).duplicate, true);
 });
 
 test("while other servers may have the damaged batch, the error allows a retry", async () => {
-  const { log } = await startFixture();
-  log.isCold = true;
-  log.diskRead = Promise.reject(new ProglogError("DATA_LOSS", "the disk lost the record"));
-  log.diskRead.catch(() => undefined);
+  const { log, disk } = await startWithOriginal();
+  disk.inject({ kind: "read", always: true }, { error: "EIO" });
   const batch: ProducerBatch = {
     baseSequence: 0,
     recordCount: 1,

@@ -148,9 +148,9 @@ test("a batch beyond the decompression limit is refused; earlier appends of the 
 });
 
 test("an append refused on arrival does not affect earlier ones of its stream", async () => {
-  const { replica, held, log } = await start();
+  const { disk, replica, held } = await start();
   const stream = {};
-  log.automatic = false;
+  disk.holds = "sync";
   const undecided = replica.append(record, { stream });
   const waiting = [
     replica.appendBatch(packed(), { stream }),
@@ -160,8 +160,7 @@ test("an append refused on arrival does not affect earlier ones of its stream", 
   await rejects(replica.appendBatch(bytesOf("not a batch"), { stream }), "CORRUPT_BATCH", true);
   await rejects(replica.append(record, { stream }), "CORRUPT_BATCH", true);
   await rejects(replica.appendBatch(packed(), { stream }), "CORRUPT_BATCH", true);
-  log.automatic = true;
-  log.endSync();
+  disk.resume();
   await held.endNext();
   await held.endNext();
   assert.deepEqual(offsets(await Promise.all([undecided, ...waiting])), [0, 1, 2, 3]);

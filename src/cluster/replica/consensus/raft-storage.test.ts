@@ -3,12 +3,11 @@ import fc from "fast-check";
 import { describe, test } from "node:test";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { ENTRY_TYPE, heldEntries, silentObserver } from "#base";
+import type { Log } from "#storage/log";
 import type { Entry } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { ProducerTable } from "../producers/producers.ts";
-import { FakeLog } from "../testing/fake-log.ts";
-import { FakeClock } from "../testing/harness.ts";
+import { FakeClock, openLogFixture } from "../testing/harness.ts";
 import { RaftStorage, RaftTail } from "./raft-storage.ts";
 
 const ENTRIES = 40;
@@ -16,22 +15,11 @@ const PAYLOAD_BYTES = 100;
 /** Bytes per second: about one entry. */
 const RATE = PAYLOAD_BYTES;
 
-/** A log that returns four entries per read and records the requested indexes. */
-class SlowLog extends FakeLog {
-  override commitIndex: number = ENTRIES;
-  readonly asked: number[] = [];
-
-  override async readEntries(
-    ...[fromIndex, options]: Parameters<FakeLog["readEntries"]>
-  ): ReturnType<FakeLog["readEntries"]> {
-    this.asked.push(fromIndex);
-    return (await super.readEntries(fromIndex, options)).slice(0, 4);
-  }
-}
-
 interface Behind {
   readonly clock: FakeClock;
-  readonly log: SlowLog;
+  readonly log: Log;
+  /** The first index of each read from the log. */
+  readonly asked: number[];
   readonly storage: RaftStorage;
   /**
    * Requests entries as the core does for a follower, then runs everything that does not wait for a
@@ -40,14 +28,31 @@ interface Behind {
   readonly ask: (index: number) => Promise<"unavailable" | "here">;
 }
 
-async function behind(onAvailable = (): void => undefined): Promise<Behind> {
+interface BehindOptions {
+  readonly commitIndex?: number;
+  readonly firstPayloadBytes?: number;
+  readonly onAvailable?: () => void;
+}
+
+/** The storage of a leader whose log returns at most four entries for each read. */
+async function behind(options: BehindOptions = {}): Promise<Behind> {
+  const { commitIndex = ENTRIES, firstPayloadBytes = PAYLOAD_BYTES } = options;
+  const { onAvailable = (): void => undefined } = options;
   const clock = new FakeClock();
-  const log = new SlowLog(new ProducerTable());
+  const { log } = await openLogFixture();
   for (let index = 1; index <= ENTRIES; index++) {
-    const payload = Buffer.alloc(PAYLOAD_BYTES);
-    const place = { index, term: 1, appendedAt: 1, baseOffset: index - 1, recordCount: 1 };
-    log.entries.push({ type: ENTRY_TYPE.records, ...place, payload });
+    const payload = Buffer.alloc(index === 1 ? firstPayloadBytes : PAYLOAD_BYTES);
+    const position = { index, term: 1, appendedAt: 1, baseOffset: index - 1, recordCount: 1 };
+    log.append({ type: ENTRY_TYPE.records, ...position, payload });
   }
+  await log.sync();
+  log.setCommitIndex(commitIndex);
+  const asked: number[] = [];
+  const readEntries = log.readEntries.bind(log);
+  log.readEntries = async (fromIndex, bounds) => {
+    asked.push(fromIndex);
+    return (await readEntries(fromIndex, bounds)).slice(0, 4);
+  };
   const { configuration, configurationIndex } = log.hardState;
   const initial = {
     hardState: { term: 1, vote: 0, commit: ENTRIES },
@@ -70,21 +75,21 @@ async function behind(onAvailable = (): void => undefined): Promise<Behind> {
     await afterTurn();
     return typeof entries === "string" ? "unavailable" : "here";
   };
-  return { clock, log, storage, ask };
+  return { clock, log, asked, storage, ask };
 }
 
 describe("entries for a follower that is behind", () => {
   test("are read in pieces with a pause after each, which does not delay other reads", async () => {
-    const { clock, log, ask } = await behind();
+    const { clock, asked, ask } = await behind();
     assert.equal(await ask(1), "unavailable");
-    assert.deepEqual(log.asked, [1]);
+    assert.deepEqual(asked, [1]);
     assert.equal(await ask(1), "here");
     assert.equal(await ask(5), "unavailable");
-    assert.deepEqual(log.asked, [1], "the second piece waits");
+    assert.deepEqual(asked, [1], "the second piece waits");
     assert.equal(await ask(1), "here", "loaded entries are available meanwhile");
     clock.advance(10_000);
     await afterTurn();
-    assert.deepEqual(log.asked, [1, 5]);
+    assert.deepEqual(asked, [1, 5]);
     assert.equal(await ask(5), "here");
   });
 
@@ -103,16 +108,15 @@ describe("entries for a follower that is behind", () => {
   });
 
   test("are read at once if pending appends are not committed during the pause", async () => {
-    const { clock, log, ask } = await behind();
-    log.commitIndex = ENTRIES - 1;
+    const { clock, asked, ask } = await behind({ commitIndex: ENTRIES - 1 });
     await ask(1);
     await ask(5);
     clock.advance(limits.catchUpStuckMs - 1);
     await afterTurn();
-    assert.deepEqual(log.asked, [1]);
+    assert.deepEqual(asked, [1]);
     clock.advance(1);
     await afterTurn();
-    assert.deepEqual(log.asked, [1, 5]);
+    assert.deepEqual(asked, [1, 5]);
   });
 
   test("are not read if the log is truncated or closed during the pause", async () => {
@@ -120,20 +124,20 @@ describe("entries for a follower that is behind", () => {
       (storage: RaftStorage) => storage.cut(30),
       (storage: RaftStorage) => storage.close(),
     ]) {
-      const { clock, log, storage, ask } = await behind();
+      const { clock, asked, storage, ask } = await behind();
       await ask(1);
       await ask(5);
       end(storage);
       clock.advance(10_000);
       await afterTurn();
-      assert.deepEqual(log.asked, [1]);
+      assert.deepEqual(asked, [1]);
     }
   });
 });
 
 test("a marker that cannot be read is requested again after a pause", async () => {
   let told = 0;
-  const { clock, log, storage } = await behind(() => told++);
+  const { clock, log, storage } = await behind({ onAvailable: () => told++ });
   log.prefixMarker = () => Promise.resolve(undefined);
   assert.equal(storage.snapshot(), undefined);
   await afterTurn();
@@ -147,10 +151,10 @@ test("a marker that cannot be read is requested again after a pause", async () =
  */
 
 const BYTES_MAX = 40;
-const PLACE = { type: ENTRY_TYPE.records, baseOffset: 0, appendedAt: 0, recordCount: 1 } as const;
+const FIELDS = { type: ENTRY_TYPE.records, baseOffset: 0, appendedAt: 0, recordCount: 1 } as const;
 
 function entry(index: number, term: number, sizeBytes: number): Entry {
-  return { ...PLACE, index, term, payload: new Uint8Array(sizeBytes) };
+  return { ...FIELDS, index, term, payload: new Uint8Array(sizeBytes) };
 }
 
 type Step = readonly [what: "push" | "cut" | "clear", number: number];
@@ -202,12 +206,11 @@ function check(tail: RaftTail, log: readonly Entry[]): void {
 }
 
 test("large entries are counted while they are kept for followers", async () => {
-  const { clock, log, storage, ask } = await behind();
-  const payload = new Uint8Array(baseLimits.entryPayloadBytesMax + 1);
-  const first = { ...(log.entries[0] as Entry), payload };
+  const first = entry(1, 1, baseLimits.entryPayloadBytesMax + 1);
+  const { payload } = first;
+  const { clock, storage, ask } = await behind({ firstPayloadBytes: payload.length });
   const before = heldEntries.bytes;
   const counted = (): number => Math.round((heldEntries.bytes - before) / payload.length);
-  log.entries[0] = first;
   await ask(1);
   assert.equal(counted(), 1);
   storage.stable([1, 2, 3].map((n) => ({ ...first, index: ENTRIES + n })));

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
-import { ProglogError } from "#base";
+import { ProglogError, seededRandom, soleVoter } from "#base";
 import type { AppendAnswer, Clock, ErrorCode, RecordInput } from "#base";
-import { ENTRY_TYPE } from "#storage/log";
-import type { Entry } from "#storage/log";
+import { ENTRY_TYPE, Log } from "#storage/log";
+import type { Entry, LogOptions } from "#storage/log";
 import type { ReplicaOptions } from "../options.ts";
 import { ProducerTable } from "../producers/producers.ts";
 import { Replica } from "../replica.ts";
-import { FakeLog } from "./fake-log.ts";
+import { HoldingDisk } from "./holding-disk.ts";
 
 /** A clock that the test advances. */
 export class FakeClock implements Clock {
@@ -38,23 +38,45 @@ export class FakeClock implements Clock {
   }
 }
 
-export interface Fixture {
-  readonly log: FakeLog;
+export interface LogFixture {
+  readonly log: Log;
+  readonly disk: HoldingDisk;
+  readonly producers: ProducerTable;
+  /** The log has a clock of its own, so that its timers write nothing while a test advances the replica's. */
+  readonly logClock: FakeClock;
+}
+
+export interface Fixture extends LogFixture {
   readonly clock: FakeClock;
   readonly replica: Replica;
 }
 
-/** A leading replica with a log in memory. */
+/** A new log of a sole voter on the simulated disk. It needs no closing. */
+export async function openLogFixture(options: Partial<LogOptions> = {}): Promise<LogFixture> {
+  const [disk, producers, logClock] = [new HoldingDisk(), new ProducerTable(), new FakeClock()];
+  await disk.makeDirectory("/log");
+  const log = await Log.open({
+    directory: "/log",
+    disk,
+    clock: logClock,
+    random: seededRandom(1),
+    state: producers,
+    initial: { configuration: soleVoter({ replicaId: 7, name: "one" }), vote: 7 },
+    ...options,
+  });
+  return { log, disk, producers, logClock };
+}
+
+/** A leading replica on such a log. */
 export async function startFixture(
-  prepare: (log: FakeLog) => void = () => undefined,
+  logOptions: Partial<LogOptions> = {},
   options: Partial<ReplicaOptions> = {},
 ): Promise<Fixture> {
+  const opened = await openLogFixture(logOptions);
+  const { log, producers } = opened;
   const clock = new FakeClock();
-  const producers = new ProducerTable();
-  const log = new FakeLog(producers);
-  prepare(log);
   const replica = await Replica.start({ ...fixtureOptions, log, producers, clock, ...options });
-  return { log, clock, replica };
+  return { ...opened, clock, replica };
 }
 
 export const fixtureOptions: Pick<ReplicaOptions, "replicaId" | "describe"> = {
@@ -68,9 +90,14 @@ export const fixtureOptions: Pick<ReplicaOptions, "replicaId" | "describe"> = {
   }),
 };
 
-/** Entries that contain records. */
-export function recordEntries({ entries }: { readonly entries: readonly Entry[] }): Entry[] {
-  return entries.filter((entry) => entry.type === ENTRY_TYPE.records);
+/** All written entries. */
+export function entriesOf(log: Log): Promise<Entry[]> {
+  return log.readEntries(log.firstIndex, { maxBytes: 64 * 1024 * 1024 });
+}
+
+/** The written entries that contain records. */
+export async function writtenRecords(log: Log): Promise<Entry[]> {
+  return (await entriesOf(log)).filter((entry) => entry.type === ENTRY_TYPE.records);
 }
 
 export function bytesOf(text: string): Uint8Array {
