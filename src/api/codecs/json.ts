@@ -54,16 +54,16 @@ export class JsonList {
   readonly #bytes: Buffer;
   readonly #name: string;
   /** The start and end of each entry, alternately. */
-  readonly #places: readonly number[];
+  readonly #positions: readonly number[];
 
-  constructor(bytes: Buffer, places: readonly number[], name: string) {
+  constructor(bytes: Buffer, positions: readonly number[], name: string) {
     this.#bytes = bytes;
-    this.#places = places;
+    this.#positions = positions;
     this.#name = name;
   }
 
   get length(): number {
-    return this.#places.length / 2;
+    return this.#positions.length / 2;
   }
 
   /** Parses an entry. Throws `INVALID_ARGUMENT` if it is not JSON. */
@@ -72,7 +72,7 @@ export class JsonList {
   }
 
   bytesAt(index: number): Buffer {
-    return this.#bytes.subarray(this.#places[2 * index], this.#places[2 * index + 1]);
+    return this.#bytes.subarray(this.#positions[2 * index], this.#positions[2 * index + 1]);
   }
 }
 
@@ -249,14 +249,14 @@ function unknownField(name: string, field: string, known: ReadonlySet<string>): 
 }
 
 /**
- * Reads a whole number from 0 to `max`, given as a number or a decimal string. `place` is the start
+ * Reads a whole number from 0 to `max`, given as a number or a decimal string. `path` is the start
  * of the error message.
  */
 export function asWholeNumber(
   value: unknown,
   name: string,
   max: number = Number.MAX_SAFE_INTEGER,
-  place?: string,
+  path?: string,
 ): number {
   const written = typeof value === "string" && /^(0|[1-9]\d{0,15})$/.test(value);
   const number = written ? Number(value) : value;
@@ -265,7 +265,7 @@ export function asWholeNumber(
     return number + 0;
   }
   const top = max === Number.MAX_SAFE_INTEGER ? "2^53−1" : String(max);
-  const where = place === undefined ? "" : `${place}: `;
+  const where = path === undefined ? "" : `${path}: `;
   throw invalid(
     `${where}"${name}" must be a whole number from 0 to ${top}, not ${describe(value)}`,
   );

@@ -25,7 +25,7 @@ export function recordToJsonPieces(
 ): Pieces {
   const { offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
   const { headersStart, headerCount } = cursor;
-  const fields = new Fields(bytes);
+  const fields = new RecordBytes(bytes);
   function* parts(): Pieces {
     yield startOfJson(offset, timestampMs, source);
     if (keyStart >= 0) yield* fields.named("key", keyStart, keyEnd);
@@ -56,7 +56,7 @@ function* joined(parts: Pieces): Pieces {
 }
 
 /** The generators use the bytes only through methods that return, so they keep no view of them. */
-class Fields {
+class RecordBytes {
   readonly #bytes: () => Uint8Array;
 
   constructor(bytes: () => Uint8Array) {

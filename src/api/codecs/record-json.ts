@@ -47,23 +47,23 @@ const OPEN_LIST = 0x5b;
 const MARK = Buffer.from("\ufeff");
 
 /**
- * Reads a record from one line; undefined if the line is blank. `place` is the start of the error
+ * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
  * message.
  */
 export function readRecordLine(
   line: Uint8Array,
-  place: string,
+  path: string,
   headersMax: number = baseLimits.recordHeadersMax,
 ): RecordInput | undefined {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const start = startOfRecord(bytes, 0);
   if (start === bytes.length) return undefined;
   if (bytes[start] === OPEN_LIST) {
-    throw invalid(`${place} is a list: each line must be one record, as a JSON object`);
+    throw invalid(`${path} is a list: each line must be one record, as a JSON object`);
   }
   const marksMax = limits.jsonMarksMax * (headersMax / baseLimits.recordHeadersMax);
-  const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, place, marksMax);
-  return readRecord(json, place, headersMax);
+  const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, path, marksMax);
+  return readRecord(json, path, headersMax);
 }
 
 /**
@@ -79,35 +79,35 @@ export function startOfRecord(bytes: Buffer, at: number): number {
 }
 
 /** Reads a record. Unknown fields are rejected. Throws `INVALID_ARGUMENT`. */
-export function readRecord(value: unknown, place: string, headersMax?: number): RecordInput {
-  const object = asObject(value, place);
-  refuseUnknownFields(object, RECORD, place);
-  return readRecordFields(object, place, headersMax);
+export function readRecord(value: unknown, path: string, headersMax?: number): RecordInput {
+  const object = asObject(value, path);
+  refuseUnknownFields(object, RECORD, path);
+  return readRecordFields(object, path, headersMax);
 }
 
 /** Reads the fields of a record from an object that may have others. Throws `INVALID_ARGUMENT`. */
 export function readRecordFields(
   object: JsonObject,
-  place: string,
+  path: string,
   headersMax: number = baseLimits.recordHeadersMax,
 ): RecordInput {
-  const value = readBytes(object, "value", place);
-  if (value === undefined) throw invalid(`${place} has neither "value" nor "value_base64"`);
-  if (fieldOf(object, "offset") === undefined) refuseDestination(object, place);
+  const value = readBytes(object, "value", path);
+  if (value === undefined) throw invalid(`${path} has neither "value" nor "value_base64"`);
+  if (fieldOf(object, "offset") === undefined) refuseDestination(object, path);
   return {
     value,
-    key: readBytes(object, "key", place),
-    headers: readHeaders(fieldOf(object, "headers"), place, headersMax),
-    timestampMs: readTimestamp(object, place),
+    key: readBytes(object, "key", path),
+    headers: readHeaders(fieldOf(object, "headers"), path, headersMax),
+    timestampMs: readTimestamp(object, path),
   };
 }
 
 /** In a new record, these fields would look as if they chose where it is appended. */
-function refuseDestination(object: JsonObject, place: string): void {
+function refuseDestination(object: JsonObject, path: string): void {
   for (const name of ["topic", "partition"]) {
     if (fieldOf(object, name) === undefined) continue;
     throw invalid(
-      `${place} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
+      `${path} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
     );
   }
 }
@@ -117,26 +117,26 @@ function refuseDestination(object: JsonObject, place: string): void {
  * for "none". So a record that was read (it has an offset) may have one, and its copy gets the time
  * of its append. A new record may not.
  */
-function readTimestamp(object: JsonObject, place: string): number | undefined {
+function readTimestamp(object: JsonObject, path: string): number | undefined {
   const timestamp = fieldOf(object, "timestamp_ms");
   const wasRead = fieldOf(object, "offset") !== undefined;
   if (timestamp === undefined) return undefined;
   if (wasRead && Number.isSafeInteger(timestamp) && (timestamp as number) < 0) return undefined;
-  return asWholeNumber(timestamp, "timestamp_ms", Number.MAX_SAFE_INTEGER, place);
+  return asWholeNumber(timestamp, "timestamp_ms", Number.MAX_SAFE_INTEGER, path);
 }
 
 /** Reads `name` as text, or `name_base64` as base64. Undefined if both are absent. */
-function readBytes(object: JsonObject, name: string, place: string): Uint8Array | null | undefined {
+function readBytes(object: JsonObject, name: string, path: string): Uint8Array | null | undefined {
   const text = fieldOf(object, name);
   const base64 = fieldOf(object, `${name}_base64`);
   if (base64 !== undefined) {
-    const field = `${place}: "${name}_base64"`;
-    if (text !== undefined) throw invalid(`${place} has both "${name}" and "${name}_base64"`);
+    const field = `${path}: "${name}_base64"`;
+    if (text !== undefined) throw invalid(`${path} has both "${name}" and "${name}_base64"`);
     if (typeof base64 === "string") return decodeBase64(base64, field);
     throw invalid(`${field} must be a string, not ${describe(base64)}`);
   }
   if (text === undefined || text === null) return text;
-  return readText(text, `${place}: "${name}"`);
+  return readText(text, `${path}: "${name}"`);
 }
 
 function readText(text: unknown, field: string): Uint8Array {
@@ -148,30 +148,26 @@ function readText(text: unknown, field: string): Uint8Array {
   return Buffer.from(text);
 }
 
-function readHeaders(
-  value: unknown,
-  place: string,
-  headersMax: number,
-): RecordHeader[] | undefined {
+function readHeaders(value: unknown, path: string, headersMax: number): RecordHeader[] | undefined {
   if (value === undefined) return undefined;
   if (typeof value !== "object" || value === null) {
     throw invalid(
-      `${place}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
+      `${path}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
     );
   }
   if ((isList(value) ? value : Object.keys(value)).length > headersMax) {
-    throw invalid(`${place} has more than ${headersMax} headers`);
+    throw invalid(`${path} has more than ${headersMax} headers`);
   }
   if (!isList(value)) {
     return Object.entries(value as JsonObject).map(([key, text]) => {
-      const field = `${place}: the header ${quote(key)}`;
+      const field = `${path}: the header ${quote(key)}`;
       refuseLoneSurrogates(key, field);
       return { key, value: text === null ? null : readText(text, field) };
     });
   }
   return Array.from({ length: value.length }, (_, index) => {
     const entry: unknown = value.at(index);
-    const name = `${place}: headers[${index}]`;
+    const name = `${path}: headers[${index}]`;
     const header = asObject(entry, name);
     refuseUnknownFields(header, HEADER_FIELDS, name);
     const key = readHeaderKey(header, name);
@@ -181,10 +177,10 @@ function readHeaders(
   });
 }
 
-/** Reads the key of a header. `place` is the start of the error message. */
-export function readHeaderKey(header: JsonObject, place: string): string {
+/** Reads the key of a header. `path` is the start of the error message. */
+export function readHeaderKey(header: JsonObject, path: string): string {
   const key = fieldOf(header, "key");
-  const field = `${place}: "key"`;
+  const field = `${path}: "key"`;
   if (typeof key !== "string") throw invalid(`${field} must be a string, not ${describe(key)}`);
   refuseLoneSurrogates(key, field);
   return key;

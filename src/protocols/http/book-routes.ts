@@ -19,7 +19,7 @@ import { invalid, type RecordCursor, type RecordHeader, type RecordInput } from 
 import { readRecord, tailsOf } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 
 const BODY_FIELDS: ReadonlySet<string> = new Set(["record"]);
 /** The book's clients send `offset`, `term` and `type` too, which the log assigns. */
@@ -39,7 +39,7 @@ const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
  * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores
  * unknown fields, so they are only named, in `warnings`.
  */
-export async function produceOne(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function produceOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   readQuery(exchange.search, []);
   const body = await exchange.readBody("RECORD_TOO_LARGE");
   const warnings: string[] = [];
@@ -52,7 +52,7 @@ export async function produceOne(context: GatewayContext, exchange: Exchange): P
 }
 
 /** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
-export async function consumeOne(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function consumeOne(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const inQuery = readQuery(exchange.search, ["offset"]).get("offset");
   const body = await exchange.readBody("RECORD_TOO_LARGE");
   if (inQuery !== undefined && body.length > 0) {
@@ -99,23 +99,23 @@ function readBookRecord(json: unknown, warnings: string[]): RecordInput {
 }
 
 /** Undefined if the field is absent. */
-function readBytes(object: JsonObject, name: string, place: string): Uint8Array | null | undefined {
+function readBytes(object: JsonObject, name: string, path: string): Uint8Array | null | undefined {
   const text = fieldOf(object, name);
   if (text === undefined || text === null) return text;
-  if (typeof text === "string") return decodeBase64(text, `${place}"${name}"`);
-  throw invalid(`${place}"${name}" must be bytes as base64, not ${describe(text)}`);
+  if (typeof text === "string") return decodeBase64(text, `${path}"${name}"`);
+  throw invalid(`${path}"${name}" must be bytes as base64, not ${describe(text)}`);
 }
 
 function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {
   if (value === undefined || value === null) return undefined;
   if (!Array.isArray(value)) throw invalid(`"headers" must be a list, not ${describe(value)}`);
   return value.map((entry: unknown, index) => {
-    const place = `headers[${index}]`;
-    const header = asObject(entry, place);
-    reportUnknownFields(header, HEADER_FIELDS, place, warnings);
-    const bytes = readBytes(header, "value", `${place}: `);
+    const path = `headers[${index}]`;
+    const header = asObject(entry, path);
+    reportUnknownFields(header, HEADER_FIELDS, path, warnings);
+    const bytes = readBytes(header, "value", `${path}: `);
     return {
-      key: readHeaderKey(header, place),
+      key: readHeaderKey(header, path),
       value: bytes === undefined ? new Uint8Array() : bytes,
     };
   });

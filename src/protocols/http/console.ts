@@ -8,7 +8,7 @@ import { ProglogError, withFields } from "#base";
 import { declaredLength } from "./body.ts";
 import { builtConsole } from "./console-built.ts";
 import { PAGE, readConsoleDirectory } from "./console-directory.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import type { Headers } from "./origin.ts";
 
 export const CONSOLE_PATH = "/console";
@@ -61,7 +61,7 @@ export function isConsolePath(path: string): boolean {
  * Whether a person has opened `/` in a browser. Programs read records there, and Java's send
  * `Accept: text/html` by default.
  */
-export function isPlainVisit({ path, search, request }: Exchange): boolean {
+export function isPlainVisit({ path, search, request }: HttpExchange): boolean {
   if (path !== "/" || search !== "" || !isRead(request)) return false;
   return declaredLength(request) === 0 && accepts(request.headers.accept, "application/xhtml+xml");
 }
@@ -80,7 +80,7 @@ export class ConsoleFiles {
     this.#directory = directory;
   }
 
-  async answer(exchange: Exchange): Promise<void> {
+  async answer(exchange: HttpExchange): Promise<void> {
     const { path, search, request } = exchange;
     if (!path.startsWith(HOME)) {
       const query = search === "" ? "" : `?${new URLSearchParams(search).toString()}`;

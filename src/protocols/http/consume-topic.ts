@@ -5,7 +5,7 @@ import { endOfRead, inPartition, isBehind } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
-import type { Exchange, Query } from "./exchange.ts";
+import type { HttpExchange, Query } from "./exchange.ts";
 import { tellOfHeldBack } from "./held-back.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
@@ -33,7 +33,7 @@ type Start = Position | readonly number[];
  */
 export async function consumeTopic(
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   { query, kind, follow, limit, lastEventId }: TopicRead,
 ): Promise<void> {
   const hasIds = (readFlag(query, "event_ids") ?? true) && kind === "sse";
@@ -106,7 +106,7 @@ export async function consumeTopic(
 /** `begin` can refuse the read by throwing. The gateway ends the listed streams when it closes. */
 export function sendStream(
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   kind: StreamKind,
   begin: (stream: RecordStream) => void,
 ): void {
@@ -123,7 +123,7 @@ export function sendStream(
  * After an error status, an `EventSource` never connects again, and its page cannot read the error. So it gets status 200
  * at once, and failures in the stream. By the HTML standard, it accepts nothing but events and bypasses caches.
  */
-function isEventSource({ request: { headers } }: Exchange): boolean {
+function isEventSource({ request: { headers } }: HttpExchange): boolean {
   if (headers.accept !== STREAM_TYPES.sse) return false;
   return headers["cache-control"] === "no-cache" || "last-event-id" in headers;
 }
@@ -169,7 +169,7 @@ async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,
   endOf: (log: PartitionReader) => number,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<number[]> {
   if (isOffsets(start)) return partitions.map((log) => start[log.partition] ?? log.lowestOffset);
   const offsets: number[] = [];

@@ -5,7 +5,7 @@ import type { PartitionReader, PartitionTails } from "#server/service";
 import { consumeTopic, sendStream } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
-import type { Exchange, Query } from "./exchange.ts";
+import type { HttpExchange, Query } from "./exchange.ts";
 import { tellOfHeldBack } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
@@ -29,7 +29,10 @@ const PARAMETERS = [
  * record, and events continue with new records, because an `EventSource` reconnects when a stream
  * ends. With `min_offset`, the server first waits until it has that record.
  */
-export async function consumeRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function consumeRecords(
+  context: GatewayContext,
+  exchange: HttpExchange,
+): Promise<void> {
   const { headers, method } = exchange.request;
   const kind: StreamKind = headers.accept?.includes(STREAM_TYPES.sse) === true ? "sse" : "ndjson";
   const query = readQuery(exchange.search, PARAMETERS);
@@ -114,7 +117,7 @@ async function readStart(
   log: PartitionReader,
   query: Query,
   end: number,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<number> {
   const { name, text } = startIn(query);
   if (name === "offset") return asWholeNumber(text, name);
@@ -125,7 +128,7 @@ async function readStart(
 async function checkNotBeyondEnd(
   { log, all }: PartitionTails,
   offset: number,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<void> {
   if (offset >= log.stableOffset) await all.topics.readBarrier(exchange.signal);
   if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);

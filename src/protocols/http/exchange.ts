@@ -39,7 +39,7 @@ export interface ExchangeHost {
 }
 
 /** One request and its answer. */
-export class Exchange {
+export class HttpExchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly path: string;

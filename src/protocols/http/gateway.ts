@@ -27,7 +27,7 @@ import type { OpenRequest } from "./connections.ts";
 import { CONSOLE_PATH, ConsoleFiles, isConsolePath, isPlainVisit, isRead } from "./console.ts";
 import { HTTP_LIMITS } from "./context.ts";
 import type { GatewayContext, HttpLimits, OpenStream, Readiness } from "./context.ts";
-import { Exchange } from "./exchange.ts";
+import { HttpExchange } from "./exchange.ts";
 import type { ExchangeHost } from "./exchange.ts";
 import { Http2Requests } from "./http2-requests.ts";
 import type { StreamReceiver } from "./http2-requests.ts";
@@ -188,7 +188,7 @@ export class HttpGateway implements ExchangeHost {
     open: OpenRequest,
     awaitsContinue: boolean,
   ): void {
-    const exchange = new Exchange(this, request, response, open, awaitsContinue);
+    const exchange = new HttpExchange(this, request, response, open, awaitsContinue);
     this.#unanswered += 1;
     response.once("close", () => {
       this.#unanswered -= 1;
@@ -197,7 +197,7 @@ export class HttpGateway implements ExchangeHost {
     void this.#serve(exchange);
   }
 
-  async #serve(exchange: Exchange): Promise<void> {
+  async #serve(exchange: HttpExchange): Promise<void> {
     const { request, path, open } = exchange;
     const method = request.method ?? "";
     const registry = isRegistryPath(path) ? this.#context.registry : undefined;
@@ -253,7 +253,7 @@ export class HttpGateway implements ExchangeHost {
     }
   }
 
-  async #awaitLogin(login: Promise<Caller>, { response }: Exchange): Promise<Caller> {
+  async #awaitLogin(login: Promise<Caller>, { response }: HttpExchange): Promise<Caller> {
     const caller = await login;
     // A handler would wait for events that are over.
     if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
@@ -263,7 +263,7 @@ export class HttpGateway implements ExchangeHost {
 
   async #serveRegistry(
     registry: RegistryControl,
-    exchange: Exchange,
+    exchange: HttpExchange,
     method: string,
   ): Promise<void> {
     const { request } = exchange;
@@ -279,7 +279,7 @@ export class HttpGateway implements ExchangeHost {
     await answerRegistry(registry, exchange);
   }
 
-  async #serveConsole(exchange: Exchange, method: string): Promise<void> {
+  async #serveConsole(exchange: HttpExchange, method: string): Promise<void> {
     if (this.#console === undefined) {
       const message = "the console is off: start the server with --console";
       throw new ProglogError("UNKNOWN_METHOD", message);
@@ -289,7 +289,7 @@ export class HttpGateway implements ExchangeHost {
   }
 
   /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
-  #enter(gate: Gate, exchange: Exchange, method: string): void {
+  #enter(gate: Gate, exchange: HttpExchange, method: string): void {
     const { response, path } = exchange;
     const caller = exchange.caller ?? gate.callerOf(exchange.open.socket);
     const permission = isRegistryPath(path)

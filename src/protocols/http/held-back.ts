@@ -1,7 +1,7 @@
 import { heldRange, partitionEnds, withFields } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { HELD_BACK_HEADER } from "./origin.ts";
 
@@ -15,7 +15,7 @@ export interface AnsweredRange {
 /** If committed records lie behind the end of a read, the answer says so. `limit` 0: none. */
 export function tellOfHeldBack(
   { topics }: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   ranges: readonly AnsweredRange[],
   limit: number,
 ): void {

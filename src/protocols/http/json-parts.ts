@@ -102,7 +102,7 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   const frame: Buffer[] = [];
   let framedTo = 0;
   let isObject = false;
-  let places: number[] | undefined;
+  let positions: number[] | undefined;
   let entryAt = 0;
   for (let lookAt = STRETCH_BYTES; ;) {
     const { depth } = scanner;
@@ -110,19 +110,19 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
     if (at < 0) break;
     const byte = bytes[at] as number;
     if (depth === 0) isObject = byte === OPEN_OBJECT;
-    if (places === undefined && isObject && depth === 1 && byte === OPEN_LIST) {
-      places = [];
+    if (positions === undefined && isObject && depth === 1 && byte === OPEN_LIST) {
+      positions = [];
       entryAt = at + 1;
       frame.push(bytes.subarray(framedTo, entryAt), Buffer.from(String(lists.length)));
-    } else if (places !== undefined && depth === 2 && (byte === COMMA || byte === CLOSE_LIST)) {
-      const isEmpty = places.length === 0 && byte === CLOSE_LIST && isBlank(bytes, entryAt, at);
-      if (!isEmpty) places.push(entryAt, at);
-      if (places.length > 2 * options.entriesMax) throw tooMany(options.entriesMax);
+    } else if (positions !== undefined && depth === 2 && (byte === COMMA || byte === CLOSE_LIST)) {
+      const isEmpty = positions.length === 0 && byte === CLOSE_LIST && isBlank(bytes, entryAt, at);
+      if (!isEmpty) positions.push(entryAt, at);
+      if (positions.length > 2 * options.entriesMax) throw tooMany(options.entriesMax);
       entryAt = at + 1;
       scanner.count = 0;
       if (byte === CLOSE_LIST) {
-        lists.push(places);
-        places = undefined;
+        lists.push(positions);
+        positions = undefined;
         framedTo = at;
       }
     }
@@ -130,7 +130,7 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
     lookAt = at + STRETCH_BYTES;
     if (loop.isOver) await loop.next();
   }
-  if (places !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
+  if (positions !== undefined) throw invalid(`${name} is not JSON: a list in it has no end`);
   frame.push(bytes.subarray(framedTo));
   const join = (): Buffer => Buffer.concat(frame);
   const json = isLargeJson(bytes)

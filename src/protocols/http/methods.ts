@@ -31,13 +31,13 @@ import type {
 import { callMethod, failureOf } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import { readPosition } from "./position.ts";
 
 export async function answerMethod(
   name: ControlMethodName,
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<void> {
   const values = await readRequest(name, context, exchange);
   const response = await call(name, checkedRequest(name, values), context, exchange);
@@ -51,7 +51,7 @@ export async function call<Name extends ControlMethodName>(
   name: Name,
   request: ControlRequest<Name>,
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<ControlResponse<Name>> {
   // From now on, only the error tells whether something was changed.
   exchange.proposed = true;
@@ -64,7 +64,7 @@ export async function call<Name extends ControlMethodName>(
 }
 
 /** The topic is a parameter on all routes, so that the gateway checks the permission before the body is read. */
-export function topicNameIn({ search }: Exchange): string {
+export function topicNameIn({ search }: HttpExchange): string {
   const name = readQuery(search, ["topic"]).get("topic");
   if (name === undefined) throw invalid('the query parameter "topic" is missing: add ?topic=NAME');
   checkTopicName(name);
@@ -74,7 +74,7 @@ export function topicNameIn({ search }: Exchange): string {
 /** An empty body has no fields. */
 export async function readFields(
   { limits }: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   known: readonly string[],
 ): Promise<JsonObject> {
   const body = await exchange.readBody("BATCH_TOO_LARGE");
@@ -87,7 +87,7 @@ export async function readFields(
 async function readRequest(
   name: ControlMethodName,
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<Plain> {
   const fields = httpFieldsOf(name);
   const topicField = topicFieldOf(name);
@@ -107,7 +107,7 @@ async function readRequest(
 /** The query as if it were a body. A list is separated by commas. */
 function parametersOf(
   fields: readonly Field[],
-  { search }: Exchange,
+  { search }: HttpExchange,
   hasTopic: boolean,
 ): JsonObject {
   const query = readQuery(search, [

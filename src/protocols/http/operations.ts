@@ -5,14 +5,14 @@ import { offsetsOf, offsetsSince, serversFrom } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import { OPENAPI } from "./openapi/document.ts";
 import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
 export const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
 
-export function getServers({ topics, external }: GatewayContext, exchange: Exchange): void {
+export function getServers({ topics, external }: GatewayContext, exchange: HttpExchange): void {
   readQuery(exchange.search, []);
   const { localPort } = exchange.request.socket;
   const { servers, clusterId, term } = serversFrom(localPort, topics.servers(), external);
@@ -31,7 +31,7 @@ export function getServers({ topics, external }: GatewayContext, exchange: Excha
   });
 }
 
-export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function getOffsets(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
@@ -58,23 +58,26 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
 }
 
 /** Succeeds whenever the process answers. */
-export function getHealth(_context: GatewayContext, exchange: Exchange): void {
+export function getHealth(_context: GatewayContext, exchange: HttpExchange): void {
   exchange.json(200, { status: "ok" }, NOT_CACHED);
 }
 
-export function getReadiness({ readiness }: GatewayContext, exchange: Exchange): void {
+export function getReadiness({ readiness }: GatewayContext, exchange: HttpExchange): void {
   const answer = readiness();
   if (!answer.ready) throw new ProglogError("UNAVAILABLE", answer.reason);
   exchange.json(200, { status: "ready" }, NOT_CACHED);
 }
 
-export async function getMetrics({ metrics }: GatewayContext, exchange: Exchange): Promise<void> {
+export async function getMetrics(
+  { metrics }: GatewayContext,
+  exchange: HttpExchange,
+): Promise<void> {
   if (metrics === undefined) {
     throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
   }
   exchange.answer(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
 }
 
-export function getOpenApi(_context: GatewayContext, exchange: Exchange): void {
+export function getOpenApi(_context: GatewayContext, exchange: HttpExchange): void {
   exchange.json(200, OPENAPI);
 }

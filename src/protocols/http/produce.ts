@@ -29,7 +29,7 @@ import { appendRecord, partitionCountFor, partitionerOf } from "#server/service"
 import { declaredLength } from "./body.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
-import type { Exchange, Query } from "./exchange.ts";
+import type { HttpExchange, Query } from "./exchange.ts";
 import { isLargeJson, largeStep, parseJsonParts, readLargeJson, SharedLoop } from "./json-parts.ts";
 import { largeRecordBytesMax } from "../../base/limits.ts";
 import {
@@ -76,7 +76,10 @@ const NDJSON_PARAMETERS: readonly string[] = [
  * consecutive offsets in their order, and either all of them are appended or none. With
  * `partition=all`, the answer also has the `partitions` of the records.
  */
-export async function produceRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function produceRecords(
+  context: GatewayContext,
+  exchange: HttpExchange,
+): Promise<void> {
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
@@ -126,19 +129,16 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
 async function withLargeRecords(
   request: ProduceRequest,
   depthMax: number,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<ProduceRequest> {
   const large = new Map<number, RecordInput>();
   for (let index = 0; index < request.count; index++) {
     const bytes = request.bytesAt?.(index);
-    const place = `record ${index}`;
+    const path = `record ${index}`;
     if (bytes === undefined) large.set(index, await largeStep(() => request.recordAt(index)));
     else if (isLargeJson(bytes)) {
-      const scan = (): Buffer => scanJson(bytes, depthMax, place);
-      large.set(
-        index,
-        await readLargeJson(scan, place, (json) => readRecord(json, place), exchange),
-      );
+      const scan = (): Buffer => scanJson(bytes, depthMax, path);
+      large.set(index, await readLargeJson(scan, path, (json) => readRecord(json, path), exchange));
     }
   }
   const recordAt = (index: number): RecordInput => large.get(index) ?? request.recordAt(index);
@@ -160,7 +160,7 @@ function hasOneRecord(start: Buffer, isNdjson: boolean): boolean {
 
 async function append(
   { topics, clock }: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
 ): Promise<AppendAnswer> {
@@ -188,7 +188,7 @@ async function append(
 /** `partition=all`: one batch for each partition that gets records, and all of them are appended or none. */
 async function appendByKey(
   context: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
 ): Promise<void> {
@@ -222,7 +222,7 @@ async function appendByKey(
 
 async function placeAndAppend(
   { topics, clock }: GatewayContext,
-  exchange: Exchange,
+  exchange: HttpExchange,
   request: ProduceRequest,
   to: AppendTarget,
   partitionCount: number,

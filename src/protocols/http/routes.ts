@@ -4,7 +4,7 @@ import { consumeOne, produceOne } from "./book-routes.ts";
 import { CONSOLE_PATH, isConsolePath } from "./console.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import { answerMethod } from "./methods.ts";
 import {
   getHealth,
@@ -22,7 +22,7 @@ import { search } from "./search.ts";
 import { changeTopic, createTopic, getTopic, getTopics } from "./topic-routes.ts";
 import { work } from "./work.ts";
 
-export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
+export type Handler = (context: GatewayContext, exchange: HttpExchange) => Promise<void> | void;
 
 /** The handlers of a path. `HEAD` is answered like `GET`, without the body. */
 type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;

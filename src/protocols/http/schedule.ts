@@ -4,7 +4,7 @@ import { DEFAULT_TOPIC } from "#base";
 import type { ScheduleChange } from "#base";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import { Fields } from "./fields.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -15,7 +15,7 @@ export const OF_DELAY = ["record", "partition", "id", "delay_ms", "at_ms", "canc
 const OF_CHANGE = new Set([...OF_DELAY, "cron", "time_zone", "dedupe_id", "dedupe_ms"]);
 const OF_BODY = new Set(["changes"]);
 
-export async function schedule(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function schedule(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "create"]);
   const bytes = await exchange.readBody("BATCH_TOO_LARGE");
   // The decoded records take about as much memory again.

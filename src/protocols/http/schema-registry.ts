@@ -2,7 +2,7 @@
 import { messageOf, WIRE_STATUS } from "#api/codecs";
 import type { ProglogError } from "#base";
 import type { RegistryControl } from "#server/service";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 
 const CONTENT_TYPE = "application/vnd.schemaregistry.v1+json";
 
@@ -15,7 +15,10 @@ export function isRegistryPath(path: string): boolean {
   return PATHS.test(path);
 }
 
-export async function answerRegistry(registry: RegistryControl, exchange: Exchange): Promise<void> {
+export async function answerRegistry(
+  registry: RegistryControl,
+  exchange: HttpExchange,
+): Promise<void> {
   const { request, path, search, access, signal } = exchange;
   const method = request.method === "HEAD" ? "GET" : request.method;
   const hasBody = method === "POST" || method === "PUT";

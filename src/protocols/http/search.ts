@@ -12,7 +12,7 @@ import type { FoundRecord, SearchPage, SearchQuery } from "#base";
 import { searchRecords } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { readPosition } from "./position.ts";
@@ -34,7 +34,7 @@ const FIELDS: ReadonlySet<string> = new Set([
  * `POST /v1/search?topic=&partition=`: one page of a search. It changes nothing, but two lists of 1,024
  * offsets do not fit into a URL, and the text should not appear in the logs of proxies.
  */
-export async function search(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function search(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, PARAMETERS);
   const { log, partition = 0, topicEpoch, linearizable } = readTopic(query);
   const asked = readSearch(await exchange.readBody("BATCH_TOO_LARGE"));

@@ -13,7 +13,7 @@ import type {
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 import { errorBody } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import * as limits from "./limits.ts";
 import { FORMATS, lineFormatOf } from "./record-formats.ts";
 import type { StreamKind } from "./record-formats.ts";
@@ -24,7 +24,7 @@ export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
 };
 
 type StreamExchange = Pick<
-  Exchange,
+  HttpExchange,
   "request" | "response" | "call" | "open" | "startStream" | "fail"
 >;
 

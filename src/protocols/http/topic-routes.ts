@@ -23,7 +23,7 @@ import type { TopicInfo, TopicSettings } from "#base";
 import { describeTopic, failureOf, listTopics } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
-import type { Exchange } from "./exchange.ts";
+import type { HttpExchange } from "./exchange.ts";
 import { settingsWarnedMax } from "./limits.ts";
 import { call, flagOf, readFields, topicNameIn } from "./methods.ts";
 
@@ -38,26 +38,26 @@ const OF_CREATION: readonly string[] = [...OF_CHANGE, "if_missing"];
 const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
-export async function getTopics(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const { topics, more } = await listTopics(context.topics, pageIn(exchange), exchange.access);
   exchange.json(200, { topics: topics.map(topicToJson), more });
 }
 
-function pageIn({ search }: Exchange): ListTopicsRequest {
+function pageIn({ search }: HttpExchange): ListTopicsRequest {
   const query = readQuery(search, ["prefix", "after", "limit"]);
   const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
   return { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
 }
 
 /** `GET /v1/topics/describe?topic=`: one topic, as in the list. */
-export async function getTopic({ topics }: GatewayContext, exchange: Exchange): Promise<void> {
+export async function getTopic({ topics }: GatewayContext, exchange: HttpExchange): Promise<void> {
   const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
   exchange.throwIfRevoked();
   exchange.json(200, topicToJson(topic));
 }
 
 /** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
-export async function createTopic(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function createTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
   const body = await readFields(context, exchange, OF_CREATION);
   const ifMissing = flagOf(fieldOf(body, "if_missing") ?? false, "if_missing");
@@ -73,7 +73,7 @@ export async function createTopic(context: GatewayContext, exchange: Exchange): 
 }
 
 /** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
-export async function changeTopic(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function changeTopic(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const name = topicNameIn(exchange);
   const body = await readFields(context, exchange, OF_CHANGE);
   const request = readRequest(name, body);

@@ -7,7 +7,7 @@ import { findPartitions, tailsOf, targetOf } from "#server/service";
 import type { PartitionReader, PartitionTails } from "#server/service";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
-import type { Exchange, Query } from "./exchange.ts";
+import type { HttpExchange, Query } from "./exchange.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
 
 export const TOPIC_PARAMETERS: readonly string[] = [
@@ -28,7 +28,7 @@ export function topicIn(search: string): string {
 export async function tailsIn(
   context: GatewayContext,
   query: Query,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): Promise<PartitionTails> {
   const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
   tellOfOtherPartitions(context, query, exchange);
@@ -43,7 +43,7 @@ export function namesAllPartitions(query: Query): boolean {
 export async function partitionsIn(
   { tails }: GatewayContext,
   query: Query,
-  exchange: Exchange,
+  exchange: HttpExchange,
   countMin: number = 1,
 ): Promise<PartitionReader[]> {
   const logs = await findPartitions(
@@ -58,7 +58,7 @@ export async function partitionsIn(
 export function tellOfOtherPartitions(
   { topics }: GatewayContext,
   query: Query,
-  exchange: Exchange,
+  exchange: HttpExchange,
 ): void {
   const topic = query.get("topic");
   if (topic === undefined || query.has("partition")) return;

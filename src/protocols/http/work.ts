@@ -22,7 +22,7 @@ import type {
 } from "#base";
 import type { GatewayContext } from "./context.ts";
 import { errorBody, JSON_TYPE, readQuery } from "./exchange.ts";
-import type { Exchange, Query } from "./exchange.ts";
+import type { HttpExchange, Query } from "./exchange.ts";
 import { Fields } from "./fields.ts";
 import { isLargeJson, readLargeJson } from "./json-parts.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -62,7 +62,7 @@ const OF_RESULT: ReadonlySet<string> = new Set([
 const OF_OUTPUT: ReadonlySet<string> = new Set(["topic", ...OF_DELAY]);
 
 /** `POST /v1/work?topic=&group=` → `{"leases":[…],"refused":[…],"lag_records":0}`, with any content type. */
-export async function work(context: GatewayContext, exchange: Exchange): Promise<void> {
+export async function work(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, ["topic", "group", "topic_epoch"]);
   // The topics of the outputs are not known before the body is read.
   const body = await exchange.readBody("BATCH_TOO_LARGE", baseLimits.largeRecordBytesMax);

@@ -8,7 +8,7 @@ const MESSAGES_BYTES_MAX = (limits.laneErrorBytesMax * 3) / 4;
 /** What is shown of a cause that is a plain object. It is often a whole request or response, with credentials. */
 const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
 
-/** The value with its causes and their codes. Each gets a share of the room, so that a long message hides no cause. */
+/** The value with its causes and their codes. Each gets a part of the limit, so that a long message hides no cause. */
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
   const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
@@ -16,19 +16,19 @@ export function describeError(thrown: unknown): string {
   return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
 }
 
-/** Short texts leave the rest of their shares to the longer ones. */
+/** Short texts leave the rest of their parts to the longer ones. */
 function shortened(texts: readonly string[]): string[] {
   const sizes = texts.map((text) => utf8Length(text)).sort((a, b) => a - b);
   let leftBytes = MESSAGES_BYTES_MAX;
-  let shareBytes = 0;
+  let partBytes = 0;
   for (const [at, size] of sizes.entries()) {
-    shareBytes = Math.floor(leftBytes / (sizes.length - at));
-    if (size > shareBytes) break;
+    partBytes = Math.floor(leftBytes / (sizes.length - at));
+    if (size > partBytes) break;
     leftBytes -= size;
   }
-  const room = new Uint8Array(shareBytes);
+  const buffer = new Uint8Array(partBytes);
   const encoder = new TextEncoder();
-  return texts.map((text) => text.slice(0, encoder.encodeInto(text, room).read));
+  return texts.map((text) => text.slice(0, encoder.encodeInto(text, buffer).read));
 }
 
 /** The first frames of an error's stack, with a leading space; or nothing. Those of the program's own code are preferred. */

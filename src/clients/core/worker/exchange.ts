@@ -32,7 +32,7 @@ export interface Answer {
   readonly isRepeated: boolean;
 }
 
-export interface ExchangeListener {
+export interface WorkExchangeListener {
   /** The handlers that have no lease. */
   freeSlots(): number;
   runRecords(): number;
@@ -45,7 +45,7 @@ export interface ExchangeListener {
 
 interface Queued {
   readonly result: WorkResult;
-  /** Of its outputs or its error, which share the room in a call. */
+  /** Of its outputs or its error, which count against the same limit of a call. */
   readonly bytes: number;
 }
 
@@ -61,11 +61,11 @@ const NO_RESULTS: readonly WorkResult[] = [];
  * Results are sent in their order, one call after the other. Each result finishes the earlier records of
  * its lease, so one that overtook another could drop that one's outputs.
  */
-export class Exchange {
+export class WorkExchange {
   readonly #ports: WorkerPorts;
   readonly #identity: WorkerIdentity;
   readonly #problems: Problems;
-  readonly #listener: ExchangeListener;
+  readonly #listener: WorkExchangeListener;
   #settings: WorkerSettings;
   #queue = new Deque<Queued>();
   #queuedBytes = 0;
@@ -92,7 +92,7 @@ export class Exchange {
     ports: WorkerPorts,
     identity: WorkerIdentity,
     problems: Problems,
-    listener: ExchangeListener,
+    listener: WorkExchangeListener,
   ) {
     this.#ports = ports;
     this.#identity = identity;

@@ -21,7 +21,7 @@ import { Problems } from "./problems.ts";
 import { type Handler, LOOP_LEFT, Worker } from "./worker.ts";
 
 /** A record on its way to the body of a loop, and the end of its handler. */
-interface Turn {
+interface Handover {
   readonly record: Delivery;
   readonly resolve: () => void;
   readonly reject: (reason: typeof LOOP_LEFT) => void;
@@ -70,28 +70,29 @@ export class GroupConsumer implements Consumer {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Delivery, void, undefined> {
     // The worker starts a record only after the previous one, so the loop always waits for it by then.
-    let offer: (turn: Turn | undefined) => void;
-    const nextOffer = (): Promise<Turn | undefined> => new Promise((resolve) => (offer = resolve));
+    let offer: (handover: Handover | undefined) => void;
+    const nextOffer = (): Promise<Handover | undefined> =>
+      new Promise((resolve) => (offer = resolve));
     const handler = (record: Delivery): Promise<void> =>
       new Promise((resolve, reject) => offer({ record, resolve, reject }));
     const started = this.#start("loop", { handler }, { concurrency: 1 });
     if (started === undefined) return;
     const { worker, ended } = started;
     void ended.then(() => offer(undefined));
-    let turn = await nextOffer();
+    let handover = await nextOffer();
     try {
-      while (turn !== undefined) {
+      while (handover !== undefined) {
         this.#isInLoopBody = true;
-        yield turn.record;
+        yield handover.record;
         this.#isInLoopBody = false;
-        turn.resolve();
-        turn = this.#started === started ? await nextOffer() : undefined;
+        handover.resolve();
+        handover = this.#started === started ? await nextOffer() : undefined;
       }
     } finally {
-      if (turn !== undefined) {
+      if (handover !== undefined) {
         this.#isInLoopBody = false;
         worker.close();
-        turn.reject(LOOP_LEFT);
+        handover.reject(LOOP_LEFT);
         await ended;
       }
     }

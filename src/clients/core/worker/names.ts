@@ -1,17 +1,17 @@
 import { randomId, systemRandom, textPrefix } from "#base";
 
 /** Leaves room for the rest of a name within `consumerNameCharsMax`. */
-const PLACE_CHARS_MAX = 72;
+const HOST_CHARS_MAX = 72;
 
 let processId: string | undefined;
 let workersCount = 0;
 
 /**
- * `<place>:<id of the process>#<number>`. The server takes workers whose names agree before the `#` for one
+ * `<host>:<id of the process>#<number>`. The server takes workers whose names agree before the `#` for one
  * process, which a poison record ends as a whole. The id is random, because containers repeat hosts and pids.
  */
-export function nextWorkerName(place: string): string {
+export function nextWorkerName(host: string): string {
   processId ??= randomId(systemRandom).toString(36);
   workersCount += 1;
-  return `${textPrefix(place, PLACE_CHARS_MAX)}:${processId}#${workersCount}`;
+  return `${textPrefix(host, HOST_CHARS_MAX)}:${processId}#${workersCount}`;
 }

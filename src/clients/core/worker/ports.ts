@@ -36,7 +36,7 @@ export interface WorkerPorts {
   readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
 }
 
-/** Extends leases from a place that handlers cannot block. */
+/** Extends leases from a thread that handlers cannot block. */
 export interface LeaseKeeper {
   /** Repeats this call from the monotonic time `fromMs` on, in place of the one before. */
   keep(request: WorkRequest, fromMs: number): void;

@@ -14,7 +14,7 @@ import { HANDLER_PREFIX, isCalledWithin, named } from "./call-stack.ts";
 import type { Delivery } from "./consumer-types.ts";
 import { Handling } from "./delivery.ts";
 import { describeError, describeOrigin } from "./error-text.ts";
-import { type Answer, Exchange, type WorkerIdentity } from "./exchange.ts";
+import { type Answer, WorkExchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { type LeaseKeeper, nextTurn, type WorkerPorts } from "./ports.ts";
 import { describeRecord, type Problems } from "./problems.ts";
@@ -51,7 +51,7 @@ export class Worker {
   readonly #ports: WorkerPorts;
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
-  readonly #exchange: Exchange;
+  readonly #exchange: WorkExchange;
   /** Each repeats one call. Concurrent batches can have more leases than fit into one. */
   readonly #keepers: LeaseKeeper[] = [];
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
@@ -112,7 +112,7 @@ export class Worker {
       this.#advance();
     });
     const slots = options.size === undefined ? this.#held : this.#batches;
-    this.#exchange = new Exchange(ports, options, problems, {
+    this.#exchange = new WorkExchange(ports, options, problems, {
       freeSlots: () => options.concurrency - slots.size,
       runRecords: () => this.#runRecords,
       answered: (answer) => this.#answered(answer),
@@ -469,7 +469,7 @@ export class Worker {
     for (const held of this.#held.values()) this.#reportDone(held);
   }
 
-  /** A short run lets workers take turns at a partition, and a long one needs fewer commits. */
+  /** A short run lets workers alternate at a partition, and a long one needs fewer commits. */
   #adaptRuns({ next, takenMs }: HeldLease): void {
     const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
     const fitting = Math.floor((next * limits.runMs) / tookMs);
