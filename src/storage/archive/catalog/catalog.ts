@@ -98,15 +98,18 @@ export function deposed({ location }: Pick<ObjectStore, "location">): ProglogErr
 /**
  * An archive as the writer of one epoch knows it, and that writer's only way to change `head`.
  *
- * Invariant: at most one write of `head` has an unknown outcome, and no other write and no sweep
- * begins before `settle` has found it out.
+ * A swap without an answer may have taken effect, or may do so later. Until that is known, the
+ * writer has no version for its next swap, and cannot tell whether the new packs are garbage. So at
+ * most one swap has an unknown outcome, and every `update` and sweep first *settles* it: it repeats
+ * the same bytes with the same condition. If the condition fails, the random token in the stored
+ * `head` shows whether an earlier attempt or another writer has replaced it.
  */
 export class Catalog {
   readonly ports: CatalogPorts;
   /** The store may have packs or pages that `head` does not list. */
   hasGarbage = true;
   readonly #lock = new Semaphore(1);
-  /** The keys of packs that their uploader may still list. */
+  /** The keys of packs that their uploader may still list. A sweep must not delete them. */
   readonly #uploads = new Set<string>();
   #state: CatalogState;
   #version: string | undefined;
@@ -151,7 +154,9 @@ export class Catalog {
     this.#uploads.add(key);
     try {
       await retry(() => store.put(key, body, { signal }));
-      // It replaces a pack, so `verifiedEnd` may have passed it when it is listed.
+      // This pack replaces a listed one, whose entries may be evicted already. The task `verify`
+      // reads only packs after `verifiedEnd`, and the sweep deletes the old pack. So the new one
+      // must be read back before it is listed.
       if (this.verifies && row.before.index < this.head.packsEnd) await this.#readBack(row);
     } catch (error) {
       this.release(row);
@@ -160,6 +165,9 @@ export class Catalog {
     return row;
   }
 
+  /**
+   * Ends the protection of an upload against sweeps. Call it for a pack that has left `head` too.
+   */
   release(row: Row): void {
     this.#uploads.delete(keyOf(row));
     if (this.packs.lastIndexOf(row) < 0) this.hasGarbage = true;
@@ -205,8 +213,12 @@ export class Catalog {
   }
 
   /**
-   * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever
-   * list again. The test is right for all objects that exist while the epoch is this one.
+   * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever list
+   * again. Those are all but the listed ones, the uploads under way, and those that this writer
+   * names later.
+   *
+   * The test would also condemn the objects of a successor. So the sweep must `confirm` the epoch
+   * after it has listed the store.
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
     return this.#lock.run(async () => {
@@ -221,7 +233,10 @@ export class Catalog {
     });
   }
 
-  /** A listed object that is missing is lost only if no successor can have replaced it. */
+  /**
+   * Tells a loss from a deposition. A successor deletes the packs that it replaces, so a missing
+   * object is lost only if the epoch is still this one.
+   */
   async #asOwner<T>(step: () => Promise<T>): Promise<T> {
     try {
       return await step();
@@ -250,7 +265,8 @@ export class Catalog {
     packs: readonly Row[],
   ): Promise<Pick<CatalogState, "pages"> & Pick<Head, "rows">> {
     const { store, retry, signal, pageRowsMax = limits.pageRowsMax } = this.ports;
-    // A claim changes no rows, and must store nothing before its epoch is its own.
+    // A claim changes no rows. It must store no page, because the name would have the epoch of the
+    // former writer, and could overwrite a page of that writer.
     if (packs === this.packs) return { pages: this.#state.pages, rows: this.head.rows };
     const divided = paginate(packs, this.#state.pages, pageRowsMax);
     const pages: Page[] = [];

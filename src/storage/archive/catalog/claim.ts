@@ -4,6 +4,12 @@
  * 1. It reads the archive, and checks the owner and that its log has the last entry.
  * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
  * 3. It reads and checks again, and stores where the tail of the former writers ends.
+ *
+ * Step 1 comes first so that a log that may not continue the archive never deposes its writer. The
+ * end of the tail cannot be stored in step 2: tail objects are stored without a write of `head`,
+ * so the swap succeeds although the former writer has archived more since step 1.
+ *
+ * `writer/session.ts` has a worked example, and what a crash between the steps leaves.
  */
 import { hasCode, misconfigured, printable, ProglogError, systemClock } from "#base";
 import type { Cursor } from "#storage/log";
@@ -79,7 +85,7 @@ export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise
     try {
       return await claimOnce(ports, request);
     } catch (error) {
-      // The former writer has listed a pack between the reading and the write.
+      // The former writer has written `head` between this claim's reading and its swap.
       if (!isDeposed(error) || attempt === limits.claimAttemptsMax) throw error;
     }
   }
@@ -143,11 +149,13 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
     throw firstUploadUnfinished(store, { head: state.head, nextIndex });
   const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
   const catalog = new Catalog(ports, state, first.listing?.version);
-  // Late uploads and deletions for an archive that was here before must not meet the new one's names.
+  // An archive that was here before may have uploads and deletions under way. Keys have the epoch,
+  // so a higher one keeps those requests away from the objects of the new archive.
   const formerEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
   const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, formerEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
-  // A restore must still see that the former owner had entries which the archive lacks.
+  // A take-over for a restore has no log. It keeps the former goal, so that the restore still sees
+  // that the former owner had entries which the archive lacks.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
     const tails = [...head.tails, ...own];
@@ -239,7 +247,8 @@ async function compare(
   { listing, end }: Omit<Inspected, "commitIndex">,
 ): Promise<number> {
   if (log === undefined) return 0;
-  // The barrier follows the listing, so the log has every entry that any leader of its cluster has archived.
+  // Leaders archive only committed entries, and the barrier follows the listing. So this log has
+  // every listed entry, unless the entry is from another log.
   const { firstIndex, commitIndex } = await log.barrier(signal);
   if (listing === undefined || end === undefined) return commitIndex;
   // Neither side can tell the original from the copy, so the advice must destroy neither.
@@ -266,6 +275,8 @@ async function compare(
     const message = "retention deleted entries while the log was compared with its archive";
     throw new ProglogError("UNAVAILABLE", message);
   }
+  // The entries themselves are not compared, only the position after the archive's last one. Behind
+  // a gap the log no longer has that position, and terms and offsets can only have grown since.
   const fits = isGap
     ? cursor.term >= end.term && cursor.offset >= end.offset
     : isSameCursor(cursor, end);

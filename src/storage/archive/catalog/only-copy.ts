@@ -24,7 +24,11 @@ export interface Reliance {
   takeDoubted(): readonly number[];
 }
 
-/** It is never undone, because no server knows whether the others still have cold segments. */
+/**
+ * States in `head` that servers may evict entries. It is never undone, because no server knows
+ * whether the others still have cold segments. The copy of the id is stored first, so that every
+ * marked archive has it.
+ */
 export async function markOnlyCopy(catalog: Catalog): Promise<void> {
   const { store, retry, signal } = catalog.ports;
   const body = bodyOf(Buffer.from(String(catalog.head.archiveId)));

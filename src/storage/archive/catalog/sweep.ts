@@ -1,7 +1,14 @@
 /**
- * Deletes the objects that `head` does not need. A sweep needs no clock, and its deletions may arrive
- * at any later time: names are never used again, and a later `head` lists no object of this epoch or an
- * older one that this writer's last `head` did not list. Keys that proglog does not write stay.
+ * Deletes the objects that `head` does not need. Keys that proglog does not write stay.
+ *
+ * A sweep needs no clock and no lease, because its deletions are harmless however late they arrive:
+ *
+ * - It confirms its epoch after it has listed the keys, so none of them is a successor's.
+ * - A successor lists only its own uploads and what it has inherited in `head`. So a pack or a page
+ *   that this writer has given up is never listed again.
+ * - A tail object that does not count never counts again: `packsEnd` only grows, and the end of an
+ *   epoch is never raised.
+ * - The key of a pack or a page is used only once, so no later upload can be hit.
  */
 import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -44,7 +51,8 @@ async function sweep(
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
     if (keys.length === 0) return;
-    // After the listing, so that no key is that of a later writer or of a new archive in this location.
+    // A successor uploads only after it has raised the epoch. If the epoch is still this one after
+    // the listing, no listed key is a successor's, or that of a new archive in this location.
     await catalog.confirm();
     await store.delete(keys, { signal });
     deleted += keys.length;
@@ -66,8 +74,13 @@ async function sweep(
 }
 
 /**
- * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack has.
- * `head` may be an older copy, and a rebuild leaves out damaged packs, and chooses among others without reading them.
+ * Whether an unlisted pack may have an entry that the log needs, and that no intact listed pack
+ * has.
+ *
+ * Normally an unlisted pack is garbage. But an operator may have put back an older copy of `head`,
+ * or have rebuilt it: a rebuild leaves out damaged packs, and chooses among overlapping ones
+ * without reading them. With tiering no log can upload such entries again, so the sweep first reads
+ * the listed packs that stand for this one.
  */
 async function mayBeLastCopy(
   { head, packs, ports }: Catalog,

@@ -1,4 +1,8 @@
-/** Which tail objects count. No catalog lists them: `head` has only their epochs. */
+/**
+ * Which tail objects *count* as a part of the archive. `head` does not name them, because each
+ * upload would then need a swap. It has only the epochs that have a tail, and where each one ends,
+ * so readers list the store and select by the keys.
+ */
 import { TAIL_PREFIX } from "../packs/row.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
 import type { Head, TailEpoch } from "./head.ts";
@@ -38,7 +42,11 @@ export function isCounted(head: Pick<Head, "packsEnd" | "tails">, object: Listed
   return object.nextIndex > head.packsEnd && object.nextIndex <= end;
 }
 
-/** `listed` is in the order of its keys. */
+/**
+ * Follows the epochs from the end of the packs. It continues past a missing object, because the
+ * later ones can have erasures, and a claim must not end the tail before them. `listed` is in the
+ * order of its keys.
+ */
 export function chainOf(
   head: Pick<Head, "packsEnd" | "tails">,
   listed: readonly ListedTail[],

@@ -156,7 +156,9 @@ export async function withListing<T>(
   const known = new Map<string, Page>();
   const losses = new Set<string>();
   for (let attempt = 0; attempt < limits.viewAttemptsMax; attempt++) {
-    // In this order: a tail object is deleted only after a `head` that no longer needs it.
+    // The tail is listed first. A tail object is deleted only after a `head` has listed a pack with
+    // its entries, so the later `head` covers all that the listing lacks. In the other order, the
+    // old `head` would need objects that are gone, and the archive would seem to end too early.
     const listed = await listTail(store, options);
     const stored = await readHead(store, options);
     const token = stored?.head.token ?? 0;

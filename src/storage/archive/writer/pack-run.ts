@@ -96,7 +96,8 @@ export class PackRun {
         continue;
       }
       const upload = this.#upload(pack, this.nextIndex);
-      // It is awaited later, in its order.
+      // The upload is awaited later, in its order. Until then its failure must not count as
+      // unhandled.
       upload.catch(() => undefined);
       this.#uploading.push(upload);
       this.nextIndex = pack.facts.after.index;
@@ -107,7 +108,11 @@ export class PackRun {
     }
   }
 
-  /** A pack after a gap replaces the whole tail, which has the only copy of the entries before it. */
+  /**
+   * The log has deleted the entries before `firstIndex`, so only the tail can still have them. The
+   * next pack would end after that tail, and the sweep would delete it. So the tail becomes a pack
+   * first.
+   */
   async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
     const { packOfTail } = this.#options;
     if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex)
@@ -126,7 +131,8 @@ export class PackRun {
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (error.code === "OFFSET_OUT_OF_RANGE") return undefined;
-      // Otherwise each attempt until the repair would upload the packs before the damage again.
+      // The log is damaged here, and every run fails until it is repaired. The packs before the
+      // damage are listed, or each of those runs would upload them again.
       if (error.code === "DATA_LOSS" && listAfterMs !== Infinity) await this.#listAll();
       throw error;
     }
@@ -148,7 +154,9 @@ export class PackRun {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
     const isGap = formerEnd > 0 && first > formerEnd;
-    // No pack will have the erasures in the gap, nor those of a tail that could not become a pack.
+    // Erasures enter `head` with the pack that has their entry, and the entries of a gap get no
+    // pack. So this pack brings those that are still known: from the log's state, and from the
+    // tail.
     const known = isGap ? [...pack.earlierErasures, ...(await tailErasures(catalog)).found] : [];
     const missed = known.filter(({ index }) => index >= formerEnd && index < first);
     const row = await catalog.upload(pack);
@@ -166,6 +174,10 @@ export class PackRun {
     await this.#list();
   }
 
+  /**
+   * Lists the uploaded packs. Their erasures enter `head` in the same swap, so no crash separates
+   * them.
+   */
   async #list(): Promise<void> {
     const { catalog, clock, isWithdrawn = () => false, onListed } = this.#options;
     const added = this.#unlisted;

@@ -1,8 +1,12 @@
 /**
  * Uploads entries again whose pack is lost. A new pack has a new name, so no object is overwritten.
  *
- * It must not run beside the `Cleaner`, which could finish an erasure between the reading of a pack here
- * and its listing.
+ * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next
+ * session finds the loss again, and the uploads are garbage for its sweep.
+ *
+ * A repair must not run beside the `Cleaner`. A record could be erased after the repair has read it
+ * from the log. The cleaner would search only the listed packs, and strike the erasure from `head`.
+ * The new pack would then be listed with the record, and nothing would rewrite it.
  */
 import { misconfigured } from "#base";
 import type { Cursor, KnownErasure } from "#storage/log";
@@ -72,7 +76,8 @@ export async function repair(
     do {
       const pack = await source.pack(next, end.index - 1, options);
       rows.push(await catalog.upload(pack));
-      // Those of a lost pack came into `head` with it.
+      // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may
+      // never have.
       if (lost === undefined) erasures.push(...pack.erasures);
       next = pack.facts.after.index;
     } while (lost !== undefined && next < end.index);
