@@ -173,7 +173,7 @@ describe("histories", () => {
     }
   });
 
-  test("I2: a producer's sequence numbers must follow the offsets without a gap", () => {
+  test("P2: a producer's sequence numbers must follow the offsets without a gap", () => {
     const record = (sequence: number, offset: number) => ({ producer: "p", sequence, offset });
     assert.deepEqual(checkSequences([record(1, 9), record(0, 3)]), []);
     assert.equal(checkSequences([record(0, 9), record(1, 3)]).length > 0, true);

@@ -68,7 +68,7 @@ export function checkHistory(operations: readonly Operation[]): Violation[] {
 }
 
 /**
- * I1. Merges all idempotent attempts of a value: from the first that can have stored it to the
+ * P1. Merges all idempotent attempts of a value: from the first that can have stored it to the
  * first response.
  */
 function collapse(attempts: readonly AppendAttempt[], violations: Violation[]): AppendAttempt[] {
@@ -84,7 +84,7 @@ function collapse(attempts: readonly AppendAttempt[], violations: Violation[]): 
     const ok = [known, attempt].filter(({ outcome }) => outcome === "ok");
     if (ok.length === 2 && known.offset !== attempt.offset) {
       const where = `offsets ${known.offset ?? "?"} and ${attempt.offset ?? "?"}`;
-      violations.push({ rule: "I1", message: `"${attempt.value}" was acknowledged at ${where}` });
+      violations.push({ rule: "P1", message: `"${attempt.value}" was acknowledged at ${where}` });
     }
     const first = ok[0];
     byValue.set(attempt.value, {

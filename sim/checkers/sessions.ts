@@ -74,7 +74,7 @@ export interface Sequenced {
 }
 
 /**
- * I2 of histories: a producer's records follow the order of their sequence numbers without a gap.
+ * P2: a producer's records follow the order of their sequence numbers without a gap.
  * `ends` has the last sequence of each producer in an earlier topic with the same name, and is
  * updated. In the new topic, the producer goes on after it, or repeats it if its answer was lost.
  */
@@ -90,7 +90,7 @@ export function checkSequences(
     const isRepeated = !next.has(producer) && sequence === former;
     if (sequence !== expected && !isRepeated) {
       const message = `producer ${producer} has sequence ${sequence} at offset ${offset} instead of ${expected}`;
-      violations.push({ rule: "I2", message });
+      violations.push({ rule: "P2", message });
     }
     next.set(producer, sequence + 1);
   }

@@ -87,7 +87,7 @@ describe("the history of topics", () => {
     assert.deepEqual(rulesOf([sent("x", "info")], [stored("x", 0), stored("x", 1)]), ["R2"]);
     const two = [sent("x", "ok", 0), sent("y", "ok", 1)];
     assert.deepEqual(rulesOf(two, [stored("x", 0, 2, 0), stored("y", 1, 3, 1)]), []);
-    assert.deepEqual(rulesOf(two, [stored("x", 0, 2, 0), stored("y", 1, 3, 2)]), ["I2"]);
+    assert.deepEqual(rulesOf(two, [stored("x", 0, 2, 0), stored("y", 1, 3, 2)]), ["P2"]);
   });
 
   test("a deleted topic and its successor have separate histories", () => {

@@ -36,7 +36,8 @@
  * - R5: the order of offsets agrees with the order of time.
  * - S1: a consumer receives all offsets in order.
  * - D1: all replicas hold the same records, and all acknowledged ones.
- * - I1 and I2 of a history: a producer's record has one offset, and its sequence has no gap.
+ * - P1: a producer's record has one offset.
+ * - P2: the sequence of a producer's records has no gap.
  * - V1: records were appended and read.
  *
  * Topics, whose partitions also follow the rules of histories:
@@ -54,6 +55,8 @@
  *
  * Consumers: W1 to W9, see `sim/consumers/checker.ts`.
  *
+ * Delays: Q1 to Q3, see `sim/delays/checker.ts`.
+ *
  * The archive: A1 to A10, see `sim/archive/auditor.ts`.
  *
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
@@ -61,6 +64,8 @@
  * Compaction: L1 to L7, see `sim/compaction/ledger.ts`.
  *
  * Tiering: E1 to E5, see `sim/tiering/run.ts`.
+ *
+ * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */
 export interface Violation {
   /** A code of the list above, or `assertion` for an error that was thrown. */

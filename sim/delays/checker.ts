@@ -1,9 +1,9 @@
 /**
  * What clients may expect, from their calls and answers and from the records in the topic.
  *
- * - E1: each acknowledged delay is released once, and never early.
- * - E2: nothing is released after its cancellation, replacement or erasure.
- * - E3: a `dedupeId` has one record in a window, and a duplicate has an original.
+ * - Q1: each acknowledged delay is released once, and never early.
+ * - Q2: nothing is released after its cancellation, replacement or erasure.
+ * - Q3: a `dedupeId` has one record in a window, and a duplicate has an original.
  */
 export const DEDUPE_MS = 8_000;
 
@@ -44,27 +44,27 @@ export class DelayChecker {
   }
 
   refused(sent: Sent): void {
-    if (sent.isReleased) this.#report("E2", `${sent.number} was refused, and is in the topic`);
+    if (sent.isReleased) this.#report("Q2", `${sent.number} was refused, and is in the topic`);
     sent.isEnded = true;
   }
 
   duplicate(sent: Sent): void {
     this.refused(sent);
     if (!this.#windows.has(sent.dedupeId ?? ""))
-      this.#report("E3", `${sent.number} duplicates nothing`);
+      this.#report("Q3", `${sent.number} duplicates nothing`);
   }
 
   /** `timestampMs` is the time of the leader. */
   released(number: number, timestampMs: number): void {
     const sent = this.sent[number] as Sent;
-    if (sent.isReleased) this.#report("E1", `${number} was released twice`);
-    if (timestampMs < sent.atMs) this.#report("E1", `${number} was released early`);
-    if (sent.isEnded) this.#report("E2", `${number} was released after its end`);
+    if (sent.isReleased) this.#report("Q1", `${number} was released twice`);
+    if (timestampMs < sent.atMs) this.#report("Q1", `${number} was released early`);
+    if (sent.isEnded) this.#report("Q2", `${number} was released after its end`);
     sent.isReleased = true;
     if (sent.dedupeId === undefined) return;
     const sinceMs = timestampMs - (this.#windows.get(sent.dedupeId) ?? -Infinity);
     if (sinceMs < DEDUPE_MS - this.#skewMs)
-      this.#report("E3", `${number} repeats a dedupeId after ${sinceMs} ms`);
+      this.#report("Q3", `${number} repeats a dedupeId after ${sinceMs} ms`);
     this.#windows.set(sent.dedupeId, timestampMs);
   }
 }

@@ -101,7 +101,7 @@ class DelayRun {
     await this.#run(CALM_MS, () => this.#checker.missing === undefined);
     const { missing } = this.#checker;
     if (missing === undefined || this.#violations.length > 0) return;
-    this.#violations.push({ rule: "E1", message: `${missing.number} was never released` });
+    this.#violations.push({ rule: "Q1", message: `${missing.number} was never released` });
   }
 
   async end(): Promise<RunResult> {

@@ -4,10 +4,18 @@ import { runInFolder } from "./chaos-proof.ts";
 
 /** A planted bug, the faults that reveal it, and the violation that shows it. */
 const SEARCHES = [
-  { bug: "empty-server-answers", only: ["replace"], found: /^A[1-3]:/ },
-  { bug: "empty-server-answers-kafka", only: ["replace"], found: /^A4:.*Kafka/ },
-  { bug: "lagging-server-keeps-readers", only: ["far-behind"], found: /^W1:.*reader/ },
-  { bug: "pause-restarts-absence", only: ["replace"], found: /^W1:.*to be added/ },
+  {
+    bug: "empty-server-answers",
+    only: ["replace"],
+    found: /^(stale-end|short-read|old-record-from-end):/,
+  },
+  { bug: "empty-server-answers-kafka", only: ["replace"], found: /^missing-topic:.*Kafka/ },
+  {
+    bug: "lagging-server-keeps-readers",
+    only: ["far-behind"],
+    found: /^long-repair-wait:.*reader/,
+  },
+  { bug: "pause-restarts-absence", only: ["replace"], found: /^long-repair-wait:.*to be added/ },
 ] as const;
 
 /** A run ends when it finds the bug. A busy machine can need several repairs for that. */

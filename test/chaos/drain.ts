@@ -62,7 +62,7 @@ export async function heal(lab: Lab, watch: Watch, journal: Journal): Promise<nu
     const seconds = HEALED_PATIENCE_MS / 1_000;
     const committed = index ?? "nothing";
     journal.violate(
-      "L1",
+      "no-recovery",
       `not complete ${seconds} s after the end of all faults, ${committed}: ${facts}`,
     );
   }
@@ -85,7 +85,10 @@ export async function drain(
 async function stopAll(lab: Lab, journal: Journal): Promise<void> {
   for (const { at, name } of lab.core) {
     if (await lab.stop(at, STOP_PATIENCE_MS)) continue;
-    journal.violate("X2", `${name} does not shut down within ${STOP_PATIENCE_MS / 1_000} s`);
+    journal.violate(
+      "slow-shutdown",
+      `${name} does not shut down within ${STOP_PATIENCE_MS / 1_000} s`,
+    );
   }
 }
 
@@ -96,7 +99,7 @@ async function fetchBack(lab: Lab, journal: Journal): Promise<void> {
   const late = AbortSignal.timeout(HEALED_PATIENCE_MS);
   for (const { name, dataDir } of lab.core) {
     while (hasColdSegments(dataDir) && !late.aborted) await waitUnless(100, late);
-    if (hasColdSegments(dataDir)) journal.violate("L1", `${name} keeps cold segments`);
+    if (hasColdSegments(dataDir)) journal.violate("no-recovery", `${name} keeps cold segments`);
   }
   await Promise.all(lab.core.map(({ at }) => lab.stop(at, STOP_PATIENCE_MS)));
 }
@@ -171,12 +174,13 @@ function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal:
   for (const { at, name, dataDir } of lab.core) {
     const found = readDirectory(dataDir);
     const { partitions, damage } = readPartitions(dataDir, found);
-    for (const what of [...found.damage, ...damage]) journal.violate("D2", `${name}: ${what}`);
+    for (const what of [...found.damage, ...damage])
+      journal.violate("files-differ", `${name}: ${what}`);
     for (const { index, digest, rest } of found.entries) {
       const other = known.get(index);
       const isOther = digest !== (other?.digest ?? digest) && digest !== undefined;
       if (isOther || rest !== (other?.rest ?? rest)) {
-        journal.violate("D2", `${name} has a different entry ${index} in its files`);
+        journal.violate("files-differ", `${name} has a different entry ${index} in its files`);
       }
       known.set(index, { rest, digest: digest ?? other?.digest });
     }
@@ -190,7 +194,7 @@ function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal:
         const there = text === undefined ? "nothing" : nameOf(text);
         if (there === value) return;
         const message = `${name} returned "${value}" at ${from + n}, its files have ${there ?? "another text"}`;
-        history.violate("D2", message);
+        history.violate("files-differ", message);
       });
     }
   }

@@ -93,14 +93,14 @@ describe("a run is judged", () => {
     ] as const) {
       history.end(history.begin("idempotent", textOf("idempotent-9.0", n)), offset, 1);
     }
-    assert.deepEqual(rulesOf(history), ["I2"]);
+    assert.deepEqual(rulesOf(history), ["P2"]);
   });
 
   test("a later record has an older term", () => {
     const history = goodHistory();
     history.end(history.begin("plain", textOf("plain-0", 0)), 10, 3);
     history.end(history.begin("plain", textOf("plain-0", 1)), 11, 2);
-    assert.deepEqual(rulesOf(history), ["T1"]);
+    assert.deepEqual(rulesOf(history), ["term-order"]);
   });
 
   test("nothing happened", () => {
@@ -113,7 +113,7 @@ describe("a run is judged", () => {
   test("an existing topic is unknown to a server", () => {
     const history = goodHistory();
     history.failed(history.begin("plain", textOf("plain-0", 0)), unknownTopic("orders"));
-    assert.deepEqual(rulesOf(history), ["T3"]);
+    assert.deepEqual(rulesOf(history), ["unknown-topic"]);
   });
 });
 

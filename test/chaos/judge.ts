@@ -36,14 +36,14 @@ export function judge(history: History, drained: Drained | undefined): Violation
   return violations;
 }
 
-/** T1: the terms of acknowledged records never decrease with the offset. */
+/** term-order: the terms of acknowledged records never decrease with the offset. */
 function checkTerms(terms: ReadonlyMap<number, number>): Violation[] {
   let highest = 0;
   let highestAt = 0;
   for (const [offset, term] of [...terms].sort(([a], [b]) => a - b)) {
     if (term < highest) {
       const message = `offset ${offset} is of term ${term}, offset ${highestAt} of ${highest}`;
-      return [{ rule: "T1", message }];
+      return [{ rule: "term-order", message }];
     }
     highest = term;
     highestAt = offset;
@@ -52,7 +52,7 @@ function checkTerms(terms: ReadonlyMap<number, number>): Violation[] {
 }
 
 /**
- * I2: a producer's records have the order in which they were sent, and each acknowledged record has
+ * P2: a producer's records have the order in which they were sent, and each acknowledged record has
  * all earlier ones before it. Deleted records that no reader saw are not checked.
  */
 function checkProducers(history: History): Violation[] {
@@ -68,7 +68,7 @@ function checkProducers(history: History): Violation[] {
     const before = last.get(producer);
     if (before !== undefined && n <= before.n) {
       const message = `${name} at ${offset} is after number ${before.n} at ${before.offset}`;
-      violations.push({ rule: "I2", message });
+      violations.push({ rule: "P2", message });
     }
     const gap = n - (before?.n ?? -1) - 1;
     if (gap > 0) missing.set(producer, (missing.get(producer) ?? 0) + gap);
@@ -78,7 +78,7 @@ function checkProducers(history: History): Violation[] {
   const total = [...missing.values()].reduce((sum, gap) => sum + gap, 0);
   if (total > unseen) {
     const message = `${total} records are missing before later ones of the same producer, and ${unseen} were never read`;
-    violations.push({ rule: "I2", message });
+    violations.push({ rule: "P2", message });
   }
   return violations;
 }

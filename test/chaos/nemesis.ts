@@ -137,7 +137,7 @@ export class Nemesis {
       await waits.calmly(() => this.#play(fault, stage));
     } else if (!stage.isOver) {
       journal.violate(
-        "L1",
+        "no-recovery",
         `servers or clients have not recovered ${CALM_PATIENCE_MS} ms after a storm`,
       );
     }

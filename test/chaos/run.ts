@@ -148,7 +148,7 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     healedMs = await heal(lab, watch, journal);
     loadOver.abort();
     await within(WRITERS_PATIENCE_MS, clients, () =>
-      journal.violate("L2", "clients still wait for answers after the end of all faults"),
+      journal.violate("unanswered", "clients still wait for answers after the end of all faults"),
     );
     tell("the clients have ended");
     for (const [at, part] of parts.entries()) {
@@ -163,7 +163,7 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     loadOver.abort();
     await watch.close();
   }
-  for (const what of lab.surprises) journal.violate("X1", what);
+  for (const what of lab.surprises) journal.violate("unexpected-error", what);
   journal.count("seconds with a healthy majority", Math.round(waits.healthyMs / 1_000));
   const { events = [], missing = {} } = nemesis ?? {};
   const { counts, violations } = journal;
@@ -207,7 +207,7 @@ function sceneOf(shared: Omit<Scene, "random" | "rest" | "load">, seed: number):
 }
 
 function fail(journal: Journal, error: unknown): void {
-  journal.violate("X0", inspect(error));
+  journal.violate("run-failed", inspect(error));
 }
 
 async function keepTime(waits: Waits, watch: Watch, signal: AbortSignal): Promise<void> {

@@ -23,8 +23,8 @@ test("a wait during a repair has the lower limit, and is reported once", async (
     waits.begin(KIND, "a reader waits");
     waits.begin(KIND, "another reader waits").end();
     assert.deepEqual(rulesAfter(2), []);
-    assert.deepEqual(rulesAfter(1), ["W1"]);
-    assert.deepEqual(rulesAfter(10), ["W1", "W2"]);
+    assert.deepEqual(rulesAfter(1), ["long-repair-wait"]);
+    assert.deepEqual(rulesAfter(10), ["long-repair-wait", "long-storm-wait"]);
     return Promise.resolve();
   });
 });
@@ -35,7 +35,7 @@ test("time without a healthy majority, stalls of the test and timeouts do not co
   for (let left = 10; left > 0; left--) waits.tick(TICK_MS, false);
   waits.tick(10 * TICK_MS, true);
   assert.deepEqual(rulesAfter(5), []);
-  assert.deepEqual(rulesAfter(1), ["W2"]);
+  assert.deepEqual(rulesAfter(1), ["long-storm-wait"]);
 });
 
 test("a long wait with timeouts asks for a lasting leader, and keeps its limit", () => {
@@ -46,5 +46,5 @@ test("a long wait with timeouts asks for a lasting leader, and keeps its limit",
   assert.deepEqual([rulesAfter(2), waits.needsLastingLeader], [[], false]);
   plain.end();
   assert.deepEqual([rulesAfter(1), waits.needsLastingLeader], [[], true]);
-  assert.deepEqual([rulesAfter(3), waits.needsLastingLeader], [["W2"], false]);
+  assert.deepEqual([rulesAfter(3), waits.needsLastingLeader], [["long-storm-wait"], false]);
 });

@@ -39,8 +39,8 @@ interface Open {
  * Limits waits in _healthy time_, which passes only while this process runs, and a leader and a majority answer
  * promptly. The report also has the longest calm waits by the clock.
  *
- * - W1: a wait within a calm period, in which one server is being repaired, ends within `calmMs`.
- * - W2: every other wait ends within `stormMs`.
+ * - long-repair-wait: a wait within a calm period, in which one server is being repaired, ends within `calmMs`.
+ * - long-storm-wait: every other wait ends within `stormMs`.
  */
 export class Waits {
   healthyMs = 0;
@@ -134,6 +134,6 @@ export class Waits {
     open.isReported = true;
     const since = `since ${(open.beganMs / 1_000).toFixed(1)} s`;
     const message = `${open.what} ${since}, more than ${limitMs} ms with a healthy majority`;
-    journal.violate(isCalm ? "W1" : "W2", message);
+    journal.violate(isCalm ? "long-repair-wait" : "long-storm-wait", message);
   }
 }

@@ -119,7 +119,10 @@ async function untilCaughtUp(stage: Stage, { at, name }: Place): Promise<void> {
   const hasCaughtUp = (): boolean =>
     watch.hasCaughtUp(at, (index ??= watch.commitIndex()) ?? Infinity);
   if ((await stage.until(hasCaughtUp, REPAIR_PATIENCE_MS)) || stage.isOver) return;
-  histories.journal.violate("L1", `${name} has not caught up after ${REPAIR_PATIENCE_MS} ms`);
+  histories.journal.violate(
+    "no-recovery",
+    `${name} has not caught up after ${REPAIR_PATIENCE_MS} ms`,
+  );
 }
 
 async function appendBallast({ lab, signal }: Stage): Promise<void> {

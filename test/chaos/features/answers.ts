@@ -2,10 +2,10 @@
  * Reads that are not linearizable, at each server over gRPC, HTTP and Kafka's protocol, and by a client of the
  * cluster. Their answers may be old, but not older than what all servers had long before: the _floor_.
  *
- * - A1: the end of a partition, in an answer or in an error, is not below the floor.
- * - A2: a read without `follow` that ends without an error has the records below the floor.
- * - A3: a read from `"end"` returns no record below the floor.
- * - A4: a list of topics has those that all servers had.
+ * - stale-end: the end of a partition, in an answer or in an error, is not below the floor.
+ * - short-read: a read without `follow` that ends without an error has the records below the floor.
+ * - old-record-from-end: a read from `"end"` returns no record below the floor.
+ * - missing-topic: a list of topics has those that all servers had.
  */
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import { connect as connectByHttp } from "../../../src/clients/browser/index.ts";
@@ -74,7 +74,7 @@ async function askEnd(
 ): Promise<number> {
   const { next } = await log.offsets({ signal });
   if (next < offset)
-    history.violate("A1", `${reader} got the end ${next}; all servers had ${offset}`);
+    history.violate("stale-end", `${reader} got the end ${next}; all servers had ${offset}`);
   return next;
 }
 
@@ -87,7 +87,7 @@ function readFrom(start: "start" | "floor"): Probe {
     const end = offsets.length === 0 ? history.deletedTo : (offsets.at(-1) ?? 0) + 1;
     if (offsets.length === RECORDS || end >= offset) return;
     history.violate(
-      "A2",
+      "short-read",
       `${reader} got ${offsets.length} records from ${from}; all servers had ${offset}`,
     );
   };
@@ -103,7 +103,10 @@ const followEnd: Probe = async (log, { offset, history }, reader, signal) => {
     closeSignal,
   })) {
     if (record.offset >= offset) return;
-    history.violate("A3", `${reader} got ${record.offset} from "end"; all servers had ${offset}`);
+    history.violate(
+      "old-record-from-end",
+      `${reader} got ${record.offset} from "end"; all servers had ${offset}`,
+    );
   }
 };
 
@@ -125,7 +128,7 @@ export async function ask(
     if (offset > 0) history.checkError(caught);
     const { code, details, message } = ProglogError.from(caught);
     if (code === "OFFSET_OUT_OF_RANGE" && Number(details["next"]) < offset) {
-      history.violate("A1", `${reader} got "${message}"; all servers had ${offset}`);
+      history.violate("stale-end", `${reader} got "${message}"; all servers had ${offset}`);
     }
     return undefined;
   }
@@ -142,7 +145,10 @@ export async function checkTopics(
   );
   const names = await list().catch(() => undefined);
   const missing = known.find(({ history }) => names?.includes(history.topic) === false);
-  missing?.history.violate("A4", `${reader} got a list of topics without ${missing.history.topic}`);
+  missing?.history.violate(
+    "missing-topic",
+    `${reader} got a list of topics without ${missing.history.topic}`,
+  );
 }
 
 export function answers(scene: Scene): Part {

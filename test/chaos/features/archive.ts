@@ -1,7 +1,7 @@
 /**
  * All servers have a continuous archive.
  *
- * - B1: at the end it is whole, and a server that is restored from it has what the cluster has.
+ * - restore-differs: at the end it is whole, and a server that is restored from it has what the cluster has.
  */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -55,6 +55,9 @@ export function checkRestored(journal: Journal, restored: Contents, original: Co
   try {
     journal.count("restored records compared", assertSame(restored, original));
   } catch (error) {
-    journal.violate("B1", `the restored server differs from the cluster: ${String(error)}`);
+    journal.violate(
+      "restore-differs",
+      `the restored server differs from the cluster: ${String(error)}`,
+    );
   }
 }

@@ -88,7 +88,7 @@ export async function consumers(scene: Scene): Promise<Part> {
       });
       for (const { rule, message } of [...violations, ...judgeBatches(acknowledged, receipts)])
         journal.violate(rule, message);
-      for (const message of workers.surprises) journal.violate("X1", message);
+      for (const message of workers.surprises) journal.violate("unexpected-error", message);
       journal.count("payments that were handled again", repeats);
     },
     close: () => workers[Symbol.asyncDispose](),

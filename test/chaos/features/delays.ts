@@ -1,9 +1,9 @@
 /**
  * Delayed records, each sent with a `dedupeId` until it is acknowledged, and then once more.
  *
- * - E1: each is released once, and not early by the leader's clock.
- * - E2: none is released after its cancellation.
- * - E3: the repetition is a duplicate, with the first id.
+ * - Q1: each is released once, and not early by the leader's clock.
+ * - Q2: none is released after its cancellation.
+ * - Q3: the repetition is a duplicate, with the first id.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, limits, ProglogError } from "../../../src/base/index.ts";
@@ -58,7 +58,7 @@ async function checkTopic(scene: Scene, client: Client, name: string): Promise<v
     await waitUnless(below(random, SPREAD_MS), scene.signal);
     const again = await persist(scene, () => topic.produce({ value }, options));
     if (!again.duplicate || again.id !== id)
-      journal.violate("E3", `${name}: ${value} was accepted twice`);
+      journal.violate("Q3", `${name}: ${value} was accepted twice`);
     if (chance(random, 0.7)) return { at };
     await persist(scene, () => topic.cancel(id));
     return { at, cancelledAt: (await persist(scene, () => topic.offsets(FRESH))).next };
@@ -75,15 +75,15 @@ async function checkTopic(scene: Scene, client: Client, name: string): Promise<v
       ({ cancelledAt }, at) => cancelledAt === undefined && !values.has(at),
     );
     if (count > 0 || isMissing)
-      throw new ProglogError("UNAVAILABLE", `E1: ${name} lacks records, and ${count} are pending`);
-    if (values.size < found.length) journal.violate("E1", `${name} has a record twice`);
+      throw new ProglogError("UNAVAILABLE", `Q1: ${name} lacks records, and ${count} are pending`);
+    if (values.size < found.length) journal.violate("Q1", `${name} has a record twice`);
     return found;
   });
   for (const record of records) {
     const { at, cancelledAt = Infinity } = reminders[Number(record.text())] as Reminder;
-    if (record.timestampMs < at) journal.violate("E1", `${name}: ${record.text()} came early`);
+    if (record.timestampMs < at) journal.violate("Q1", `${name}: ${record.text()} came early`);
     if (record.offset >= cancelledAt)
-      journal.violate("E2", `${name}: ${record.text()} came after its cancellation`);
+      journal.violate("Q2", `${name}: ${record.text()} came after its cancellation`);
     journal.count(RELEASED);
   }
 }

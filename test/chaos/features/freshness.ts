@@ -78,7 +78,7 @@ async function follow(
       history.checkError(caught);
       const { code, details } = ProglogError.from(caught);
       const lowest = Number(details["lowest"]);
-      if (code === "DATA_LOSS") history.violate("S4", `${reader.name}: ${String(caught)}`);
+      if (code === "DATA_LOSS") history.violate("data-loss", `${reader.name}: ${String(caught)}`);
       else if (code === "OFFSET_OUT_OF_RANGE" && lowest > reader.next) reader.next = lowest;
     }
     await waitUnless(LOOK_MS, signal);

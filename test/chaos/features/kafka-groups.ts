@@ -2,7 +2,7 @@
  * A Kafka group whose members come and go reads `payments` with `read_committed`. Besides the rules of
  * `load/ledger.ts`:
  *
- * - G1: the group's offset is not below an acknowledged commit, nor above all requested ones.
+ * - group-offset: the group's offset is not below an acknowledged commit, nor above all requested ones.
  */
 import { once } from "node:events";
 import { below } from "../../../src/base/index.ts";
@@ -46,7 +46,7 @@ export class Commits {
     return (offset) => {
       if (offset >= acknowledged && offset <= this.requested) return;
       const known = `${acknowledged} was acknowledged, and at most ${this.requested} requested`;
-      this.#journal.violate("G1", `the group ${GROUP} is at ${offset}, but ${known}`);
+      this.#journal.violate("group-offset", `the group ${GROUP} is at ${offset}, but ${known}`);
     };
   }
 }

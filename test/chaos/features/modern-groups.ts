@@ -2,8 +2,8 @@
  * Members with `group.protocol=consumer` come and go, and share the partitions of `payments`. As the offset
  * of a partition, each commits the epoch in which it got it.
  *
- * - G2: a member gets no partition that another one has, and is not removed, within a session.
- * - G3: a new owner finds the last acknowledged commit of its partition, or a later one.
+ * - partition-owner: a member gets no partition that another one has, and is not removed, within a session.
+ * - lost-commit: a new owner finds the last acknowledged commit of its partition, or a later one.
  */
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -97,7 +97,7 @@ class Member implements Disposable {
     if (answer === undefined) return;
     if (answer.errorCode !== GROUP_ERROR.none) {
       if (this.#isSure)
-        scene.journal.violate("G2", `${this.#id} got the error ${answer.errorCode}`);
+        scene.journal.violate("partition-owner", `${this.#id} got the error ${answer.errorCode}`);
       this.#reset();
       return;
     }
@@ -107,7 +107,8 @@ class Member implements Disposable {
     this.#sureUntilMs = sentAtMs + SURE_MS;
     for (const partition of this.#partitions.filter((each) => !before.includes(each))) {
       const owners = members.filter((each) => each.#isSure && each.#partitions.includes(partition));
-      if (owners.length > 1) scene.journal.violate("G2", `two members have partition ${partition}`);
+      if (owners.length > 1)
+        scene.journal.violate("partition-owner", `two members have partition ${partition}`);
       await this.#takeOver(partition);
     }
   }
@@ -154,7 +155,10 @@ class Member implements Disposable {
     const found = fetched?.groups[0]?.topics[0]?.partitions[0];
     if (found?.errorCode !== GROUP_ERROR.none) return;
     if (found.committedOffset < known) {
-      scene.journal.violate("G3", `${this.#id} found ${found.committedOffset} after ${known}`);
+      scene.journal.violate(
+        "lost-commit",
+        `${this.#id} found ${found.committedOffset} after ${known}`,
+      );
     }
     const partitions = [{ partitionIndex, committedOffset: this.#epoch, committedMetadata: "" }];
     const committed = await this.#ask(kafka.OFFSET_COMMIT, 9, {

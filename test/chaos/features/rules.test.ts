@@ -53,15 +53,25 @@ test("answers below the floor are wrong, and a refusal is not", async () => {
     offsets: () => Promise.resolve({ next: 1 }),
     records: () => Stream.from([{ offset: 0 }]),
   };
-  assert.deepEqual(await askAll(nearlyEmpty), ["A1", "A2", "A2", "A3"]);
+  assert.deepEqual(await askAll(nearlyEmpty), [
+    "stale-end",
+    "short-read",
+    "short-read",
+    "old-record-from-end",
+  ]);
   const beyond = new ProglogError("OFFSET_OUT_OF_RANGE", "beyond", { details: { next: "0" } });
-  assert.deepEqual(await askAll(failing(beyond)), ["A1", "A1", "A1", "A1"]);
+  assert.deepEqual(await askAll(failing(beyond)), [
+    "stale-end",
+    "stale-end",
+    "stale-end",
+    "stale-end",
+  ]);
   assert.deepEqual(await askAll(failing(new ProglogError("UNAVAILABLE", "not joined"))), []);
   await checkTopics([floor], "a reader", () => Promise.reject(new Error("refused")));
   await checkTopics([floor], "a reader", () => Promise.resolve([floor.history.topic]));
   assert.deepEqual(rules(), []);
   await checkTopics([floor], "a reader", () => Promise.resolve([]));
-  assert.deepEqual(rules(), ["A4"]);
+  assert.deepEqual(rules(), ["missing-topic"]);
 });
 
 test("readers get all of a transaction or nothing, each record at one place, and nothing erased", () => {
@@ -74,19 +84,19 @@ test("readers get all of a transaction or nothing, each record at one place, and
   ledger.checkComplete("reader");
   ledger.saw("reader", 0, 6, textOf(keyOf("a/1", 0)));
   ledger.saw("reader", 0, 5, "");
-  assert.deepEqual(rules(), ["K2", "K3", "K2"]);
+  assert.deepEqual(rules(), ["partial-transaction", "record-moved", "partial-transaction"]);
   const erased = ledger.takeForErasure() ?? assert.fail();
   ledger.saw("reader", 0, 5, "");
   ledger.checkErased(erased, "the old text");
   ledger.setState("a/2", "open");
   ledger.saw("reader", 0, 7, textOf(keyOf("a/2", 0)));
-  assert.deepEqual(rules(), ["K4", "K1"]);
+  assert.deepEqual(rules(), ["erased-read", "uncommitted-read"]);
   checkLast(
     histories,
     { name: "a", partition: 0, begun: 2 },
     { right: "a/1", ahead: "a/2", empty: undefined },
   );
-  assert.deepEqual(rules(), ["K5", "K5"]);
+  assert.deepEqual(rules(), ["last-transaction", "last-transaction"]);
 });
 
 test("the offset of a group is between its acknowledged and its requested commits", () => {
@@ -96,7 +106,7 @@ test("the offset of a group is between its acknowledged and its requested commit
     requested: 7,
   }).check();
   for (const offset of [4, 5, 7, 8]) check(offset);
-  assert.deepEqual(rules(), ["G1", "G1"]);
+  assert.deepEqual(rules(), ["group-offset", "group-offset"]);
 });
 
 test("a restored server has the records of the cluster, and no others", () => {
@@ -110,5 +120,5 @@ test("a restored server has the records of the cluster, and no others", () => {
   checkRestored(histories.journal, two, two);
   checkRestored(histories.journal, one, two);
   checkRestored(histories.journal, two, one);
-  assert.deepEqual(rules(), ["B1", "B1"]);
+  assert.deepEqual(rules(), ["restore-differs", "restore-differs"]);
 });

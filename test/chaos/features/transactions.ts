@@ -2,7 +2,7 @@
  * Kafka's transactions. Each has a payment in every partition, its name in a compacted topic that a table
  * follows, and its number as the offset of a group. Besides the rules of `load/ledger.ts`:
  *
- * - K5: at the end, the table and the group have the last committed transaction of each producer.
+ * - last-transaction: at the end, the table and the group have the last committed transaction of each producer.
  */
 import kafkajs from "kafkajs";
 import type { Producer } from "kafkajs";
@@ -85,7 +85,10 @@ export function checkLast(
   while (number > 0 && !ledger.isCommitted(`${name}/${number}`)) number--;
   for (const [witness, last = `${name}/0`] of Object.entries(found)) {
     if (last === `${name}/${number}`) continue;
-    journal.violate("K5", `${witness} has ${last}, but ${name}/${number} was committed last`);
+    journal.violate(
+      "last-transaction",
+      `${witness} has ${last}, but ${name}/${number} was committed last`,
+    );
   }
 }
 

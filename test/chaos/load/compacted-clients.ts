@@ -95,7 +95,7 @@ function checkError(model: CompactedPartition, name: string, caught: unknown): v
   const { code, message, details } = ProglogError.from(caught);
   const isCut = code === "OFFSET_OUT_OF_RANGE" && Number(details["lowest"]) > 0;
   if (isCut || code === "DATA_LOSS" || code === "INTERNAL") {
-    model.violate("S4", `${name} got ${code}: ${message}`);
+    model.violate("data-loss", `${name} got ${code}: ${message}`);
   }
 }
 

@@ -34,19 +34,19 @@ describe("the checker of a compacted partition", () => {
   test("finds a repeated record", () => {
     const { read, rules } = written();
     read([0, 1, 2, 1]);
-    assert.deepEqual(rules(), ["C1"]);
+    assert.deepEqual(rules(), ["compacted-order"]);
   });
 
   test("finds a record at another offset", () => {
     const { model, rules } = written();
     model.begin("reader", 0, false).saw(0, model.send(1));
-    assert.deepEqual(rules(), ["C1"]);
+    assert.deepEqual(rules(), ["compacted-order"]);
   });
 
   test("finds that the last value of a key is missing", () => {
     const { read, values, rules } = written();
     read(values.slice(1));
-    assert.deepEqual(rules(), ["C2"]);
+    assert.deepEqual(rules(), ["compacted-gap"]);
   });
 
   test("finds a removed record that returns, unless the server may be behind", () => {
@@ -55,19 +55,19 @@ describe("the checker of a compacted partition", () => {
     read(ALL);
     assert.deepEqual(rules(), []);
     read(ALL, true);
-    assert.deepEqual(rules(), ["C3"]);
+    assert.deepEqual(rules(), ["compacted-returns"]);
   });
 
   test("finds a deleted key that returns", () => {
     const { model, records, read, last, rules } = written();
     const tombstones = last.filter((offset) => records[offset]?.value === null);
     model.checkTable("reader", read(ALL.filter((offset) => !tombstones.includes(offset))), END);
-    assert.deepEqual(rules(), ["C4"]);
+    assert.deepEqual(rules(), ["compacted-end"]);
   });
 
   test("finds that acknowledged records at the end are lost", () => {
     const { model, read, rules } = written();
     model.checkTable("reader", read(ALL.slice(0, -1)), END - 1);
-    assert.deepEqual(rules(), ["C4"]);
+    assert.deepEqual(rules(), ["compacted-end"]);
   });
 });

@@ -27,10 +27,10 @@ const TOMBSTONE_SHARE = 1 / 4;
  * What clients know about a partition of the compacted topic. The record of each offset is fixed in
  * advance, and appended only with that expected offset. So an unknown outcome hides nothing but the end.
  *
- * - C1: a stream returns rising offsets, each with its record.
- * - C2: a record is missing only if it is a tombstone, or if a later one with its key was sent.
- * - C3: a linearizable read returns no record that was missing before it began.
- * - C4: at the end, each server has the last values, and no deleted key.
+ * - compacted-order: a stream returns rising offsets, each with its record.
+ * - compacted-gap: a record is missing only if it is a tombstone, or if a later one with its key was sent.
+ * - compacted-returns: a linearizable read returns no record that was missing before it began.
+ * - compacted-end: at the end, each server has the last values, and no deleted key.
  */
 export class CompactedPartition {
   readonly partition: number;
@@ -74,13 +74,16 @@ export class CompactedPartition {
       const sent = this.#records[offset];
       if (offset < next || sent?.key !== key || sent.value !== value) {
         this.violate(
-          "C1",
+          "compacted-order",
           `${reader} got ${key}=${value ?? "null"} at ${offset}, reading from ${next}`,
         );
         return;
       }
       if (isLinearizable && (this.#missingAt.get(offset) ?? Infinity) < invokedAt) {
-        this.violate("C3", `${reader} got offset ${offset}, which was removed before`);
+        this.violate(
+          "compacted-returns",
+          `${reader} got offset ${offset}, which was removed before`,
+        );
       }
       const { removedCount } = this;
       for (; next < offset; next++) this.#miss(reader, next);
@@ -98,14 +101,15 @@ export class CompactedPartition {
   checkTable(reader: string, table: ReadonlyMap<string, string>, end: number): void {
     if (end < this.acknowledgedEnd || end > this.#records.length) {
       this.violate(
-        "C4",
+        "compacted-end",
         `it ends at ${end}, but ${this.acknowledgedEnd} records were acknowledged`,
       );
     }
     const expected = new Map(this.#records.slice(0, end).map(({ key, value }) => [key, value]));
     for (const key of new Set([...expected.keys(), ...table.keys()])) {
       const [value, found] = [expected.get(key) ?? "nothing", table.get(key) ?? "nothing"];
-      if (found !== value) this.violate("C4", `${reader} has ${found} for ${key}, not ${value}`);
+      if (found !== value)
+        this.violate("compacted-end", `${reader} has ${found} for ${key}, not ${value}`);
     }
   }
 
@@ -116,7 +120,7 @@ export class CompactedPartition {
   #miss(reader: string, offset: number): void {
     const { key, value } = this.#records[offset] as KeyedRecord;
     if (value !== null && this.#lastSent.get(key) === offset) {
-      this.violate("C2", `${reader} missed offset ${offset}, the last record of ${key}`);
+      this.violate("compacted-gap", `${reader} missed offset ${offset}, the last record of ${key}`);
     }
     if (!this.#missingAt.has(offset)) this.#missingAt.set(offset, this.#journal.moment());
   }

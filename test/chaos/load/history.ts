@@ -114,11 +114,11 @@ export class History implements Target {
     this.next = Math.max(this.next, outcome + 1);
   }
 
-  /** T3: a partition that exists for the whole run is never unknown. */
+  /** unknown-topic: a partition that exists for the whole run is never unknown. */
   checkError(error: unknown): void {
     const { code, message } = ProglogError.from(error);
     if (code === "UNKNOWN_LOG")
-      this.violate("T3", `the topic exists, but a client got: ${message}`);
+      this.violate("unknown-topic", `the topic exists, but a client got: ${message}`);
   }
 
   /** The content of some records will be erased. Call the result when this is acknowledged. */

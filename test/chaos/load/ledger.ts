@@ -26,10 +26,10 @@ const nameOf = ({ key, number }: Pick<Payment, "key" | "number">): string => `${
 /**
  * What clients know about `payments`.
  *
- * - K1: no reader gets a record of a transaction whose commit was not requested.
- * - K2: each reader gets all acknowledged records, and all records of a transaction or none.
- * - K3: a record has one place.
- * - K4: a linearizable read does not return a record whose erasure was acknowledged before.
+ * - uncommitted-read: no reader gets a record of a transaction whose commit was not requested.
+ * - partial-transaction: each reader gets all acknowledged records, and all records of a transaction or none.
+ * - record-moved: a record has one place.
+ * - erased-read: a linearizable read does not return a record whose erasure was acknowledged before.
  */
 export class Ledger {
   /** The offset below which a reader needs no record any more: by reader and partition. */
@@ -70,7 +70,10 @@ export class Ledger {
     const state = this.#states.get(transaction);
     if (state === "committing") this.#states.set(transaction, "committed");
     if (state !== "open") return;
-    this.#journal.violate("K1", `${reader} got ${key}, whose transaction is open or aborted`);
+    this.#journal.violate(
+      "uncommitted-read",
+      `${reader} got ${key}, whose transaction is open or aborted`,
+    );
   }
 
   isCommitted(transaction: string): boolean {
@@ -82,7 +85,7 @@ export class Ledger {
     const place = `${partition}:${offset}`;
     if (text === "") {
       if (!this.#erasedPlaces.has(place))
-        this.#journal.violate("K2", `${reader} got no content at ${place}`);
+        this.#journal.violate("partial-transaction", `${reader} got no content at ${place}`);
       return;
     }
     const payment = JSON.parse(text) as Payment;
@@ -93,7 +96,10 @@ export class Ledger {
       this.#places.set(name, place);
       if (this.#states.has(transactionOf(key))) this.#erasable.push({ key, partition, offset });
     } else if (known !== place) {
-      this.#journal.violate("K3", `${reader} got ${name} at ${place}, but it is at ${known}`);
+      this.#journal.violate(
+        "record-moved",
+        `${reader} got ${name} at ${place}, but it is at ${known}`,
+      );
     }
     this.#got.set(reader, (this.#got.get(reader) ?? new Set<string>()).add(name));
   }
@@ -109,12 +115,14 @@ export class Ledger {
 
   /** The result of a linearizable read after the acknowledgement of the erasure. */
   checkErased({ key }: Erasable, text: string): void {
-    if (text !== "") this.#journal.violate("K4", `${key} was erased, and a reader got ${text}`);
+    if (text !== "")
+      this.#journal.violate("erased-read", `${key} was erased, and a reader got ${text}`);
   }
 
   /** The answer to an erasure of a record's key. No other record has that key. */
   checkErasedKey({ key }: Erasable, count: number): void {
-    if (count > 1) this.#journal.violate("K3", `the erasure of ${key} has found ${count} records`);
+    if (count > 1)
+      this.#journal.violate("record-moved", `the erasure of ${key} has found ${count} records`);
   }
 
   /** The number of payments of each key that every reader must get. */
@@ -137,7 +145,7 @@ export class Ledger {
       .filter((name) => this.#got.get(reader)?.has(name) !== true);
     if (missing.length === 0) return;
     this.#journal.violate(
-      "K2",
+      "partial-transaction",
       `${reader} missed ${missing.length} records, such as ${missing[0] ?? ""}`,
     );
   }

@@ -157,7 +157,7 @@ async function change(
     } catch (caught) {
       const { code, message, notAppended } = ProglogError.from(caught);
       if (code === "TOPIC_EXISTS" || code === "UNKNOWN_LOG") {
-        topic.violate("T3", `an operator got: ${message}`);
+        topic.violate("unknown-topic", `an operator got: ${message}`);
         return false;
       }
       if (!notAppended) return false;

@@ -80,7 +80,7 @@ export async function consumer(load: Load, name: string, lags: boolean): Promise
       history.checkError(caught);
       const { code, details } = ProglogError.from(caught);
       const lowest = Number(details["lowest"]);
-      if (code === "DATA_LOSS") history.violate("S4", `${name}: ${String(caught)}`);
+      if (code === "DATA_LOSS") history.violate("data-loss", `${name}: ${String(caught)}`);
       else if (code === "OFFSET_OUT_OF_RANGE" && lowest > from) from = lowest;
     }
     await sleep(below(random, AFTER_FAILURE_MS));

@@ -82,7 +82,7 @@ describe("a topic that is deleted and created again", () => {
     topic.created();
     assert.deepEqual(rulesOf(topic), []);
     topic.failed(topic.begin("plain", textOf("a", 1)), unknownTopic("reports"));
-    assert.deepEqual(rulesOf(topic), ["T3"]);
+    assert.deepEqual(rulesOf(topic), ["unknown-topic"]);
   });
 
   test("an append is acknowledged while there is no topic", () => {
@@ -90,6 +90,6 @@ describe("a topic that is deleted and created again", () => {
     topic.deleting();
     topic.deleted();
     topic.end(topic.begin("plain", textOf("a", 0)), 0);
-    assert.deepEqual(rulesOf(topic), ["T1"]);
+    assert.deepEqual(rulesOf(topic), ["append-without-topic"]);
   });
 });

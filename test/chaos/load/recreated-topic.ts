@@ -108,8 +108,8 @@ export class RecreatedTopic implements Target {
     );
     if (!isThere) return;
     if (code === "UNKNOWN_LOG")
-      this.violate("T3", `the topic exists, but a client got: ${message}`);
-    if (code === "DATA_LOSS") this.violate("S4", message);
+      this.violate("unknown-topic", `the topic exists, but a client got: ${message}`);
+    if (code === "DATA_LOSS") this.violate("data-loss", message);
   }
 
   violate(rule: string, message: string): void {
@@ -120,7 +120,10 @@ export class RecreatedTopic implements Target {
     this.journal.end(begun, outcome);
     const possible = this.#possibleSince(begun.invokedAt);
     if (typeof outcome === "number" && possible.length === 0) {
-      this.violate("T1", `"${begun.value}" was acknowledged while the topic did not exist`);
+      this.violate(
+        "append-without-topic",
+        `"${begun.value}" was acknowledged while the topic did not exist`,
+      );
     }
     const isClear = possible.length === 1 || outcome === "fail";
     for (const history of possible) history.note(begun, isClear ? outcome : "info", term);

@@ -48,7 +48,10 @@ export class Tail {
       await this.#read(partition, true).catch((caught: unknown) => {
         if (!(caught instanceof ProglogError)) throw caught;
         if (caught.retryable || signal.aborted) return;
-        journal.violate("S4", `a reader of ${this.#topic} got ${caught.code}: ${caught.message}`);
+        journal.violate(
+          "data-loss",
+          `a reader of ${this.#topic} got ${caught.code}: ${caught.message}`,
+        );
       });
       await sleep(AFTER_FAILURE_MS);
     }

@@ -74,7 +74,7 @@ async function produce(
           const { code, message } = ProglogError.from(error);
           // All pending records fail with the same error.
           if (NEVER.has(code) && !failure.signal.aborted) {
-            history.violate("P1", `producer ${name} got ${code}: ${message}`);
+            history.violate("producer-refused", `producer ${name} got ${code}: ${message}`);
           }
           failure.abort();
           history.failed(begun, error);
@@ -125,7 +125,10 @@ export async function conditionalWriter(load: Load, name: string): Promise<void>
       const record = { value: bytesOf(text) };
       const { offset, term } = await log.produce(record, { expectedOffset: next });
       if (offset !== next) {
-        history.violate("C1", `an append for offset ${next} was acknowledged at ${offset}`);
+        history.violate(
+          "expected-offset",
+          `an append for offset ${next} was acknowledged at ${offset}`,
+        );
       }
       history.end(begun, offset, term);
       next = offset + 1;
