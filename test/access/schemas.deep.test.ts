@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { searchQueryOf } from "../../src/base/index.ts";
 import { encodeConsumeRequest, encodeSearchRequest } from "../../src/api/codecs/index.ts";
+import { ROUTES } from "../../src/schemas/registry/routes.ts";
 import { avro } from "../schemas/registry-api.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 
@@ -105,4 +106,70 @@ test("a subject has the permissions of its topic", async (t) => {
     for (const query of ["", "?permanent=true"]) await root.http(`DELETE /subjects/large${query}`);
     assert.equal((await writer.http(add("large"), large(count))).status, 200);
   });
+});
+
+test("each route of the registry admits exactly the roles that the manual names", async (t) => {
+  const roles = ["stranger", "reader", "writer", "owner", "root"];
+  const { as } = await startGuarded(t, POLICY, { model: DENY_MODEL });
+  const root = await as("root");
+  const schema = { ...avro("Order"), metadata: { properties: { major: "1" } } };
+  const { guid } = JSON.parse(
+    (await root.http("POST /subjects/orders-value/versions", schema)).text,
+  ) as { guid: string };
+
+  // The lowest role that a route admits; all later ones may use it too. Deletions come last.
+  const lowest: Record<string, [role: string, body?: object]> = {
+    "GET /schemas/ids/*": ["reader"],
+    "GET /schemas/ids/*/schema": ["reader"],
+    "GET /schemas/ids/*/versions": ["reader"],
+    "GET /schemas/ids/*/subjects": ["reader"],
+    "GET /schemas/guids/*": ["reader"],
+    "GET /schemas/guids/*/ids": ["reader"],
+    "GET /schemas/types": ["reader"],
+    "GET /schemas": ["reader"],
+    "GET /contexts": ["reader"],
+    "GET /subjects": ["reader"],
+    "POST /subjects/*": ["reader", schema],
+    "GET /subjects/*/metadata": ["reader"],
+    "GET /subjects/*/versions": ["reader"],
+    "GET /subjects/*/versions/*": ["reader"],
+    "GET /subjects/*/versions/*/schema": ["reader"],
+    "GET /subjects/*/versions/*/referencedby": ["reader"],
+    "POST /compatibility/subjects/*/versions": ["reader", schema],
+    "POST /compatibility/subjects/*/versions/*": ["reader", schema],
+    "POST /subjects/*/versions": ["writer", { ...schema, metadata: {} }],
+    "PUT /config/*": ["owner", { compatibility: "FULL" }],
+    "PUT /config": ["root", { compatibility: "FULL" }],
+    "PUT /mode/*": ["owner", { mode: "READWRITE" }],
+    "PUT /mode": ["root", { mode: "READWRITE" }],
+    "GET /config/*": ["reader"],
+    "GET /config": ["reader"],
+    "GET /mode/*": ["reader"],
+    "GET /mode": ["reader"],
+    "DELETE /config/*": ["owner"],
+    "DELETE /config": ["root"],
+    "DELETE /mode/*": ["owner"],
+    "DELETE /mode": ["root"],
+    "DELETE /subjects/*/versions/*": ["owner"],
+    "DELETE /subjects/*": ["owner"],
+  };
+  const routes = Object.entries(ROUTES).flatMap(([path, route]) =>
+    Object.keys(route).map((method) => `${method} ${path}`),
+  );
+  assert.deepEqual(Object.keys(lowest).sort(), routes.sort());
+
+  const clients = await Promise.all(roles.map((role) => as(role)));
+  for (const [route, [role, body]] of Object.entries(lowest)) {
+    const request = route
+      .replace("guids/*", `guids/${guid}`)
+      .replace(/(ids|versions)\/\*/, "$1/1")
+      .replace("*", "orders-value")
+      .replace(/metadata$/, "metadata?key=major&value=1");
+    const statuses: number[] = [];
+    for (const client of clients) statuses.push((await client.http(request, body)).status);
+    const first = roles.indexOf(role);
+    const admitted = roles.filter((_, at) => statuses[at] !== 403);
+    assert.deepEqual(admitted, roles.slice(first), route);
+    assert.equal(statuses[first], 200, route);
+  }
 });

@@ -64,6 +64,23 @@ for (const [kind, client] of [
     });
   });
 
+  test(`${kind}: a follower passes on the partition and dedupeMs`, async () => {
+    const name = `${kind}-named`;
+    await node.createTopic(name, { partitions: 3 });
+    for (const partition of [1, 2]) {
+      const topic = client.topic(name, { partition });
+      // Both have the same key, so the key cannot have chosen their partitions.
+      await topic.produce({ key: "k", value: `${partition}` }, { delayMs: 1 });
+    }
+    await until(async () => (await valuesOf(name)).length === 2);
+    for (const partition of [1, 2])
+      assert.equal((await node.topic(name, { partition }).read(0)).text(), `${partition}`);
+
+    const again = () => client.topic(name).produce({ value: "a" }, { dedupeId: "d", dedupeMs: 1 });
+    await again();
+    await until(async () => !(await again()).duplicate);
+  });
+
   test(`${kind}: a handler delays and cancels`, async () => {
     const name = `${kind}-outputs`;
     const topic = client.topic(name, { create: true, partition: "all" });

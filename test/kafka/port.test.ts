@@ -230,8 +230,13 @@ test("a fetch waits for records, for its time, or for an error", async () => {
 test("a server that closes answers a waiting fetch", async () => {
   const server = await startTestServer();
   using client = await RawClient.open(server);
-  client.send(FETCH, 12, fetchFrom(0, { maxWaitMs: 60_000 }));
-  await server.close();
+  const id = client.send(FETCH, 12, fetchFrom(0, { maxWaitMs: 60_000 }));
+  // The server reads this connection before it can answer on one that opens later.
+  using later = await RawClient.open(server);
+  await later.ask(METADATA, 9, { topics: null });
+  const [answer] = await Promise.all([client.answer(FETCH, 12), server.close()]);
+  assert.equal(answer.id, id);
+  assert.deepEqual([fetched(answer).errorCode, fetched(answer).records?.length], [0, 0]);
   await client.closed;
 });
 

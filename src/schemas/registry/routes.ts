@@ -14,7 +14,7 @@ type Route = Readonly<Record<string, Handler>>;
 const CONFIG: Route = { GET: getConfig, PUT: setConfig, DELETE: deleteConfig };
 const MODE: Route = { GET: getMode, PUT: setMode, DELETE: deleteMode };
 
-const ROUTES: Readonly<Record<string, Route>> = {
+export const ROUTES: Readonly<Record<string, Route>> = {
   "/schemas/ids/*": { GET: (call, id) => reads.getSchema(call, Number(id)) },
   "/schemas/ids/*/schema": {
     GET: async (call, id) => (await reads.getSchema(call, Number(id))).schema,

@@ -52,6 +52,26 @@ test("Avro's rules of resolution name the field", () => {
     assert.match(reasons(reader, writer), expected);
 });
 
+test("a primitive type of Avro is readable only as itself and as its promotions", () => {
+  // From "Schema Resolution" in Avro's specification.
+  const readersOf = {
+    null: ["null"],
+    boolean: ["boolean"],
+    int: ["int", "long", "float", "double"],
+    long: ["long", "float", "double"],
+    float: ["float", "double"],
+    double: ["double"],
+    bytes: ["bytes", "string"],
+    string: ["bytes", "string"],
+  };
+  for (const [writer, expected] of Object.entries(readersOf)) {
+    const readers = Object.keys(readersOf).filter(
+      (reader) => reasons(withField(reader), withField(writer)) === "",
+    );
+    assert.deepEqual(readers, expected, `the readers of ${writer}`);
+  }
+});
+
 test("Avro is decoded exactly", () => {
   for (const [type, bytes, json] of [
     ["long", LONG_MIN, '"-9223372036854775808"'],

@@ -87,6 +87,23 @@ test("the key chooses the partition at the release, and the record is unchanged"
     assert.deepEqual(await rig.read("orders", partition), [{ offset: 0, ...record }]);
   }));
 
+test("a named partition holds against the key, after an election and for each occurrence", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a"]);
+    await rig.replica.changeTopic({ kind: "set", name: "orders", partitions: 7 });
+    const key = bytes("k");
+    const partition = (partitionOfKey(key, 7) % 6) + 1;
+    await send(rig, [
+      { record: { key, value: bytes("once") }, partition, delayMs: 5 },
+      { record: { key, value: bytes("hourly") }, partition, id: "report", cron: "0 * * * *" },
+    ]);
+    await rig.failOver();
+    rig.clock.advance(HOUR_MS);
+    assert.equal(await released(rig, 2, "orders", partition), "once hourly");
+    rig.clock.advance(HOUR_MS);
+    assert.equal(await released(rig, 3, "orders", partition), "once hourly hourly");
+  }));
+
 test("missed occurrences become one, also if the schedule is sent again first", () =>
   withRig(async (rig) => {
     const hourly = { id: "report", cron: "0 * * * *" };
@@ -172,6 +189,19 @@ test("a duplicate gets the first answer after an election, until its window ends
     rig.clock.advance(1);
     assert.equal((await send(rig, [change]))[0]?.duplicate, false);
   }));
+
+for (const dedupeMs of [50, 2 * HOUR_MS]) {
+  test(`a dedupeMs of ${dedupeMs} replaces the default window`, () =>
+    withRig(async (rig) => {
+      const change = later("a", { dedupeId: "a", dedupeMs });
+      await send(rig, [change]);
+      rig.clock.advance(dedupeMs);
+      assert.equal((await send(rig, [change]))[0]?.duplicate, true);
+      rig.clock.advance(1);
+      assert.equal((await send(rig, [change]))[0]?.duplicate, false);
+      assert.equal(await released(rig, 2), "a a");
+    }));
+}
 
 test("a subject that has used its share of markers leaves room for another, and gets it back", () =>
   withRig(async (rig) => {
