@@ -1,4 +1,4 @@
-import { errorText, hasCode, isError, onAbort } from "#base";
+import { BackgroundLoop, errorText, hasCode, isError } from "#base";
 import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -19,22 +19,19 @@ export class Lane {
   readonly #deps: LaneDeps;
   /** Resolves with the pause until the next pass in the background. */
   readonly #pass: () => Promise<number>;
-  readonly #stop = new AbortController();
-  #cancelTimer: (() => void) | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #loop: BackgroundLoop;
   #callers = 0;
   /** Whether the running pass is that of a caller, which gets its errors. */
   #isForCaller = false;
-  /** Each ends a running pause. */
-  readonly #pauses = new Set<() => void>();
 
-  constructor(deps: LaneDeps, pass: () => Promise<number>) {
+  constructor(name: string, deps: LaneDeps, pass: () => Promise<number>) {
     this.#deps = deps;
     this.#pass = pass;
+    this.#loop = new BackgroundLoop({ name, clock: deps.options.clock, step: () => this.#step() });
   }
 
   get signal(): AbortSignal {
-    return this.#stop.signal;
+    return this.#loop.signal;
   }
 
   /** Whether a caller waits. A pass in the background then hurries too: timers do not keep the process alive. */
@@ -43,40 +40,28 @@ export class Lane {
   }
 
   start(): void {
-    if (this.#cancelTimer === undefined) this.#after(limits.reclaimPauseMs);
+    this.#loop.start(limits.reclaimPauseMs);
   }
 
   /** Runs a pass without pauses, after `first` if that is given. */
   async run(first?: () => Promise<void>): Promise<void> {
     this.#callers += 1;
-    for (const end of this.#pauses) end();
+    this.#loop.endPauses();
     try {
       await first?.();
-      await this.#inTurn(true);
+      await this.#loop.run(() => this.#passBesideDeletions({ isForCaller: true }));
     } finally {
       this.#callers -= 1;
     }
   }
 
-  async close(): Promise<void> {
-    this.#stop.abort();
-    this.#cancelTimer?.();
-    for (const end of this.#pauses) end();
-    await this.#last;
+  close(): Promise<void> {
+    return this.#loop.close();
   }
 
   /** Ends early if a caller waits, or if the signal is aborted. */
-  async pause(ms: number, signal: AbortSignal = this.signal): Promise<void> {
-    if (ms === 0 || this.isHurried || signal.aborted) return;
-    await new Promise<void>((resolve) => {
-      const end = (): void => {
-        this.#pauses.delete(end);
-        for (const cancel of cancels) cancel();
-        resolve();
-      };
-      const cancels = [this.#deps.options.clock.after(ms, end), onAbort(signal, end)];
-      this.#pauses.add(end);
-    });
+  async pause(ms: number, signal?: AbortSignal): Promise<void> {
+    if (ms > 0 && !this.isHurried) await this.#loop.pause(ms, signal);
   }
 
   /** Runs the part of a pass that concerns one segment. In the background, its failure does not stop the others. */
@@ -93,21 +78,22 @@ export class Lane {
     }
   }
 
-  #inTurn(isForCaller: boolean): Promise<number> {
-    const done = this.#last.then(() => {
-      this.#isForCaller = isForCaller;
-      return this.#passBesideDeletions();
-    });
-    this.#last = done.catch(() => undefined);
-    return done;
+  async #step(): Promise<number> {
+    try {
+      return await this.#passBesideDeletions({ isForCaller: false });
+    } catch (error) {
+      this.#report(error);
+      return limits.reclaimPauseMs;
+    }
   }
 
   /**
    * Deletions wait only for a rewrite that has begun, not for the search that comes before it. Each
    * repetition follows the deletion of a segment.
    */
-  async #passBesideDeletions(): Promise<number> {
+  async #passBesideDeletions({ isForCaller }: { isForCaller: boolean }): Promise<number> {
     const { segments, repairLock } = this.#deps;
+    this.#isForCaller = isForCaller;
     while (!this.signal.aborted) {
       const { first } = segments;
       const { cuts } = repairLock;
@@ -122,17 +108,7 @@ export class Lane {
     return limits.reclaimPauseMs;
   }
 
-  #after(ms: number): void {
-    if (this.signal.aborted) return;
-    this.#cancelTimer = this.#deps.options.clock.after(ms, () => void this.#turn());
-  }
-
-  async #turn(): Promise<void> {
-    const pauseMs = await this.#inTurn(false).catch((error: unknown) => this.#report(error));
-    this.#after(pauseMs ?? limits.reclaimPauseMs);
-  }
-
-  #report(error: unknown): undefined {
+  #report(error: unknown): void {
     const { options, onFailed } = this.#deps;
     if (hasCode(error, "STORAGE_FAILED")) onFailed(error);
     // Otherwise the segment was changed or deleted meanwhile. The next pass looks at it again.

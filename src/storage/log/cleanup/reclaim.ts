@@ -59,8 +59,8 @@ export class Reclaim {
     this.#deps = deps;
     this.#rewriter = new Rewriter(deps);
     this.#removed = new RemovedSegments(deps);
-    this.#freeing = new Lane(deps, () => this.#free());
-    this.#erasing = new Lane(deps, () => this.#erase());
+    this.#freeing = new Lane("log.reclaim", deps, () => this.#free());
+    this.#erasing = new Lane("log.erasure", deps, () => this.#erase());
   }
 
   /** Call this when the committed topics are known. */
