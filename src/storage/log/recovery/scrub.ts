@@ -1,4 +1,4 @@
-import { errorText } from "#base";
+import { BackgroundLoop, errorText } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -25,25 +25,23 @@ export class Scrub {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
   readonly #repairLock: RepairLock;
-  readonly #stop = new AbortController();
+  readonly #loop: BackgroundLoop;
   #at: Progress | undefined;
-  #cancelTimer: (() => void) | undefined;
-  #running: Promise<void> | undefined;
 
   constructor(options: ResolvedLogOptions, segments: SegmentList, repairLock: RepairLock) {
     this.#options = options;
     this.#segments = segments;
     this.#repairLock = repairLock;
+    const step = (): Promise<number> => this.#stepAtRate();
+    this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
   }
 
   start(): void {
-    if (this.#options.scrubBytesPerSecond > 0) this.#after(limits.scrubStepMs);
+    if (this.#options.scrubBytesPerSecond > 0) this.#loop.start(limits.scrubStepMs);
   }
 
-  async close(): Promise<void> {
-    this.#stop.abort();
-    this.#cancelTimer?.();
-    await this.#running;
+  close(): Promise<void> {
+    return this.#loop.close();
   }
 
   /** Checks the next part. Returns true after all sealed segments have been checked. */
@@ -58,7 +56,7 @@ export class Scrub {
             cursor: at.cursor,
             bytesMax: bytes,
             chunkBytes: Math.min(bytes, limits.scanChunkBytes),
-            signal: this.#stop.signal,
+            signal: this.#loop.signal,
           }),
     );
     if (result === undefined || at.segment.life !== at.life) {
@@ -122,14 +120,8 @@ export class Scrub {
     return { segment, life: segment.life, position: 0, cursor: segment.start, damage: [] };
   }
 
-  #after(ms: number): void {
-    if (this.#stop.signal.aborted) return;
-    this.#cancelTimer = this.#options.clock.after(ms, () => {
-      this.#running = this.#turn();
-    });
-  }
-
-  async #turn(): Promise<void> {
+  /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
+  async #stepAtRate(): Promise<number> {
     const bytes = (this.#options.scrubBytesPerSecond * limits.scrubStepMs) / 1000;
     let isRoundOver = true;
     try {
@@ -137,9 +129,9 @@ export class Scrub {
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
       this.#at = undefined;
-      if (this.#stop.signal.aborted) return;
+      if (this.#loop.signal.aborted) return Infinity;
       this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
     }
-    this.#after(isRoundOver ? limits.scrubPauseMs : limits.scrubStepMs);
+    return isRoundOver ? limits.scrubPauseMs : limits.scrubStepMs;
   }
 }
