@@ -1,4 +1,11 @@
-import { errorText, hasCode, ProglogError, TOPICS_LEVEL, unlessAborted } from "#base";
+import {
+  BackgroundLoop,
+  errorText,
+  hasCode,
+  ProglogError,
+  TOPICS_LEVEL,
+  unlessAborted,
+} from "#base";
 import type { Entry } from "#base";
 import type { Reclaim } from "../cleanup/reclaim.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
@@ -35,8 +42,8 @@ export interface TieringOptions {
   readonly held?: { bytes: number };
 }
 
-/** Evictions have their own turns, so that they never wait for a download. */
-type Lane = "evict" | "fetch";
+/** Each has its own loop, so that an eviction never waits for a download. */
+type Job = "evict" | "fetch";
 
 /**
  * Keeps a log within `localBytes` by deleting the `.log` files of its oldest segments, once the archive has
@@ -51,8 +58,7 @@ export class Tiering {
   readonly #lost: LostSegments;
   readonly #moves: Moves;
   readonly #stop = new AbortController();
-  readonly #steps = new Map<Lane, Promise<unknown>>();
-  readonly #cancelTimers = new Map<Lane, () => void>();
+  readonly #loops: Readonly<Record<Job, BackgroundLoop>>;
   readonly #moving = new Set<Segment>();
   /** A segment that could not be moved is tried again at this monotonic time, or once this entry is committed. */
   readonly #retries = new WeakMap<Segment, { atMs: number; atIndex: number }>();
@@ -76,8 +82,9 @@ export class Tiering {
       );
     };
     const fetcher = (this.#fetcher = new Fetcher(options, emptied));
+    this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
     const fetchBack = (): Promise<unknown> =>
-      this.#inTurn("fetch").catch((error: unknown) => this.#report(error));
+      this.#moveNow("fetch").catch((error: unknown) => this.#report(error));
     const spansOf = readNewest.bind(undefined, options.disk);
     const { clock, observer } = options;
     this.#lost = new LostSegments({ ...deps, fetcher, clock, observer });
@@ -93,8 +100,8 @@ export class Tiering {
     this.#source = source;
     this.#fetcher.source = { read: (...request) => this.#lost.read(source, ...request) };
     this.#localBytes = localBytes;
-    this.#schedule("fetch");
-    if (localBytes > 0) this.#schedule("evict");
+    this.#loops.fetch.start(limits.tieringStepMs);
+    if (localBytes > 0) this.#loops.evict.start(limits.tieringStepMs);
   }
 
   /** Names the source of entries that the archive has lost. */
@@ -173,37 +180,35 @@ export class Tiering {
   /** Call this when all segments were replaced. */
   reset(): void {
     this.#moves.findListed();
-    if (this.#source !== undefined) this.#schedule("fetch");
+    if (this.#source !== undefined) this.#loops.fetch.start(limits.tieringStepMs);
   }
 
   /** Moves one segment now. Returns false if there is nothing to do. */
   async step(): Promise<boolean> {
     await this.#pollErasures();
     await this.#pollLosses();
-    return (await this.#inTurn("evict")) || this.#inTurn("fetch");
+    return (await this.#moveNow("evict")) || this.#moveNow("fetch");
   }
 
   async close(): Promise<void> {
     this.#stop.abort();
     this.#source = undefined;
     this.#fetcher.close();
-    for (const cancel of this.#cancelTimers.values()) cancel();
-    for (const step of this.#steps.values()) await step;
+    await Promise.all([this.#loops.evict.ended, this.#loops.fetch.ended]);
   }
 
-  #inTurn(lane: Lane): Promise<boolean> {
-    const done = Promise.resolve(this.#steps.get(lane)).then(() => {
-      const source = this.#source;
-      // Until `reclaim` has started, uncommitted removals count as committed.
-      if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
-        return false;
-      return lane === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
-    });
-    this.#steps.set(
-      lane,
-      done.catch(() => undefined),
-    );
-    return done;
+  /** Moves a segment for a caller, after the move that the job's loop may be making. */
+  #moveNow(job: Job): Promise<boolean> {
+    return this.#loops[job].run(() => this.#moveOne(job));
+  }
+
+  /** Returns false if there is nothing to do. */
+  async #moveOne(job: Job): Promise<boolean> {
+    const source = this.#source;
+    // Until `reclaim` has started, uncommitted removals count as committed.
+    if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
+      return false;
+    return job === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
   }
 
   async #pollErasures(): Promise<void> {
@@ -398,28 +403,26 @@ export class Tiering {
     }
   }
 
-  #schedule(lane: Lane): void {
-    this.#cancelTimers.get(lane)?.();
-    if (this.#stop.signal.aborted) return;
-    const cancel = this.#deps.options.clock.after(
-      limits.tieringStepMs,
-      () => void this.#turn(lane),
-    );
-    this.#cancelTimers.set(lane, cancel);
-  }
-
-  async #turn(lane: Lane): Promise<void> {
-    const { segments } = this.#deps;
-    this.#fetcher.tidy(segments.first.firstIndex);
-    void this.#pollErasures();
-    void this.#pollLosses();
-    try {
-      while (await this.#inTurn(lane));
-    } catch (error) {
-      this.#report(error);
-    }
-    if (this.#localBytes > 0 || this.#isListStale || segments.hasCold) this.#schedule(lane);
-    else this.#fetcher.clear();
+  /** A step moves at most one segment, so that a read that needs a segment back waits for only one other move. */
+  #loopOf(job: Job): BackgroundLoop {
+    const { segments, options } = this.#deps;
+    let hasMoved = false;
+    const step = async (): Promise<number> => {
+      // Once after each pause, not between the moves of a series.
+      if (!hasMoved) {
+        this.#fetcher.tidy(segments.first.firstIndex);
+        void this.#pollErasures();
+        void this.#pollLosses();
+      }
+      hasMoved = (await this.#moveOne(job).catch((error: unknown) => this.#report(error))) ?? false;
+      if (hasMoved) return 0;
+      if (this.#localBytes > 0 || this.#isListStale || segments.hasCold)
+        return limits.tieringStepMs;
+      this.#fetcher.clear();
+      return Infinity;
+    };
+    const { signal } = this.#stop;
+    return new BackgroundLoop({ name: `tiering.${job}`, clock: options.clock, signal, step });
   }
 
   #report(error: unknown): undefined {
