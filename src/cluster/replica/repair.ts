@@ -1,4 +1,4 @@
-import { problemOf, ProglogError } from "#base";
+import { BackgroundLoop, problemOf, ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
 import type { DamagedRange, Entry, EntrySource, InTurn } from "#storage/log";
 import type { ReplicaId } from "#cluster/raft";
@@ -35,10 +35,8 @@ export interface RepairDeps {
  */
 export class Repair {
   readonly #deps: RepairDeps;
+  readonly #loop: BackgroundLoop;
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
-  #cancel: (() => void) | undefined;
-  #closed = false;
-  #repairing: Promise<void> | undefined;
   /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
   #failed = { fromIndex: 0, attempts: 0 };
   /** The start has skipped committed entries of the active segment, and a source may still have them. */
@@ -46,6 +44,8 @@ export class Repair {
 
   constructor(deps: RepairDeps) {
     this.#deps = deps;
+    const step = (): Promise<number> => this.#step();
+    this.#loop = new BackgroundLoop({ name: "replica.repair", clock: deps.clock, step });
     const { isIncomplete } = deps.log.committedTopics.table;
     this.#awaitsTail = isIncomplete && this.holdsAppends && this.hasUntriedSources;
   }
@@ -95,23 +95,19 @@ export class Repair {
 
   /** Starts periodic repair attempts. */
   start(): void {
-    if (this.#closed || this.#cancel !== undefined || this.#repairing !== undefined) return;
-    this.#cancel = this.#deps.clock.after(limits.repairRetryMs, () => {
-      this.#cancel = undefined;
-      this.#repairing = this.#pass().finally(() => {
-        this.#repairing = undefined;
-        this.#awaitsTail &&= this.holdsAppends && this.hasUntriedSources;
-        this.#deps.onTried();
-        this.start();
-      });
-    });
+    this.#loop.start(limits.repairRetryMs);
   }
 
-  async close(): Promise<void> {
-    this.#closed = true;
-    this.#cancel?.();
+  close(): Promise<void> {
     this.#endFetch?.([]);
-    await this.#repairing;
+    return this.#loop.close();
+  }
+
+  async #step(): Promise<number> {
+    await this.#pass();
+    this.#awaitsTail &&= this.holdsAppends && this.hasUntriedSources;
+    this.#deps.onTried();
+    return limits.repairRetryMs;
   }
 
   async #pass(): Promise<void> {
@@ -153,7 +149,7 @@ export class Repair {
     const { log, peerEntries } = this.#deps;
     const all = this.#sources();
     const to = all[this.#failures % Math.max(all.length, 1)];
-    if (to === undefined || this.#closed) return Promise.resolve([]);
+    if (to === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
     let bytes = 0;
     for (const range of [...log.damage, ...log.hiddenDamage])
       bytes += range.endPosition - range.position;
