@@ -7,7 +7,7 @@ import {
   systemRandom,
   throwIfAborted,
 } from "#base";
-import type { ArchiveStatus, Clock, Observer, Random } from "#base";
+import type { ArchiveStatus, BackgroundLoop, Clock, Observer, Random } from "#base";
 import { commandPorts, isDeposed } from "../catalog/catalog.ts";
 import type { CatalogPorts } from "../catalog/catalog.ts";
 import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
@@ -24,7 +24,7 @@ import { requestRetriesMsMax, writerLimits } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import { Session } from "./session.ts";
 import type { SessionTask } from "./session.ts";
-import { Task } from "./task.ts";
+import { startTask } from "./task.ts";
 
 const byTask = labelsBy("task");
 
@@ -61,7 +61,7 @@ export interface ArchiveWriterOptions {
 /** The time in which a server leads. */
 interface Lead {
   readonly stop: AbortController;
-  readonly task: Task;
+  readonly task: BackgroundLoop;
 }
 
 /**
@@ -241,7 +241,7 @@ export class ArchiveWriter implements AsyncDisposable {
     return first(damage !== undefined && needsOperator(damage) ? UPLOADS : TASKS) ?? damage;
   }
 
-  #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): Task {
+  #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): BackgroundLoop {
     const onOutcome = (error: ProglogError | undefined): undefined => {
       // A session has its own task `head`, whose outcome counts instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
@@ -250,7 +250,7 @@ export class ArchiveWriter implements AsyncDisposable {
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
-    const task = new Task({ ...ports, step, onOutcome, backoffMsMax });
+    const task = startTask({ ...ports, name, step, onOutcome, backoffMsMax });
     const ended = task.ended.then(() => void this.#running.delete(ended));
     this.#running.add(ended);
     return task;

@@ -171,8 +171,7 @@ class BackupRun {
       clock,
       retentionMs,
       lastAppendedAt: this.#catalog.packs.at(-1)?.after.appendedAt ?? 0,
-      // The limits protect a server's appends, and a command has none.
-      bytesPerSecond: Infinity,
+      // This limit and `pause` protect a server's appends, and a command has none.
       examinedPacksMax: Infinity,
       onRewritten: () => (this.#counts.rewrittenPacks += 1),
       onExpired: (count) => (this.#counts.expiredPacks += count),

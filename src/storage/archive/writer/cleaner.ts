@@ -1,4 +1,4 @@
-import { below, ProglogError, silentObserver, sleep } from "#base";
+import { below, ProglogError, silentObserver } from "#base";
 import type { Clock } from "#base";
 import { SegmentAges } from "#storage/log";
 import type { Cursor, KnownErasure, ReplayedState } from "#storage/log";
@@ -24,7 +24,8 @@ export interface CleanerOptions {
   readonly retentionMs: number;
   /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
   readonly lastAppendedAt: number;
-  readonly bytesPerSecond: number;
+  /** Limits the rate of rewrites: it waits for the time that these bytes may take. */
+  readonly pause?: (bytes: number) => Promise<void>;
   /** The packs that one call of `clean` examines for removed records. */
   readonly examinedPacksMax: number;
   readonly onRewritten: (row: Row) => void;
@@ -225,12 +226,8 @@ export class Cleaner {
 
   /** Returns the uploaded replacement; undefined if the pack needs none. */
   async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<Row | undefined> {
-    const { catalog, clock, bytesPerSecond } = this.#options;
+    const { catalog, pause } = this.#options;
     const { ports } = catalog;
-    const pause =
-      bytesPerSecond === Infinity
-        ? undefined
-        : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, ports.signal);
     const options = { erasures: catalog.head.erasures, removed, pause };
     const pack = await ports.retry(() => rewritePack(ports, former, options));
     if (pack === undefined) return undefined;

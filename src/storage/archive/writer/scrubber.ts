@@ -36,7 +36,6 @@ export interface ScrubberOptions {
   readonly clock: Clock;
   /** The tail objects that count now. */
   readonly tail: () => readonly Needed[];
-  readonly bytesPerSecond: number;
   readonly roundMs: number;
   /** Called with losses that were not known. */
   readonly onLost: (losses: readonly Loss[]) => void;
@@ -104,8 +103,8 @@ export class Scrubber {
       await this.#examine([object], () => this.#readAll(object));
   }
 
-  /** Reads the next object that is due, at the limited rate. Returns whether more are due. */
-  async readNext(): Promise<boolean> {
+  /** Reads the next object that is due, at the rate that `pause` allows. Returns whether more are due. */
+  async readNext(pause: (bytes: number) => Promise<void>): Promise<boolean> {
     const { catalog, clock, roundMs } = this.#options;
     this.#schedule ??= await ScrubSchedule.load({ catalog, clock, roundMs }, this.#inherited);
     const schedule = this.#schedule;
@@ -117,7 +116,7 @@ export class Scrubber {
     const object = this.#due.pop();
     if (object !== undefined) {
       try {
-        schedule.pass(object, { isIntact: await this.#scrub(object) });
+        schedule.pass(object, { isIntact: await this.#scrub(object, pause) });
       } catch (error) {
         // One object that the store refuses must not keep this leader or the next from reading the others.
         schedule.pass(object, { isIntact: false });
@@ -131,10 +130,7 @@ export class Scrubber {
   }
 
   /** Returns false if the object is lost. */
-  async #scrub(object: Needed): Promise<boolean> {
-    const { catalog, clock, bytesPerSecond } = this.#options;
-    const pause = (bytes: number): Promise<void> =>
-      sleep(clock, (1_000 * bytes) / bytesPerSecond, catalog.ports.signal);
+  async #scrub(object: Needed, pause: (bytes: number) => Promise<void>): Promise<boolean> {
     await pause(limits.scrubRequestBytes);
     // Cleanup may have replaced it since it became due.
     if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));

@@ -1,5 +1,5 @@
 import { labelsBy, ProglogError } from "#base";
-import type { Clock, Fields, Observer, Random } from "#base";
+import type { BackgroundLoop, Clock, Fields, Observer, Random } from "#base";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
@@ -23,7 +23,7 @@ import { repair, repairsOf } from "./repair.ts";
 import type { Repair } from "./repair.ts";
 import { neededFor, Scrubber } from "./scrubber.ts";
 import type { Loss, Needed } from "./scrubber.ts";
-import { Task } from "./task.ts";
+import { startTask } from "./task.ts";
 
 const byObject = labelsBy("object");
 
@@ -63,8 +63,10 @@ export class Session {
   readonly #catalog: Catalog;
   readonly #cleaner: Cleaner;
   readonly #scrubber: Scrubber;
-  readonly #tasks: Readonly<Record<Exclude<SessionTask, "scrub" | "verify" | "head">, Task>>;
-  readonly #verifier: Task | undefined;
+  readonly #tasks: Readonly<
+    Record<Exclude<SessionTask, "scrub" | "verify" | "head">, BackgroundLoop>
+  >;
+  readonly #verifier: BackgroundLoop | undefined;
   /** The tail objects that count. */
   #tail: Needed[];
   /** Packs must reach this index to replace a tail that has lost an object. */
@@ -108,7 +110,8 @@ export class Session {
       clock,
       retentionMs,
       lastAppendedAt: end?.appendedAt ?? clock.now(),
-      bytesPerSecond: limits.rewriteBytesPerSecond,
+      pause: (bytes) =>
+        this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
       examinedPacksMax: limits.examinedPacksMax,
       onRewritten: (row) => {
         this.#count(row);
@@ -121,7 +124,6 @@ export class Session {
       catalog,
       clock,
       tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
-      bytesPerSecond: options.scrubBytesPerSecond,
       roundMs: limits.scrubRoundMs,
       onLost: (losses) => this.#lost(losses),
     });
@@ -133,7 +135,8 @@ export class Session {
     };
     if (chain.missingIndex !== undefined) this.#replaceTail();
     const tasks = Object.values(this.#tasks);
-    if (options.scrubBytesPerSecond > 0) tasks.push(this.#start("scrub", () => this.#scrub()));
+    if (options.scrubBytesPerSecond > 0)
+      tasks.push(this.#start("scrub", (loop) => this.#scrub(loop)));
     tasks.push(this.#start("head", () => this.#confirm()));
     if (catalog.verifies)
       tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
@@ -173,7 +176,7 @@ export class Session {
     return isChecked && hasPages && this.#brokenTailEnd === 0 && this.#repairs().length === 0;
   }
 
-  #start(name: SessionTask, step: () => Promise<number>): Task {
+  #start(name: SessionTask, step: (loop: BackgroundLoop) => Promise<number>): BackgroundLoop {
     const { clock, random, stop, limits } = this.#options;
     const onOutcome = (error: ProglogError | undefined): number | undefined => {
       if (isDeposed(error)) stop.abort(error);
@@ -186,7 +189,7 @@ export class Session {
       return waitsForRound ? limits.maintenanceIntervalMs : undefined;
     };
     const backoffMsMax = name === "head" ? limits.headPollMs : undefined;
-    return new Task({ clock, random, signal: stop.signal, step, onOutcome, backoffMsMax });
+    return startTask({ name, clock, random, signal: stop.signal, step, onOutcome, backoffMsMax });
   }
 
   get #packsEnd(): number {
@@ -374,8 +377,11 @@ export class Session {
     return this.#options.limits.checkIntervalMs;
   }
 
-  async #scrub(): Promise<number> {
-    return (await this.#scrubber.readNext()) ? 0 : this.#options.limits.checkIntervalMs;
+  async #scrub(loop: BackgroundLoop): Promise<number> {
+    const { scrubBytesPerSecond, limits } = this.#options;
+    const pause = (bytes: number): Promise<void> =>
+      loop.pause((1_000 * bytes) / scrubBytesPerSecond);
+    return (await this.#scrubber.readNext(pause)) ? 0 : limits.checkIntervalMs;
   }
 
   /** Reads the next packs back, and states in `head` which ones the servers can rely on. */
