@@ -76,7 +76,8 @@ for (const [kind, client] of [
     for (const partition of [1, 2])
       assert.equal((await node.topic(name, { partition }).read(0)).text(), `${partition}`);
 
-    const again = () => client.topic(name).produce({ value: "a" }, { dedupeId: "d", dedupeMs: 1 });
+    const again = () =>
+      client.topic(name, { partition: 0 }).produce({ value: "a" }, { dedupeId: "d", dedupeMs: 1 });
     await again();
     await until(async () => !(await again()).duplicate);
   });

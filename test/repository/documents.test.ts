@@ -104,14 +104,23 @@ describe("documents", () => {
     for (const [, layer = "", cell = ""] of page.matchAll(/^\| `([\w/-]+)` .*\|([^|\n]*)\|$/gm)) {
       if (!Object.hasOwn(LAYERS, layer)) continue;
       const named = [...cell.matchAll(/`([\w/-]+)`/g)].map((match) => match[1] ?? "");
-      const isAllBut = cell.includes("all above but");
-      listed.set(
-        layer,
-        isAllBut ? [...listed.keys()].filter((one) => !named.includes(one)) : named,
-      );
+      listed.set(layer, cell.includes("all above") ? [...listed.keys()] : named);
     }
     const sorted = (layers: Iterable<readonly [string, readonly string[]]>): unknown =>
       Object.fromEntries([...layers].map(([layer, others]) => [layer, [...others].sort()]));
     assert.deepEqual(sorted(listed), sorted(Object.entries(LAYERS)));
+  });
+
+  test("its picture has all top folders, in the order of their imports", () => {
+    const page = readFileSync(join(root, "docs", "internals", "architecture.md"), "utf8");
+    const [picture = ""] = /^src\/\n[^`]+/m.exec(page) ?? [];
+    const folders = Array.from(picture.matchAll(/^ {2}(\w+)\//gm), ([, name]) => name);
+    const topOf = (layer: string): string | undefined => layer.split("/")[0];
+    assert.deepEqual(new Set(folders), new Set(Object.keys(LAYERS).map(topOf)));
+    for (const [layer, others] of Object.entries(LAYERS)) {
+      const above = folders.slice(0, folders.indexOf(topOf(layer)));
+      const upward = others.filter((other) => above.includes(topOf(other)));
+      assert.deepEqual(upward, [], layer);
+    }
   });
 });
