@@ -37,13 +37,7 @@ export {
   type TakenOver,
 } from "./archive/restore.ts";
 export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
-export {
-  type DataLog,
-  type DataLogOptions,
-  type DataLogSettings,
-  openDataLog,
-  startReplica,
-} from "./data-log.ts";
+export type { DataLogOptions, DataLogSettings } from "./data-log.ts";
 export type { KafkaListener } from "./listeners.ts";
 export type { AgentOptions } from "./parts.ts";
 export {
@@ -54,6 +48,11 @@ export {
   SETTINGS,
 } from "./config/settings.ts";
 export { type RecoveredLog, recoverDataLog } from "./recover.ts";
+export {
+  openReleasedDataLog as openDataLog,
+  type ReleasedDataLog as DataLog,
+} from "./released/log.ts";
+export { startReleasedReplica as startReplica } from "./released/replica.ts";
 export type { Readiness } from "./status.ts";
 export { parseAddress } from "./config/values.ts";
 export { IpcClient, type IpcMember } from "#cluster/transport";

@@ -24,6 +24,7 @@ import {
   encodeTopicChange,
   ENTRY_TYPE,
   offsetsOf,
+  realLogOf,
 } from "../../src/storage/log/index.ts";
 import type { Log, Partition, SideState } from "../../src/storage/log/index.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
@@ -432,7 +433,7 @@ test("retention continues after a pass that ends just after a full disk", async 
   const opened = await openWithOrders();
   await using log = opened.log;
   const after = t.mock.fn(() => () => undefined);
-  const writer = new EmbeddedWriter(log.engine, { ...systemClock, after });
+  const writer = new EmbeddedWriter(realLogOf(log.engine), { ...systemClock, after });
   const retention = new EmbeddedRetention(writer, { retentionBytes: 0, retentionMs: 0 });
   atNextScan(t, () => retention.schedule());
   opened.disk.inject({ kind: "write", path: ".log", always: true }, { error: "ENOSPC" });

@@ -3,7 +3,7 @@ import { openDataLog, SETTINGS } from "#agent";
 import type { DataLog } from "#agent";
 import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "#base";
 import { inflateBatch, isUnreadable } from "#storage/compression";
-import { offsetsOf, partsIn } from "#storage/log";
+import { offsetsOf, partsIn, realLogOf } from "#storage/log";
 import type {
   DamagedRange,
   Entry,
@@ -19,12 +19,17 @@ import { typedPath } from "../user-input.ts";
 /** Size of one read from the log. */
 export const READ_BYTES: number = 1024 * 1024;
 
+/** `proglog/agent` returns the log in its released shape. Commands use the real one. */
+export interface OfflineLog extends Omit<DataLog, "log"> {
+  readonly log: Log;
+}
+
 /** Opens the log of a data directory that no server has open. The directory can belong to a server of any name. */
-export function openOffline(
+export async function openOffline(
   { terminal, json }: Context,
   dataDir: string,
   how: "read" | "append",
-): Promise<DataLog> {
+): Promise<OfflineLog> {
   const settings = {
     dataDir: typedPath(dataDir),
     nodeName: "",
@@ -35,7 +40,9 @@ export function openOffline(
   };
   const readOnly = how === "read";
   const observer = terminal.observer(json);
-  return openDataLog(settings, { mustExist: readOnly, readOnly, offline: true, observer });
+  const options = { mustExist: readOnly, readOnly, offline: true, observer };
+  const data = await openDataLog(settings, options);
+  return { ...data, log: realLogOf(data.log) };
 }
 
 /**

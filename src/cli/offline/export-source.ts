@@ -15,12 +15,10 @@ import {
 } from "#base";
 import type { TopicInfo, TopicPartition } from "#base";
 import { recordToJson } from "#api/codecs";
-import type { DataLog } from "#agent";
 import type { Client, Position } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
-import { durableRecords } from "#clients/embedded";
 import type { DurableRecords } from "#clients/embedded";
-import type { Topic } from "#storage/log";
+import { Partitions, type Topic } from "#storage/log";
 import { splitAtGaps } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
@@ -29,7 +27,7 @@ import type { Context } from "../run.ts";
 import { currentTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import { findTopicGaps, READ_BYTES } from "./data-directory.ts";
-import type { TopicGap } from "./data-directory.ts";
+import type { OfflineLog, TopicGap } from "./data-directory.ts";
 
 export type ExportFormat = "json" | "batches";
 
@@ -61,12 +59,12 @@ export function shapeInLog({ name, partitionCount, settings }: Topic): TopicShap
 /** Reports damage and unreadable batches, and continues after them. */
 export class DirectorySource implements ExportSource {
   readonly #context: Context;
-  readonly #data: DataLog;
+  readonly #data: OfflineLog;
   readonly #format: ExportFormat;
   #gaps: readonly TopicGap[] | undefined;
   isDamaged = false;
 
-  constructor(context: Context, data: DataLog, format: ExportFormat) {
+  constructor(context: Context, data: OfflineLog, format: ExportFormat) {
     this.#context = context;
     this.#data = data;
     this.#format = format;
@@ -84,7 +82,7 @@ export class DirectorySource implements ExportSource {
   }
 
   async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
-    const records = durableRecords(this.#data.log, { topic, partition });
+    const records = new Partitions(this.#data.log).find({ topic, partition });
     const { lowestOffset, stableOffset, highWatermark } = records;
     const from = await offsetOf(records, position);
     if (from > highWatermark) throw offsetOutOfRange(from, { lowestOffset, highWatermark });
@@ -101,7 +99,7 @@ export class DirectorySource implements ExportSource {
 
   async write(range: PartitionRange): Promise<number> {
     const { out, signal } = this.#context;
-    const records = durableRecords(this.#data.log, range);
+    const records = new Partitions(this.#data.log).find(range);
     const options = { maxBytes: READ_BYTES, limitOffset: range.end };
     let count = 0;
     for (let offset = range.from; offset < range.end;) {

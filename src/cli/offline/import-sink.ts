@@ -1,11 +1,12 @@
 /** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
 import { startReplica } from "#agent";
-import type { DataLog } from "#agent";
 import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "#base";
 import type { RecordInput, TopicPartition, TopicSettings } from "#base";
 import type { Client, Producer } from "#clients/node";
+import { releasedLogOf } from "#storage/log";
 import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
+import type { OfflineLog } from "./data-directory.ts";
 import { shapeInLog } from "./export-source.ts";
 
 export interface ImportTarget extends TopicPartition {
@@ -109,21 +110,22 @@ type Replica = Awaited<ReturnType<typeof startReplica>>;
 
 export class DirectorySink implements ImportSink, AsyncDisposable {
   readonly #replica: Replica;
-  readonly #data: DataLog;
+  readonly #data: OfflineLog;
   readonly #builder = new BatchBuilder();
   #target: ImportTarget | undefined;
   appended = 0;
 
-  static async open(data: DataLog, dataDir: string): Promise<DirectorySink> {
+  static async open(data: OfflineLog, dataDir: string): Promise<DirectorySink> {
     refuseShared(data, dataDir);
     const { clusterId, name: id } = data.directory.meta;
-    const replica = await startReplica(data, {
+    const released = { ...data, log: releasedLogOf(data.log) };
+    const replica = await startReplica(released, {
       describe: () => ({ rpcAddress: "", httpAddress: "", fsyncRelaxed: false, clusterId, id }),
     });
     return new DirectorySink(replica, data);
   }
 
-  private constructor(replica: Replica, data: DataLog) {
+  private constructor(replica: Replica, data: OfflineLog) {
     this.#replica = replica;
     this.#data = data;
   }
@@ -175,7 +177,7 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
 }
 
 /** Rejects the directory of a server that has others: they would not get the records. */
-function refuseShared({ directory, log }: DataLog, dataDir: string): void {
+function refuseShared({ directory, log }: OfflineLog, dataDir: string): void {
   const { clusterId, replicaId } = directory.meta;
   const others = membersOf(log.hardState.configuration).filter(
     (member) => member.replicaId !== replicaId,

@@ -10,7 +10,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedRecords } from "#clients/embedded";
-import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID } from "#storage/log";
+import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID, realLogOf } from "#storage/log";
 import type { Log } from "#storage/log";
 
 type Json = Record<string, unknown>;
@@ -30,7 +30,7 @@ function putInto(engine: Log): Put {
 async function makeLog(t: TestContext): Promise<string> {
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, OPTIONS);
-  const { engine } = log;
+  const engine = realLogOf(log.engine);
   const put = putInto(engine);
   const write = (key: string, value: string) => log.topic("prices").append([{ key, value }]);
   await log.append([{ value: "plain" }]);
@@ -111,6 +111,9 @@ test("openLog does not truncate the entry of a transaction", async (t) => {
   await log.append([{ value: "later" }]);
   const producer = { id: NEW_PRODUCER_ID, epoch: 0 };
   const init = { producer, transactionalId: "x", owner: "", timeoutMs: 1, previous: undefined };
-  await putInto(log.engine)(ENTRY_TYPE.transaction, encodeTransaction({ kind: "init", ...init }));
+  await putInto(realLogOf(log.engine))(
+    ENTRY_TYPE.transaction,
+    encodeTransaction({ kind: "init", ...init }),
+  );
   await assert.rejects(log.truncateBack(1), { code: "CONFIGURATION", message: /transaction/ });
 });

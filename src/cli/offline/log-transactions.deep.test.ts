@@ -8,12 +8,13 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedLog } from "#clients/embedded";
+import { realLogOf } from "#storage/log";
 
 /** The records 0 (aborted), 1 and 2 (committed after a record of `default`), and 3 (open). */
 async function makeLog(t: TestContext): Promise<string> {
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, { freeBytesMin: 0, fsync: false });
-  const rig = new TransactionRig(log.engine);
+  const rig = new TransactionRig(realLogOf(log.engine));
   rig.create("a");
   rig.init("x");
   rig.add("x", "a/0");

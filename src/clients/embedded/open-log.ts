@@ -13,8 +13,8 @@ import {
   zeroKeepsAll,
 } from "#base";
 import type { ProducerRecord, RetentionLimit } from "#base";
-import { Log, openDataDirectory, Partitions } from "#storage/log";
-import type { DataDirectory, LogOptions, SideState } from "#storage/log";
+import { Log, openDataDirectory, Partitions, realLogOf, releasedLogOf } from "#storage/log";
+import type { DataDirectory, LogOptions, ReleasedLog, SideState } from "#storage/log";
 import { EmbeddedRecords } from "./records.ts";
 import { EmbeddedRetention } from "./retention.ts";
 import { EmbeddedTopics } from "./topics.ts";
@@ -98,7 +98,7 @@ export async function openLog(
       throw new ProglogError("CONFIGURATION", message);
     }
     await data.finishFirstStart();
-    return await EmbeddedLog.start(data, log, options);
+    return await EmbeddedLog.start(data, releasedLogOf(log), options);
   } catch (error) {
     await data.close();
     throw error;
@@ -146,16 +146,19 @@ function hasProducers(): ProglogError {
  */
 export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   readonly #data: DataDirectory;
+  readonly #engine: ReleasedLog;
   readonly #log: Log;
   readonly #writer: EmbeddedWriter;
   readonly #retention: EmbeddedRetention;
   readonly #topics: EmbeddedTopics;
 
-  constructor(data: DataDirectory, log: Log, options: OpenLogOptions) {
+  constructor(data: DataDirectory, engine: ReleasedLog, options: OpenLogOptions) {
+    const log = realLogOf(engine);
     const writer = new EmbeddedWriter(log, options.clock ?? systemClock);
     const partitions = new Partitions(log);
     super(writer, () => partitions.default);
     this.#data = data;
+    this.#engine = engine;
     this.#log = log;
     this.#writer = writer;
     this.#retention = new EmbeddedRetention(writer, {
@@ -167,8 +170,13 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   }
 
   /** Opens the log of a data directory that this process has locked. See `openLog`. */
-  static async start(data: DataDirectory, log: Log, options: OpenLogOptions): Promise<EmbeddedLog> {
-    const embedded = new EmbeddedLog(data, log, options);
+  static async start(
+    data: DataDirectory,
+    engine: ReleasedLog,
+    options: OpenLogOptions,
+  ): Promise<EmbeddedLog> {
+    const embedded = new EmbeddedLog(data, engine, options);
+    const log = embedded.#log;
     try {
       await embedded.#topics.repeatDeletions();
     } catch (error) {
@@ -180,8 +188,8 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   }
 
   /** The underlying log, for access to entries, indexes or the recovery report. */
-  get engine(): Log {
-    return this.#log;
+  get engine(): ReleasedLog {
+    return this.#engine;
   }
 
   /**

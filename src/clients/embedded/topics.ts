@@ -26,12 +26,13 @@ import {
   findPartition,
   Partitions,
   planChange,
+  realLogOf,
   REMOVALS_MAX,
   topicsIn,
   TopicTable,
   tryErasure,
 } from "#storage/log";
-import type { Log, Partition, Removal, TopicChange } from "#storage/log";
+import type { Log, Partition, ReleasedLog, Removal, TopicChange } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
@@ -332,8 +333,8 @@ const NO_RECORDS: DurableRecords = {
 };
 
 /** The durable records of a partition, also of `default`. Throws `UNKNOWN_LOG`. */
-export function durableRecords(log: Log, of: TopicPartition): DurableRecords {
-  return new Partitions(log).find(of);
+export function durableRecords(log: ReleasedLog, of: TopicPartition): DurableRecords {
+  return new Partitions(realLogOf(log)).find(of);
 }
 
 /** Throws `UNKNOWN_LOG`. */

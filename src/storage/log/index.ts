@@ -118,6 +118,7 @@ export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
 export type { ConfigurationAt } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
+export { realLogOf, ReleasedLog, releasedLogOf } from "./released-log.ts";
 export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
 export { PartsFile } from "./segment/parts-index.ts";
 export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";

@@ -1,0 +1,32 @@
+/** `openDataLog` in the shape that released programs use. The server uses `../data-log.ts`. */
+import { realLogOf, releasedLogOf } from "#storage/log";
+import type { DataDirectory, ReleasedLog } from "#storage/log";
+import type { ProducerTable } from "#cluster/replica";
+import { openDataLog } from "../data-log.ts";
+import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
+
+/** The log of a server, opened by this process without the server. */
+export interface ReleasedDataLog extends AsyncDisposable {
+  readonly directory: DataDirectory;
+  readonly log: ReleasedLog;
+  readonly producers: ProducerTable;
+  close(): Promise<void>;
+}
+
+/**
+ * Opens the log of a data directory like a server does: takes the lock, truncates incomplete writes of an unclean stop,
+ * and loads the table of producers. Throws `LOCKED`, `UNSUPPORTED_FORMAT`, `CONFIGURATION`, `STORAGE_FAILED` or
+ * `DATA_LOSS`.
+ */
+export async function openReleasedDataLog(
+  settings: DataLogSettings,
+  options?: DataLogOptions,
+): Promise<ReleasedDataLog> {
+  const data = await openDataLog(settings, options);
+  return { ...data, log: releasedLogOf(data.log) };
+}
+
+/** The same with the real log, for what a program passes to `startReplica`. */
+export function realDataLogOf(data: ReleasedDataLog): DataLog {
+  return { ...data, log: realLogOf(data.log) };
+}

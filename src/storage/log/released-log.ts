@@ -1,0 +1,453 @@
+/**
+ * `Log` in the shape that released programs use. They get it from `Log.open` and `engine` of `proglog/log`, and from
+ * `openDataLog` of `proglog/agent`. No member is added or removed here, so the real `Log` can change freely.
+ */
+import type { Entry, ReclaimStatus, ProglogError } from "#base";
+import type { TimeRange } from "./cleanup/segment-ages.ts";
+import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
+import type { ColdPacks } from "./cold/source.ts";
+import type { Tiering } from "./cold/tiering.ts";
+import type { CommittedEntries } from "./copy/committed-entries.ts";
+import type { Control } from "./format/control-entries.ts";
+import type { LogStart } from "./format/log-start.ts";
+import type { PrefixMarker } from "./format/side-file.ts";
+import type { HardState } from "./format/state-file.ts";
+import type { Removal } from "./format/topic-entry.ts";
+import { Log } from "./log.ts";
+import type { LogOptions } from "./options.ts";
+import type { CommittedPartition } from "./read/committed-partition.ts";
+import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
+import type { ConfigurationAt } from "./recovery/history.ts";
+import type { RecoveryReport } from "./recovery/recovery.ts";
+import type { EntrySource, InTurn } from "./recovery/repair.ts";
+import type { TermRun } from "./segment/indexes.ts";
+import type { DamagedRange } from "./segment/scan.ts";
+import type { CommittedTopics } from "./topics/committed-topics.ts";
+import type { Partition, TopicTable } from "./topics/topic-table.ts";
+
+type ReleasedTiering = Pick<
+  Tiering,
+  | "awaitsOthers"
+  | "close"
+  | "copyLostFrom"
+  | "doubt"
+  | "finder"
+  | "hasArchive"
+  | "isCold"
+  | "isMoving"
+  | "localFrom"
+  | "pendingErasures"
+  | "reader"
+  | "reset"
+  | "start"
+  | "status"
+  | "step"
+  | "takeDoubted"
+>;
+
+type ReleasedEntries = Pick<
+  CommittedEntries,
+  | "bytesFrom"
+  | "cursorAt"
+  | "hold"
+  | "lastIndex"
+  | "read"
+  | "removedBatches"
+  | "segmentEnds"
+  | "stateAt"
+>;
+
+/** Assigned in the class, which alone can use its constructor and its field. */
+let wrap: (log: Log) => ReleasedLog;
+let unwrap: (released: ReleasedLog) => Log;
+
+/** Call this only for a log that a program is to get. */
+export function releasedLogOf(log: Log): ReleasedLog {
+  return wrap(log);
+}
+
+/** The log behind one that a program has passed in. */
+export function realLogOf(released: ReleasedLog): Log {
+  return unwrap(released);
+}
+
+/** One log on one disk. Raft reads entries by index; clients read records by offset. */
+export class ReleasedLog implements AsyncDisposable {
+  readonly #log: Log;
+  readonly recovery: RecoveryReport;
+  /** For backups and archives. */
+  readonly committedEntries: ReleasedEntries;
+  readonly tiering: ReleasedTiering;
+
+  static {
+    wrap = (log) => new ReleasedLog(log);
+    unwrap = (released) => released.#log;
+  }
+
+  private constructor(log: Log) {
+    this.#log = log;
+    this.recovery = log.recovery;
+    this.committedEntries = log.committedEntries;
+    this.tiering = log.tiering;
+  }
+
+  /**
+   * Opens the log in a directory, or creates it. Throws `UNSUPPORTED_FORMAT` for a newer format,
+   * `DATA_LOSS` if a segment is missing, and `STORAGE_FAILED` or `CONFIGURATION` if the disk fails.
+   */
+  static async open(options: LogOptions): Promise<ReleasedLog> {
+    return new ReleasedLog(await Log.open(options));
+  }
+
+  /** The first index in the log. */
+  get firstIndex(): number {
+    return this.#log.firstIndex;
+  }
+
+  /** The last appended index, durable or not; `firstIndex − 1` for an empty log. */
+  get lastIndex(): number {
+    return this.#log.lastIndex;
+  }
+
+  get lastTerm(): number {
+    return this.#log.lastTerm;
+  }
+
+  get lastAppendedAt(): number {
+    return this.#log.lastAppendedAt;
+  }
+
+  /** The offset of the next record. */
+  get nextOffset(): number {
+    return this.#log.nextOffset;
+  }
+
+  /** The first readable offset. */
+  get lowestOffset(): number {
+    return this.#log.lowestOffset;
+  }
+
+  /** The last index that `sync` has confirmed. */
+  get syncedIndex(): number {
+    return this.#log.syncedIndex;
+  }
+
+  /** The offset after the last record that `sync` has confirmed. */
+  get syncedOffset(): number {
+    return this.#log.syncedOffset;
+  }
+
+  /** The last commit index set by `setCommitIndex`, or after a start, the last one stored. */
+  get commitIndex(): number {
+    return this.#log.commitIndex;
+  }
+
+  get control(): Control {
+    return this.#log.control;
+  }
+
+  get hardState(): HardState {
+    return this.#log.hardState;
+  }
+
+  /** The size of all segments, also of cold ones. */
+  get sizeBytes(): number {
+    return this.#log.sizeBytes;
+  }
+
+  get segmentCount(): number {
+    return this.#log.segmentCount;
+  }
+
+  get failure(): ProglogError | undefined {
+    return this.#log.failure;
+  }
+
+  /** Resolves when term, vote and configuration are durable. */
+  saveHardState(state: Omit<HardState, "installing">): Promise<void> {
+    return this.#log.saveHardState(state);
+  }
+
+  /**
+   * Appends the next entry without waiting. Its index and base offset must be the next ones. It is
+   * durable only when a later `sync` resolves.
+   */
+  append(entry: Entry): void {
+    this.#log.append(entry);
+  }
+
+  /**
+   * Resolves when everything appended before the call is durable. Rejects with `RESOURCE_EXHAUSTED`
+   * if the disk was full and all undurable entries were truncated, and with `STORAGE_FAILED` if a
+   * write or fsync failed and the log accepts no more entries.
+   */
+  sync(): Promise<void> {
+    return this.#log.sync();
+  }
+
+  /** Sets the commit index. The next fence stores it. */
+  setCommitIndex(index: number): void {
+    this.#log.setCommitIndex(index);
+  }
+
+  /** Whether entries are being truncated. `topics` and the state above the log are incomplete then. */
+  get isTruncating(): boolean {
+    return this.#log.isTruncating;
+  }
+
+  /** The topics after the last appended entry, committed or not. Decisions depend on them. */
+  get topics(): TopicTable {
+    return this.#log.topics;
+  }
+
+  /** The topics after the last committed entry, for readers. */
+  get committedTopics(): CommittedTopics {
+    return this.#log.committedTopics;
+  }
+
+  /** The committed records of a partition. */
+  partition(partition: Partition): CommittedPartition {
+    return this.#log.partition(partition);
+  }
+
+  /**
+   * Why an entry from another replica does not continue the partitions of topics here; undefined if
+   * it does. `default` is checked by the entry's own offset.
+   */
+  conflictWith(entry: Entry): string | undefined {
+    return this.#log.conflictWith(entry);
+  }
+
+  /** The free space when it was last read, and the space that is reserved. */
+  get space(): { readonly freeBytes: number; readonly reserveBytes: number } {
+    return this.#log.space;
+  }
+
+  /** The error for new data while space is short (`RESOURCE_EXHAUSTED`); undefined otherwise. */
+  admission(): ProglogError | undefined {
+    return this.#log.admission();
+  }
+
+  /** Returns batches from memory, or undefined if a disk read is needed. */
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    return this.#log.readCached(offset, options);
+  }
+
+  /**
+   * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
+   * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
+   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
+   */
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    return this.#log.readBatches(offset, options);
+  }
+
+  /** The entry with the record at `offset`; undefined after the end of the log. */
+  entryAt(offset: number): Promise<Entry | undefined> {
+    return this.#log.entryAt(offset);
+  }
+
+  /** Written entries from `fromIndex`. Waits for those of cold segments. */
+  readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+    return this.#log.readEntries(fromIndex, options);
+  }
+
+  /**
+   * The first offset of the first batch appended at or after a time; undefined if there is none.
+   */
+  offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    return this.#log.offsetAtTime(timestampMs);
+  }
+
+  /** The term of an entry; undefined if it is not in the log. */
+  termAt(index: number): Promise<number | undefined> {
+    return this.#log.termAt(index);
+  }
+
+  /**
+   * The terms of the whole log, oldest first, starting with the term of the entry before the first
+   * one.
+   */
+  termRuns(): Promise<TermRun[]> {
+    return this.#log.termRuns();
+  }
+
+  /** The last configuration set by an entry in (`afterIndex`, `upToIndex`]. */
+  lastConfiguration(afterIndex: number, upToIndex: number): Promise<ConfigurationAt | undefined> {
+    return this.#log.lastConfiguration(afterIndex, upToIndex);
+  }
+
+  /**
+   * Sets the log start and the topics to those of the committed entries. Opening the log has also applied
+   * uncommitted ones, which may be truncated. Returns the first damaged range that was skipped.
+   */
+  startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
+    return this.#log.startAsOf(commitIndex);
+  }
+
+  /** Call this when the committed topics are known. */
+  startReclaiming(): void {
+    this.#log.startReclaiming();
+  }
+
+  /**
+   * Gives back the space of removed records now, at full speed. It also happens in the background,
+   * after `startReclaiming`.
+   */
+  reclaim(): Promise<void> {
+    return this.#log.reclaim();
+  }
+
+  /** The removed records that are still on the disk, and the space that rewriting has given back. */
+  get reclaimStatus(): ReclaimStatus {
+    return this.#log.reclaimStatus;
+  }
+
+  /** The state before the first entry; undefined if its file is damaged. */
+  prefixMarker(): Promise<PrefixMarker | undefined> {
+    return this.#log.prefixMarker();
+  }
+
+  /** Known damage that is not repaired yet, oldest first. */
+  get damage(): readonly DamagedRange[] {
+    return this.#log.damage;
+  }
+
+  /** Damage in the active segment. The side state lacks the lost entries. */
+  get tailDamage(): readonly DamagedRange[] {
+    return this.#log.tailDamage;
+  }
+
+  /**
+   * Damage before the log start. Only new servers are affected, because they copy whole segments.
+   */
+  get hiddenDamage(): readonly DamagedRange[] {
+    return this.#log.hiddenDamage;
+  }
+
+  /**
+   * Repairs the oldest damaged segment with entries from another replica, segments with hidden
+   * damage last. Returns false if there is no damage. In the active segment, everything from the
+   * first damaged entry above `keepIndex` is truncated, and the repaired copy replaces the file
+   * `inTurn`, while nothing is appended.
+   *
+   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
+   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
+   */
+  repair(source: EntrySource, keepIndex: number, inTurn?: InTurn): Promise<boolean> {
+    return this.#log.repair(source, keepIndex, inTurn);
+  }
+
+  /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
+  planRetention(nowMs: number, commitIndex?: number): LogStart | undefined {
+    return this.#log.planRetention(nowMs, commitIndex);
+  }
+
+  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
+  olderThan(limitMs: number, nowMs: number): TimeRange {
+    return this.#log.olderThan(limitMs, nowMs);
+  }
+
+  /**
+   * The records of topics to remove by their settings. Also finds out which segments topics still
+   * need, for the next `planRetention`.
+   */
+  planTopicRemovals(nowMs: number): Promise<Removal[]> {
+    return this.#log.planTopicRemovals(nowMs);
+  }
+
+  /**
+   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
+   * of `planTopicRemovals` are committed.
+   */
+  planBatchRemovals(nowMs: number, mayContinue?: () => boolean): Promise<Removal[]> {
+    return this.#log.planBatchRemovals(nowMs, mayContinue);
+  }
+
+  /**
+   * The lowest offset of `default` by its retention time, within the segment of the present one, so
+   * that a pass deletes no more than `planRetention` allows. Undefined if it stays.
+   */
+  planExpiry(nowMs: number, commitIndex?: number): Promise<number | undefined> {
+    return this.#log.planExpiry(nowMs, commitIndex);
+  }
+
+  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
+  planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
+    return this.#log.planTotalCut(rule);
+  }
+
+  /** Finds out which segments topics still need, for the next `logStartAt`. */
+  findTopicFront(): Promise<void> {
+    return this.#log.findTopicFront();
+  }
+
+  /** The removal of all records of a partition below an offset. */
+  removalBefore(partition: Partition, offset: number): Promise<Removal> {
+    return this.#log.removalBefore(partition, offset);
+  }
+
+  /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
+  logStartAt(offset: number): LogStart {
+    return this.#log.logStartAt(offset);
+  }
+
+  /**
+   * Applies a committed, durable log start: hides the records below it and deletes segments that
+   * are completely below it, at most a tenth of all per call. Resolves with the number of segments
+   * left to delete, which includes those under a hold.
+   */
+  startAt(start: LogStart): Promise<number> {
+    return this.#log.startAt(start);
+  }
+
+  /** Removes all entries from `fromIndex`. None of them may be committed. */
+  truncateBack(fromIndex: number): Promise<void> {
+    return this.#log.truncateBack(fromIndex);
+  }
+
+  /**
+   * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
+   * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
+   */
+  saveDeletions(): Promise<void> {
+    return this.#log.saveDeletions();
+  }
+
+  /** The log start and the topics before a truncation whose deletions were not repeated yet. */
+  formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
+    return this.#log.formerState();
+  }
+
+  /** Call this when the deletions are repeated and durable, and before anything else is appended. */
+  forgetDeletions(): Promise<void> {
+    return this.#log.forgetDeletions();
+  }
+
+  /** Replaces the whole log by a prefix marker; the log continues after it. */
+  reset(marker: PrefixMarker): Promise<void> {
+    return this.#log.reset(marker);
+  }
+
+  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
+    return this.#log.resetCold(packs, marker);
+  }
+
+  /** Reads all frames on the disk and returns the damaged ranges by file. */
+  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    return this.#log.verify(signal);
+  }
+
+  /**
+   * Writes all pending entries and the state that lets the next start skip reading the log.
+   * Idempotent.
+   */
+  close(): Promise<void> {
+    return this.#log.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#log.close();
+  }
+}
