@@ -33,16 +33,16 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "half-of-an-atomic-append",
-    file: "src/cluster/replica/appends/decider.ts",
-    find: "    this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts(parts));",
+    file: "src/cluster/replica/appends/round-entries.ts",
+    find: "    this.add(ENTRY_TYPE.topicRecords, encodeParts(parts));",
     replace:
-      "    for (const part of parts)\n      this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts([part]));",
+      "    for (const part of parts)\n      this.add(ENTRY_TYPE.topicRecords, encodeParts([part]));",
     why: "an append to several topics has several entries, of which a leader change can keep a part",
   },
   {
     name: "offsets-of-an-atomic-append-reused",
-    file: "src/cluster/replica/appends/decider.ts",
-    find: "    for (const [partition, nextOffset] of offsets) this.#parts.appended(partition, nextOffset);\n",
+    file: "src/cluster/replica/appends/round-entries.ts",
+    find: "    for (const [partition, nextOffset] of offsets) this.#nextOffsets.set(partition, nextOffset);\n",
     replace: "",
     why: "an append gets the offsets of one to several topics that arrived with it",
   },

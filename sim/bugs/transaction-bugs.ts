@@ -1,7 +1,7 @@
 import type { Mistake } from "./bug.ts";
 
 const DECIDER = "src/cluster/replica/appends/decider.ts";
-const APPEND_STEP = "this.#append(ENTRY_TYPE.transaction, round, 0, step.payload);";
+const APPEND_STEP = "this.#entries.add(ENTRY_TYPE.transaction, step.payload);";
 
 /** Appends the parts of a commit from the one at `from` on as an entry of records. */
 function splitCommit(from: number): string {
@@ -9,8 +9,8 @@ function splitCommit(from: number): string {
     const starts = [];
     for (let at = bytes.readUInt32LE(0); at < bytes.length; at += 16 + bytes.readUInt32LE(at + 12)) starts.push(at);
     const cut = ends === "commit" ? starts.at(${from}) : undefined;
-    this.#append(ENTRY_TYPE.transaction, round, 0, bytes.subarray(0, cut));
-    if (cut !== undefined) this.#append(ENTRY_TYPE.topicRecords, round, 0, bytes.subarray(cut));`;
+    this.#entries.add(ENTRY_TYPE.transaction, bytes.subarray(0, cut));
+    if (cut !== undefined) this.#entries.add(ENTRY_TYPE.topicRecords, bytes.subarray(cut));`;
 }
 
 /** Mistakes in Kafka's transactions. */
@@ -97,9 +97,9 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "batch-behind-the-end",
     file: DECIDER,
-    find: "return this.#handOver(round) ? step.payload.length : undefined;",
+    find: "return this.#handOver() ? step.payload.length : undefined;",
     replace: "return step.payload.length;",
-    why: "a batch is accepted for a transaction that has ended in the same turn",
+    why: "a batch is accepted for a transaction that has ended in the same round",
   },
   {
     name: "duplicate-of-an-aborted-batch",

@@ -22,7 +22,7 @@ function pairsOf(
     const producer = { id: firstId + Math.floor(pairs / 1_024), epoch: 0, owner };
     const partition = { topicId: 1, partition: pairs % 1_024 };
     for (let baseSequence = 0; baseSequence < batches; baseSequence++) {
-      table.beginTurn(1);
+      table.beginRound(1);
       if (!table.reserve(producer, partition, { isAlone, nowMs: 1 })) return pairs;
       const batch = {
         baseSequence,
@@ -46,7 +46,7 @@ for (const { batches, isAlone, first, second } of [
 ]) {
   const who = isAlone ? "a subject alone" : "one of several subjects";
   test(`${who} has ${first} pairs with ${batches} batches, and leaves ${second}`, () => {
-    const table = new ProducerPartitions();
+    const table = new ProducerPartitions(() => undefined);
     assert.equal(pairsOf(table, "alice", batches, isAlone), first);
     assert.equal(pairsOf(table, "bob", batches, false), second);
   });

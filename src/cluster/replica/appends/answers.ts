@@ -12,7 +12,7 @@ export interface Committed {
 
 /**
  * Decided proposals that cannot be answered yet. An append waits until its entry is committed, a
- * refusal until the entries that it depends on are committed.
+ * duplicate until its original is, and a sole voter's refusal until the entries that it depends on are.
  *
  * When leadership ends, pending proposals are *held*, because the next leader may still commit
  * them. Their outcome is known as soon as an entry of a later term is committed here. An entry of
@@ -22,7 +22,7 @@ export interface Committed {
 export class Answers {
   readonly #queue: ProposalQueue;
   readonly #waiting = new Deque<Proposal>();
-  /** The number of proposals at the front that are held. */
+  /** The number of held proposals. They are the oldest, because none is decided without leadership. */
   #heldCount = 0;
 
   constructor(queue: ProposalQueue) {
@@ -51,8 +51,8 @@ export class Answers {
   }
 
   /**
-   * Answers held proposals whose outcome is known. `lost` is for appends whose entry is no longer
-   * in the log.
+   * Answers held proposals whose outcome is known. Those that can never be committed fail with `refused`.
+   * `lost` is for those whose index this log no longer has, so that their term cannot be compared.
    */
   resolveHeld(committed: Committed, refused: ProglogError, lost: ProglogError): void {
     while (this.#heldCount > 0) {
@@ -109,6 +109,7 @@ function outcomeOf(
 ): "committed" | "dead" | "open" | "gone" {
   // A refused proposal appended nothing.
   if (answer === undefined) return "dead";
+  // A leader writes one entry at each index, so index and term identify the entry of the proposal.
   if (waitIndex <= commitIndex) {
     const term = termAt(waitIndex);
     if (term === undefined) return "gone";

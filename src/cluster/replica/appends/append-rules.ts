@@ -1,5 +1,5 @@
 import { ProglogError } from "#base";
-import type { ProducerStamp, TopicPartition } from "#base";
+import type { TopicPartition } from "#base";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
 import { needsSpace } from "./compaction-rules.ts";
@@ -11,7 +11,7 @@ export interface DecisionRound {
   readonly committedIndex: number;
   /** Milliseconds since 1970; at least the previous entry's timestamp. */
   readonly appendedAt: number;
-  /** The reason to refuse new data; undefined if there is none. */
+  /** The reason to refuse new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
   /**
    * Another replica may already lead, so a refusal is sent only after a quorum has confirmed this
@@ -42,22 +42,22 @@ export type Decision =
 const APPEND: Decision = { kind: "append" };
 
 /**
- * Decides one proposal; `producerOf` decides on its stamp. Duplicates are accepted even if new data
- * is refused, because they append nothing. The expected offset is checked last, because it is a
- * condition for appending.
+ * Decides one proposal. The stamp comes before the disk's space and the expected offset, because those are
+ * conditions for appending, and a duplicate appends nothing. Its original has moved the next offset, so the
+ * other order would refuse the repetition of an append that has succeeded.
  */
 export function decide(
   proposal: Proposal,
   round: DecisionRound,
   { lastIndex, nextOffset }: Tail,
-  producerOf: (stamp: ProducerStamp) => ProducerDecision,
+  decideStamp: () => ProducerDecision,
 ): Decision {
   const { content, stamp, expectedOffset, stream } = proposal;
   if (stream?.failed !== undefined) {
     return { kind: "refuse", error: followsFailure(stream.failed), waitIndex: 0 };
   }
   if (stamp !== undefined) {
-    const known = producerOf(stamp);
+    const known = decideStamp();
     if (known.kind === "duplicate") return { kind: "repeat", batch: known.batch };
     if (known.kind === "refuse") {
       return { kind: "refuse", error: known.error, waitIndex: lastIndex };
@@ -73,7 +73,7 @@ export function decide(
   return APPEND;
 }
 
-/** These changes free space, so they may use the reserved space. */
+/** False for the changes that free space. They may use the reserve, or a full disk would stay full. */
 function isNewData(content: Content): boolean {
   if (content.kind === "topic") return content.request.kind !== "delete";
   if (content.kind === "compaction") return needsSpace(content);

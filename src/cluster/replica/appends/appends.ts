@@ -88,22 +88,10 @@ export interface AppendsDeps {
 }
 
 /**
- * The appends of a replica: validates them, has them decided (`ProposalQueue`, `Decider`), and
- * answers them when they are committed.
+ * The appends of a replica. It checks each on arrival, queues it as a proposal, runs the rounds of `Decider`,
+ * and passes commits and failures on to the proposals that wait. Every accepted append is answered exactly once.
  *
- * Pending proposals are decided when this replica leads and its disk is idle; proposals that arrive
- * meanwhile share the next turn. Each decision takes the whole local log into account, including
- * uncommitted entries.
- *
- * - Nothing is decided before an entry of the current term is committed.
- * - An entry of records holds one batch: a client's own, or consecutive single records without a
- *   stamp or expected offset. Small batches for topics share entries.
- * - If a repeated batch must be compared with one that has to be read or decompressed, the proposal
- *   is set aside and decided again after the comparison.
- * - If leadership ends, uncommitted appends are answered when their outcome is known. After a
- *   timeout, the outcome is reported as unknown. Proposals without an entry were not appended.
- * - After the log has failed, nothing is decided or acknowledged.
- * - Every accepted append is answered exactly once.
+ * `decider.ts` explains the states of a proposal, the invariants, and what each failure does.
  */
 export class Appends {
   /** Without one, topics with `schema.validation` take no records. */
@@ -129,6 +117,7 @@ export class Appends {
   readonly #transactions: TransactionRules;
   readonly #timeouts: TransactionTimeouts;
 
+  /** A round has run since this replica last became the leader. */
   #wasEstablished = false;
   #closed = false;
   #failure: ProglogError | undefined;
@@ -137,54 +126,58 @@ export class Appends {
   #cancelHold: (() => void) | undefined;
 
   constructor(deps: AppendsDeps) {
-    const { consensus, inflate } = deps;
+    const { log, consensus, producers, clock, observer, inflate, olderServers } = deps;
     this.#deps = deps;
-    this.#log = deps.log;
+    this.#log = log;
     this.#consensus = consensus;
-    this.#clock = deps.clock;
-    this.#observer = deps.observer;
+    this.#producers = producers;
+    this.#clock = clock;
+    this.#observer = observer;
     this.#leader = deps.leader;
     this.#ordered = new OrderedAppends({
       inflate,
-      observer: deps.observer,
+      observer,
       propose: (content, options) => this.propose(content, options),
-      needsValidation: (content, options) => needsValidation(this.#log.topics, content, options),
+      needsValidation: (content, options) => needsValidation(log.topics, content, options),
       validate: (content, { to, origin }) =>
         validate(this.validator, content, to?.topic ?? "", origin?.subject ?? ""),
     });
     const comparisons = new Comparisons({
+      log,
+      clock,
+      inflate,
       canRepair: () => !consensus.isAlone,
       onOutcome: (proposal) => {
         this.#queue.restore(proposal);
         consensus.wake();
       },
-      ...deps,
     });
     const creators = new TopicCreators();
-    this.#producers = deps.producers;
-    this.#tables = new TableReports({ creators, ...deps });
-    this.#producers.transactionOwnerOf = (id) =>
-      this.#log.topics.transactions.ofProducer(id)?.owner;
-    this.#transactions = new TransactionRules(deps.log);
-    this.#transactions.onDropped = ({ owner, transactionalId }) =>
-      reportLimit(deps.observer, "transactional_ids", owner, transactionalId);
-    this.#producers.onDropped = ({ owner, id }, limit) => {
-      // Every replica drops the same producer, and does so again when it replays its log.
-      if (this.isLeading) reportLimit(deps.observer, limit, owner, String(id));
-    };
+    this.#tables = new TableReports({ log, producers, creators, observer });
+    this.#transactions = new TransactionRules({
+      log,
+      onDropped: ({ owner, transactionalId }) =>
+        reportLimit(observer, "transactional_ids", owner, transactionalId),
+    });
     this.#timeouts = new TransactionTimeouts({
+      log,
+      clock,
       expire: (row, request) => void this.#expire(row, request),
-      ...deps,
     });
     this.#decider = new Decider({
+      log,
+      consensus,
+      producers,
+      olderServers,
+      observer,
       transactions: this.#transactions,
       creators,
       queue: this.#queue,
       answers: this.#answers,
       refusals: this.#refusals,
       comparisons,
-      ...deps,
     });
+    producers.register({ log, observer, isLeading: () => this.isLeading });
   }
 
   /** Whether this replica decides appends. */
@@ -446,7 +439,7 @@ export class Appends {
   /** Updates the gauges of the tables that clients share, and of open transactions. */
   reportTables(): void {
     // Batches cease to be recent also while nothing is appended.
-    if (this.isLeading) this.#producers.beginTurn(this.#consensus.nextPlace.appendedAt);
+    if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPlace.appendedAt);
     this.#tables.report(this.isLeading);
     const { open } = this.#log.committedTopics.table.transactions;
     const [oldest] = open;
@@ -471,7 +464,7 @@ export class Appends {
       if (error.code === "UNAVAILABLE") this.#abandon(leadershipLost());
       else this.#consensus.fail(error);
     }
-    // If the turn wrote nothing, other tasks run before the next turn.
+    // The end of a write starts the next round. If this one wrote nothing, that must be scheduled.
     const isIdle = this.#consensus.lastIndex === lastIndex;
     if (this.#queue.length > 0 && isIdle) this.#consensus.wake();
     this.#resolveIdleWaiters();
@@ -561,7 +554,7 @@ export class Appends {
 
   /**
    * The disk was full, and the log truncated its undurable end. Other replicas may still hold those
-   * entries, unless this one is alone.
+   * entries, unless this one is alone. The new Raft core begins as a follower.
    */
   diskFull(error: ProglogError): void {
     const refused = notAppended(error);
@@ -572,6 +565,8 @@ export class Appends {
     this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
     this.#refusals.fail(refused);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
+    // A sole voter tries once more for the queued proposals. If it could not even write the first entry of its
+    // term, they are refused, or it would campaign for them without end.
     if (!isAlone || !this.#wasEstablished) this.#refuseAll(refused);
     this.#wasEstablished = false;
     if (this.#queue.length > 0) this.#consensus.campaign();

@@ -18,6 +18,7 @@ import {
   startFixture,
 } from "../testing/harness.ts";
 import type { Fixture } from "../testing/harness.ts";
+import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import { Comparisons } from "./comparisons.ts";
 import { Proposal } from "./proposals.ts";
 
@@ -180,7 +181,7 @@ test("while other servers may have the damaged batch, the error allows a retry",
       canRepair: () => true,
       onOutcome: () => resolve(),
     });
-    assert.equal(comparisons.compare(proposal, batch, undefined), undefined);
+    assert.equal(comparisons.compare(proposal, batch, undefined, PARTITION_OF_DEFAULT), undefined);
   });
   const outcome = proposal.comparison?.outcome;
   assert.ok(outcome instanceof ProglogError);

@@ -11,11 +11,13 @@ import {
   Semaphore,
 } from "#base";
 import type { Clock, InflateInPieces } from "#base";
-import type { Partition, PartitionReads } from "#storage/log";
+import type { PartitionReads } from "#storage/log";
 import type { ReplicaLog } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
+import { isDefault } from "../target-partition.ts";
+import type { TargetPartition } from "../target-partition.ts";
 import type { Content, Outcome, Proposal } from "./proposals.ts";
 import { digestOf, digestOfPlain } from "./records-digest.ts";
 
@@ -47,31 +49,30 @@ export class Comparisons {
 
   /**
    * Returns undefined if the comparison has started; `onOutcome` is called when it ends. `appended`
-   * is the original if it was appended in this turn, because the log does not return it yet.
-   * `partition` is that of a topic; undefined for `default`.
+   * is the original if it was appended in this round, because the log does not return it yet.
    */
   compare(
     proposal: Proposal,
     batch: ProducerBatch,
     appended: Uint8Array | undefined,
-    partition?: Partition,
+    partition: TargetPartition,
   ): Outcome | undefined {
     const { comparison } = proposal;
     if (comparison?.index === batch.index && comparison.term === batch.term) {
       return comparison.outcome;
     }
     // The original was deleted, so only the stamps can be compared.
-    const place = { batch, partition };
-    if (this.#originals.isDeleted(place)) return "same";
-    const original = appended ?? this.#originals.cached(place);
+    const location = { batch, partition };
+    if (this.#originals.isDeleted(location)) return "same";
+    const original = appended ?? this.#originals.cached(location);
     const outcome = original && compareNow(original, batchOf(proposal.content));
-    if (outcome === undefined) void this.#compareLater(proposal, place, original);
+    if (outcome === undefined) void this.#compareLater(proposal, location, original);
     return outcome;
   }
 
   async #compareLater(
     proposal: Proposal,
-    place: Place,
+    location: Location,
     cached: Uint8Array | undefined,
   ): Promise<void> {
     const late = new AbortController();
@@ -88,18 +89,18 @@ export class Comparisons {
       // Two separate waits, so that during the disk read only the proposal keeps the repeated batch
       // in memory.
       const original =
-        cached ?? (await Promise.race([limit, this.#originals.read(place, proposal.subject)]));
+        cached ?? (await Promise.race([limit, this.#originals.read(location, proposal.subject)]));
       const comparison = this.#haveSameRecords(original, batchOf(proposal.content), late.signal);
       outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
     } catch (caught) {
       if (!(caught instanceof ProglogError)) throw caught;
       // Appends do not wait for the archive, so a cold original counts as deleted.
       const isCold = caught instanceof ColdRead || "cold" in caught.details;
-      outcome = isCold || this.#originals.isDeleted(place) ? "same" : this.#unknown(caught);
+      outcome = isCold || this.#originals.isDeleted(location) ? "same" : this.#unknown(caught);
     } finally {
       cancel();
     }
-    const { index, term } = place.batch;
+    const { index, term } = location.batch;
     proposal.comparison = { index, term, outcome };
     this.#deps.onOutcome(proposal);
   }
@@ -146,10 +147,10 @@ function batchOf(content: Content): Uint8Array {
   });
 }
 
-/** The batch of a producer, and its partition of a topic; undefined for `default`. */
-interface Place {
+/** Where the log has the original. */
+interface Location {
   readonly batch: ProducerBatch;
-  readonly partition: Partition | undefined;
+  readonly partition: TargetPartition;
 }
 
 type Range = Parameters<PartitionReads["readBatches"]>;
@@ -160,7 +161,7 @@ type Range = Parameters<PartitionReads["readBatches"]>;
  */
 class Originals {
   readonly #log: ComparisonsDeps["log"];
-  readonly #turns = new Semaphore(limits.originalsMax);
+  readonly #readSlots = new Semaphore(limits.originalsMax);
   /** Running and queued reads; at most one for each batch in the table. */
   readonly #reading = new Map<string, Promise<Uint8Array>>();
   /** Batches read from disk, oldest first. */
@@ -171,37 +172,37 @@ class Originals {
   }
 
   /** Whether retention or compaction has deleted the batch. */
-  isDeleted(place: Place): boolean {
-    return place.batch.baseOffset + place.batch.recordCount <= this.#lowestOffset(place);
+  isDeleted(location: Location): boolean {
+    return location.batch.baseOffset + location.batch.recordCount <= this.#lowestOffset(location);
   }
 
   /** Returns the batch if it is in memory. */
-  cached(place: Place): Uint8Array | undefined {
-    const [cached] = this.#readsOf(place).readCached(...this.#rangeOf(place)) ?? [];
-    return cached ?? this.#kept.get(keyOf(place));
+  cached(location: Location): Uint8Array | undefined {
+    const [cached] = this.#readsOf(location).readCached(...this.#rangeOf(location)) ?? [];
+    return cached ?? this.#kept.get(keyOf(location));
   }
 
   /** Reads the batch from disk. Rejects with the errors of `Log.readBatches`. */
-  read(place: Place, subject: string | undefined): Promise<Uint8Array> {
-    const key = keyOf(place);
+  read(location: Location, subject: string | undefined): Promise<Uint8Array> {
+    const key = keyOf(location);
     const known = this.#reading.get(key);
     if (known !== undefined) return known;
-    const reading = this.#turns
-      .run(() => this.#readNow(place), subject)
+    const reading = this.#readSlots
+      .run(() => this.#readNow(location), subject)
       .finally(() => this.#reading.delete(key));
     this.#reading.set(key, reading);
     return reading;
   }
 
-  async #readNow(place: Place): Promise<Uint8Array> {
-    const [read] = await this.#readsOf(place).readBatches(...this.#rangeOf(place));
-    if (read === undefined || readBatchHeader(read).leaderEpoch !== (place.batch.term | 0)) {
+  async #readNow(location: Location): Promise<Uint8Array> {
+    const [read] = await this.#readsOf(location).readBatches(...this.#rangeOf(location));
+    if (read === undefined || readBatchHeader(read).leaderEpoch !== (location.batch.term | 0)) {
       throw new ProglogError("UNAVAILABLE", "the log was truncated while the batch was read");
     }
     if (read.length > baseLimits.batchBytesMax) return read;
     // Copied, because the batch is a view of a larger buffer.
     const original = new Uint8Array(read);
-    this.#kept.set(keyOf(place), original);
+    this.#kept.set(keyOf(location), original);
     const [oldest] = this.#kept.keys();
     if (this.#kept.size > limits.originalsMax && oldest !== undefined) this.#kept.delete(oldest);
     return original;
@@ -211,28 +212,26 @@ class Originals {
    * Retention may have deleted the first records, but the batch remains until its last one is
    * deleted.
    */
-  #rangeOf(place: Place): Range {
-    const { batch } = place;
+  #rangeOf(location: Location): Range {
+    const { batch } = location;
     const limitOffset = batch.baseOffset + batch.recordCount;
     return [
-      Math.max(batch.baseOffset, this.#lowestOffset(place)),
+      Math.max(batch.baseOffset, this.#lowestOffset(location)),
       { maxBytes: 1, limitOffset, isolation: "uncommitted" },
     ];
   }
 
-  #lowestOffset({ partition }: Place): number {
-    return partition?.ownLowestOffset ?? this.#log.lowestOffset;
+  #lowestOffset({ partition }: Location): number {
+    return isDefault(partition) ? this.#log.lowestOffset : partition.ownLowestOffset;
   }
 
-  #readsOf({ partition }: Place): Pick<PartitionReads, "readBatches" | "readCached"> {
-    return partition === undefined ? this.#log : this.#log.partition(partition);
+  #readsOf({ partition }: Location): Pick<PartitionReads, "readBatches" | "readCached"> {
+    return isDefault(partition) ? this.#log : this.#log.partition(partition);
   }
 }
 
 /** Index and term identify an entry in all logs of the cluster, also after truncation. */
-function keyOf({ batch, partition }: Place): string {
-  const entry = `${batch.index}/${batch.term}`;
-  return partition === undefined
-    ? entry
-    : `${entry}/${partition.topicId}/${partition.partition}/${batch.baseOffset}`;
+function keyOf({ batch, partition }: Location): string {
+  const { topicId, partition: number } = partition;
+  return `${batch.index}/${batch.term}/${topicId}/${number}/${batch.baseOffset}`;
 }

@@ -1,3 +1,113 @@
+/**
+ * The decider runs on the leader, and turns proposals into entries. For each proposal it decides whether it is
+ * appended, is a duplicate or is refused; at which offsets; and in which entry. Followers decide nothing:
+ * an entry states the result, and every replica only applies it.
+ *
+ * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so the proposals
+ * that arrive during one fsync share the next. A round is synchronous: no message, commit or timer comes
+ * between two of its decisions. `Appends` feeds the queue, and tells `Answers` and `Refusals` about commits and
+ * failures.
+ *
+ * ## What it decides against
+ *
+ *     committed entries │ uncommitted entries │ entries of this round
+ *     └─── in the log, and applied to its ────┘└─ in `RoundEntries` ─┘
+ *          tables of topics and producers
+ *
+ * Against all three, because an entry that this leader appends is committed only with all entries before it.
+ * The log applies an entry to those tables when it gets it, before the fsync, and undoes that if the entry is
+ * truncated. To *hand over* is to give it the entries of the round so far. That happens at the end of the
+ * round, and before any decision that needs more of them than next offsets and next sequences.
+ *
+ * ## The states of a proposal
+ *
+ *     arrival ──► queued ◄──► set aside    for a hold or a comparison, or behind a proposal that is set aside
+ *                   │
+ *                   ▼ a round decides
+ *        ┌──────────┴────────────┐
+ *     appended, or duplicate   refused because of the log's content
+ *     waits in `Answers`       waits in `Refusals`
+ *        │          │            │
+ *        │          ▼ deposed    │ `waitIndex` is committed, and
+ *        │        held           │ a quorum confirms the leader
+ *        │          │            │
+ *        ▼          ▼            ▼
+ *                answered
+ *
+ * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `Answers`
+ * sends the result when that entry is committed. A refusal that depends on no entry, such as that for a nearly
+ * full disk, is sent at once. A sole voter needs no quorum, so its refusals wait in `Answers`.
+ *
+ * ## Invariants
+ *
+ * 1. **No round runs before an entry of the leader's term is committed** (`Consensus.isEstablished`). All entries
+ *    of earlier leaders in this log are then committed, so every uncommitted entry has this term.
+ * 2. **A result is sent only when the entries that it depends on are committed.** Until then another leader
+ *    can replace them, and the offset, the duplicate or the reason for a refusal would be gone with them.
+ * 3. **A refusal because of the log's content also waits for a quorum.** It has no entry whose commit would prove
+ *    that this replica still leads, and a deposed leader would report an offset or a missing topic that is
+ *    out of date. A duplicate needs no quorum: a committed original stays committed under every leader.
+ * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat such an append
+ *    even without a producer. From the hand-over on, followers may have the entry, whatever the leader's own
+ *    disk does. So a later error says "unknown", unless the committed log disproves the entry, or there are no
+ *    followers.
+ * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The table is a
+ *    function of the entries, so each leader whose log has the batch knows its sequence. It keeps the last 5
+ *    batches of a producer in a partition, and no sixth is accepted while the oldest is uncommitted. A repeated
+ *    sequence is answered with the offsets of the original if the records are equal (`Comparisons`), and is
+ *    refused otherwise.
+ * 6. **What must be atomic is one entry:** an append to several topics, and the end of a transaction with its
+ *    markers and offsets. The entries of a round are not atomic, and a failure can keep any prefix of them. So
+ *    the entries that prepare an append come before it and are valid alone: a feature level, a new topic, an
+ *    adopted producer, the abort of a transaction that is in the way.
+ * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append of the stream.
+ *
+ * ## A failure: the leader is cut off
+ *
+ * A leads B and C in term 4. Its log ends at index 100, and the next offset of a partition is 50.
+ *
+ * 1. Producer 7 sends 3 records with sequence 20. A decides offsets 50 to 52 in entry 101, and hands it over. The
+ *    proposal waits in `Answers`.
+ * 2. B stores entry 101. Then A is cut off, before it gets the acknowledgement.
+ * 3. B is elected in term 5, and commits its first entry, 102, together with C. That commits 101 too.
+ * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the proposal for
+ *    `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry, and fail with `notAppended`.
+ * 5. If A hears from B in that time, it commits 101, finds term 4 there, and answers with offset 50. Otherwise it
+ *    answers `UNAVAILABLE` without `notAppended`: the outcome is unknown.
+ * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are equal, so B answers
+ *    with offset 50 as a duplicate. Without a producer, the repetition would be stored again, at 53 to 55.
+ *
+ * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would replace its own
+ * entry, find term 5 there, and answer with `notAppended`. In step 6, B would append the records as new.
+ *
+ * ## A full disk
+ *
+ * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with `notAppended`.
+ *   Duplicates are still answered, and what frees space is still appended: deletions, removals, and the ends of
+ *   open transactions.
+ * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft restarts from the
+ *   rest as after a crash (`Appends.diskFull`). A sole voter had the only copy, so its decided appends fail with
+ *   `notAppended`, and it campaigns again for the queued ones. With other replicas, the decided appends are reported
+ *   as unknown at once, and the queued ones are refused.
+ * - **After any other failure of the log,** decided appends are unknown, and all others are refused
+ *   (`Appends.logFailed`).
+ *
+ * ## After a crash of the leader
+ *
+ * The decider stores nothing of its own. Queued proposals and waiting results end with the process, so their clients
+ * know no outcome. A restart rebuilds the tables from the entries that the log has kept.
+ *
+ * | the crash comes                          | the entry afterwards                                                    |
+ * | ---------------------------------------- | ----------------------------------------------------------------------- |
+ * | before the hand-over                     | exists nowhere, and the next append gets its offsets                    |
+ * | after it, before a majority has it       | is committed if the leader that next commits has it; else is truncated  |
+ * | when a majority has it durably           | is committed: no replica without it can win an election                 |
+ * | after the commit, before the answer      | is committed, although its client never learned that                    |
+ *
+ * The second row includes a crash before the leader's own fsync, because followers write at the same time. A sole
+ * voter commits every entry that its restart finds whole. In each row, a producer that repeats its batch gets it
+ * stored exactly once, by invariant 5.
+ */
 import {
   assert,
   BatchBuilder,
@@ -9,27 +119,21 @@ import {
   reported,
   stampAppendTime,
   stampBatch,
+  topicEpochOf,
   TRANSACTIONS_LEVEL,
 } from "#base";
-import type { AppendAnswer, AppendedBatch, Observer, ProducerStamp, RecordInput } from "#base";
-import {
-  encodeLogStart,
-  encodeParts,
-  encodeTopicChange,
-  ENTRY_TYPE,
-  offsetsOf,
-} from "#storage/log";
-import type { EntryType, Partition, TopicChange, TopicPart, TransactionRow } from "#storage/log";
-import type { NewEntry } from "#cluster/raft";
+import type { AppendAnswer, AppendedBatch, Observer, RecordInput } from "#base";
+import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
+import type { Partition, TopicChange, TopicPart } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { ReplicaLog } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { encodeProducerCreated, TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
+import { encodeProducerCreated } from "../producers/codec.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
-import { aheadKey } from "../producers/partitions.ts";
-import { APPEND, isNextOf, producerAfter } from "../producers/producers.ts";
-import type { ProducerAhead, ProducerDecision, ProducerTable } from "../producers/producers.ts";
+import type { ProducerTable } from "../producers/producers.ts";
+import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
+import type { TargetPartition } from "../target-partition.ts";
 import { refusal } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
 import type { Answers } from "./answers.ts";
@@ -37,8 +141,8 @@ import { decide, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
-import { batchIn, OpenParts } from "./open-parts.ts";
-import { isSameTarget } from "./proposals.ts";
+import { ProducerRules } from "./producer-rules.ts";
+import { isSameTarget, recordCountOf } from "./proposals.ts";
 import type {
   BatchesContent,
   ProducerContent,
@@ -48,17 +152,19 @@ import type {
   TransactionContent,
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
+import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, misplacement, TopicRules } from "./topic-rules.ts";
+import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./validation.ts";
 
-/** Creating a topic takes as long as this number of appends, and turns should be short. */
+/** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
 const PROPOSALS_PER_TOPIC = 32;
-/** The topics of a stream that are created together, and the share of that time that each then takes. */
+/** The later proposals of a stream whose topics are created together with that of the first. */
 const TOPICS_AHEAD_MAX = 127;
-const AHEAD_SHARE = 1 / 8;
+/** These need no hand-over of their own, so each takes only this part of the time. */
+const TOPIC_AHEAD_COST = 1 / 8;
 
 export interface DeciderDeps {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
@@ -75,12 +181,6 @@ export interface DeciderDeps {
   readonly observer: Observer;
 }
 
-/**
- * Decides pending proposals in turns: which are appended, with which offsets, and in which entries.
- *
- * The log applies an entry to its tables when it receives it. Entries of a turn are passed to it
- * together, or earlier if a decision depends on them.
- */
 export class Decider {
   readonly #consensus: DeciderDeps["consensus"];
   readonly #producers: ProducerTable;
@@ -91,72 +191,50 @@ export class Decider {
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
   readonly #observer: Observer;
+  readonly #topics: TopicRules;
+  readonly #stamps: ProducerRules;
 
   readonly #builder = new BatchBuilder();
-  /** The end of the log during a turn, including entries that are not passed to the log yet. */
-  #lastIndex = 0;
-  #nextOffset = 0;
-  /** Entries of this turn that are not passed to the log yet. */
-  #entries: NewEntry[] = [];
-  /**
-   * The producers of those entries, in their future state. For all others, the log's table is
-   * current.
-   */
-  readonly #ahead = new Map<number | string, ProducerAhead>();
-  /** Batches for topics that share the next entry. */
-  readonly #parts = new OpenParts();
-  readonly #topics: TopicRules;
-  /** One of those entries changes a topic. */
+  readonly #entries = new RoundEntries();
+  /** One of `#entries` changes a topic, so the log's table of topics is out of date. */
   #hasTopicChange = false;
-  readonly #isDeleted = (topicId: number): boolean =>
-    this.#log.topics.withId(topicId) === undefined;
-  /** One of those entries creates a producer, which can end other producers. */
-  #hasNewProducer = false;
-  /**
-   * The payloads of all entries of this turn, which the log cannot return yet; the first has index
-   * `#firstIndex`.
-   */
-  #payloads: Uint8Array[] = [];
-  #firstIndex = 0;
 
   constructor(deps: DeciderDeps) {
-    this.#log = deps.log;
+    const { log, producers, transactions, olderServers, creators } = deps;
+    this.#log = log;
     this.#consensus = deps.consensus;
-    this.#producers = deps.producers;
+    this.#producers = producers;
     this.#queue = deps.queue;
     this.#answers = deps.answers;
     this.#refusals = deps.refusals;
     this.#comparisons = deps.comparisons;
-    this.#transactions = deps.transactions;
+    this.#transactions = transactions;
     this.#observer = deps.observer;
-    this.#topics = new TopicRules(deps);
+    this.#topics = new TopicRules({ log, olderServers, creators });
+    this.#stamps = new ProducerRules({ log, producers, transactions });
   }
 
   /**
-   * Decides all pending proposals, up to the limits of one round. Throws `UNAVAILABLE` if leadership is ending, and
-   * errors of the log.
+   * Decides the queued proposals, up to `roundProposalsMax` and about `writeBytesMax`. Throws `UNAVAILABLE` if
+   * leadership is ending, and errors of the log.
    */
   decide(round: DecisionRound): void {
     const { lastIndex, nextPlace } = this.#consensus;
-    this.#lastIndex = lastIndex;
-    this.#firstIndex = lastIndex + 1;
-    this.#nextOffset = nextPlace.baseOffset;
-    this.#topics.beginTurn(round.term);
-    this.#producers.beginTurn(round.appendedAt);
+    this.#entries.begin(lastIndex, nextPlace.baseOffset, round.appendedAt);
+    this.#topics.beginRound(round.term);
+    this.#producers.beginRound(round.appendedAt);
     try {
-      this.#decideWaiting(round);
-      this.#handOver(round);
+      this.#decideQueued(round);
+      this.#handOver();
     } finally {
-      this.#entries = [];
-      this.#parts.forget();
-      this.#ahead.clear();
-      this.#transactions.releaseAll();
-      this.#payloads = [];
+      this.#entries.end();
+      this.#stamps.releaseAll();
       this.#hasTopicChange = false;
     }
   }
 
-  #decideWaiting(round: DecisionRound): void {
+  /** A proposal stays in the queue until it is decided, so a failed hand-over leaves it without an entry. */
+  #decideQueued(round: DecisionRound): void {
     let bytes = 0;
     let count = 0;
     while (count < limits.roundProposalsMax) {
@@ -168,31 +246,23 @@ export class Decider {
         count += 1;
         continue;
       }
-      const created = this.#createMissing(head, round);
+      const created = this.#createMissingTopics(head, round);
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const isLarge = head.bytes > baseLimits.recordBytesMax && needsLargeEntry(head.content);
-      // An older server can have joined since the proposal was validated.
+      // The size was checked on arrival, but a server of an older version can have joined since.
       const tooEarly = isLarge ? this.#topics.refusalOf(LARGE_RECORDS_LEVEL) : undefined;
       if (isLarge && (tooEarly ?? round.admission) === undefined) {
-        if (!this.#handOver(round)) return;
-        this.#raiseLevel(LARGE_RECORDS_LEVEL, round);
-        if (!this.#handOver(round)) return;
+        if (!this.#handOver()) return;
+        this.#raiseLevel(LARGE_RECORDS_LEVEL);
+        if (!this.#handOver()) return;
       }
       const partition =
-        tooEarly ??
-        missedValidation(this.#log.topics, head) ??
-        (head.to &&
-          this.#topics.partitionFor(
-            head.to,
-            head.subject,
-            round.admission,
-            head.stamp !== undefined,
-          ));
+        tooEarly ?? missedValidation(this.#log.topics, head) ?? this.#partitionOf(head, round);
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
-        this.#refuse(head, round, partition, this.#tailIndex);
+        this.#refuse(head, round, partition, this.#entries.lastIndex);
       } else if (head.content.kind === "transaction") {
         const written = this.#decideTransaction(head, head.content, round);
         if (written === undefined) return;
@@ -204,7 +274,9 @@ export class Decider {
         count += packed.count;
       } else {
         count += 1;
-        if (this.#dependsOnEntries(head, partition) && !this.#handOver(round)) return;
+        // Only a record or a batch can be decided without the entries before it in the log's tables.
+        const isCurrent = isRecordOrBatch(head) && !this.#stamps.needsHandOver(head, partition);
+        if (!isCurrent && !this.#handOver()) return;
         if (head.adoptsProducer && !this.#adoptProducer(head, round, partition)) return;
         const decision = this.#decide(head, round, partition);
         if (decision === undefined) {
@@ -218,325 +290,68 @@ export class Decider {
     }
   }
 
-  // --- transactions --------------------------------------------------------------------------------
-
   /**
-   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log has
-   * failed. The log gets all entries before and after it, so that the markers follow all decided batches,
-   * and later batches meet the changed table.
+   * The partition of a proposal, or the reason to refuse it. Appends to `default` arrive without a target. So do
+   * proposals that are for no single partition, and their answers have the next offset of `default`.
    */
-  #decideTransaction(
-    proposal: Proposal,
-    content: TransactionContent,
-    round: DecisionRound,
-  ): number | undefined {
-    if (!this.#handOver(round)) return undefined;
-    const step = this.#stepFor(proposal, content, round);
-    if (step instanceof ProglogError) {
-      this.#queue.shift();
-      this.#refuse(proposal, round, step, this.#lastIndex);
-      return 0;
-    }
-    if (step.kind === "answer") {
-      this.#queue.shift();
-      content.producer = step.producer;
-      this.#answerConfirmed(proposal, round);
-      return 0;
-    }
-    this.#raiseLevel(TRANSACTIONS_LEVEL, round);
-    if (step.kind === "append") {
-      this.#queue.shift();
-      content.producer = step.producer;
-      this.#willAppend(proposal, round, this.#nextOffset, 0);
-    }
-    const ends = step.kind === "append" ? step.ends : "abort";
-    if (ends !== undefined) content.ended.push(ends);
-    this.#append(ENTRY_TYPE.transaction, round, 0, step.payload);
-    return this.#handOver(round) ? step.payload.length : undefined;
+  #partitionOf(
+    { to, subject, stamp }: Proposal,
+    { admission }: DecisionRound,
+  ): TargetPartition | ProglogError {
+    if (to === undefined) return PARTITION_OF_DEFAULT;
+    return this.#topics.partitionFor(to, subject, admission, stamp !== undefined);
   }
 
-  #stepFor(
-    { subject }: Proposal,
-    { asked }: TransactionContent,
-    { term, appendedAt, admission }: DecisionRound,
-  ): TransactionStep | ProglogError {
-    const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
-    if (tooEarly) return tooEarly.retryable ? tooEarly : refusal("older-servers", tooEarly.message);
-    const index = this.#lastIndex + (this.#log.control.featureLevel < TRANSACTIONS_LEVEL ? 2 : 1);
-    try {
-      const step = this.#transactions.decide(asked, subject, { index, term, appendedAt });
-      const isNewData = step.kind === "append" && step.ends === undefined;
-      return isNewData && admission !== undefined ? notAppended(admission) : step;
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      return notAppended(error);
-    }
-  }
-
-  /**
-   * Answers a request that needs no entry. A deposed leader would take the end of a transaction that it
-   * does not know for a repetition, so a quorum must confirm this one.
-   */
-  #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
-    this.#answerAtEnd(proposal, round);
-    if (round.confirmsRefusals) this.#refusals.add(proposal);
-    else this.#answerOrWait(proposal, round);
-  }
-
-  /** Decides on the producer and the sequence of a transactional batch. */
-  #decideTransactional(
-    { content, subject, adoptsProducer }: Proposal,
-    stamp: ProducerStamp,
-    { committedIndex }: DecisionRound,
-    partition: Partition | undefined,
-  ): ProducerDecision {
-    assert(content.kind === "batch" && content.transaction !== undefined, "it is transactional");
-    const { transaction, recordCount } = content;
-    const producer = { id: stamp.id, epoch: stamp.epoch - TRANSACTIONAL_EPOCHS };
-    const isAhead = this.#ahead.has(aheadKey(stamp, partition));
-    let row: TransactionRow;
-    try {
-      row = this.#transactions.checkBatch({ transaction, producer, subject, partition, isAhead });
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      return { kind: "refuse", error };
-    }
-    assert(partition !== undefined, "the rules refuse `default`");
-    if (isAhead) return APPEND;
-    // With version 2, each transaction has its own epoch, whose sequences begin with 0.
-    const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
-    const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
-    return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
-  }
-
-  // --- topics --------------------------------------------------------------------------------------
-
-  /** The last index of the log after this turn so far. */
-  get #tailIndex(): number {
-    return this.#lastIndex + (this.#parts.isEmpty ? 0 : 1);
-  }
-
-  /**
-   * Creates the missing topics of an append that asks for it, and returns the work in topics; undefined if
-   * the log has failed. If a topic cannot be created, the append is refused later.
-   */
-  #createMissing(proposal: Proposal, round: DecisionRound): number | undefined {
-    if (this.#hasTopicChange && !this.#handOver(round)) return undefined;
-    if (round.admission !== undefined) return 0;
-    // The usual append has nothing to create.
-    if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
-    let count = 0;
-    for (const change of this.#topics.missing(proposal)) {
-      count += 1;
-      this.#appendTopic(change, round);
-      if (!this.#handOver(round)) return undefined;
-    }
-    if (count === 0) return 0;
-    // Then the batches for these topics can share an entry.
-    for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
-      count += AHEAD_SHARE;
-      this.#appendTopic(change, round);
-    }
-    return this.#handOver(round) ? count : undefined;
-  }
-
-  /** Before the first entry that needs the level, so that older versions refuse the log. */
-  #raiseLevel(level: number, round: DecisionRound): void {
-    if (this.#log.control.featureLevel >= level) return;
-    const payload = new Uint8Array(4);
-    putU32(payload, 0, level);
-    this.#append(ENTRY_TYPE.featureLevel, round, 0, payload);
-  }
-
-  #appendTopic(change: TopicChange, round: DecisionRound): void {
-    this.#closeParts(round);
-    this.#raiseLevel(levelOf(change, this.#log), round);
-    this.#append(ENTRY_TYPE.topic, round, 0, encodeTopicChange(change));
-    this.#hasTopicChange = true;
-  }
-
-  /** Appends the entry with the open batches for topics. */
-  #closeParts(round: DecisionRound): void {
-    if (!this.#parts.isEmpty) this.#append(ENTRY_TYPE.topicRecords, round, 0, this.#parts.take());
-  }
-
-  /**
-   * Whether the decision depends on entries of this turn, through the producer table or the log
-   * start. The log updates both when it receives an entry, so those entries are passed to it first.
-   * The next batch of a known producer, the usual case, does not need this.
-   */
-  #dependsOnEntries(
-    { content, stamp, subject }: Proposal,
-    partition: Partition | undefined,
-  ): boolean {
-    if (content.kind !== "record" && content.kind !== "batch") return true;
-    if (stamp === undefined) return false;
-    const ahead = this.#ahead.get(aheadKey(stamp, partition));
-    return this.#hasNewProducer || (ahead !== undefined && !isNextOf(ahead, stamp, subject));
-  }
-
-  /** Makes the producer of a batch known if Kafka's rule accepts it. Returns false if the log has failed. */
-  #adoptProducer(
-    { stamp, subject }: Proposal,
-    round: DecisionRound,
-    partition: Partition | undefined,
-  ): boolean {
-    const isKnown = stamp === undefined || this.#ahead.has(aheadKey(stamp, partition));
-    if (isKnown || round.admission !== undefined) return true;
-    if (stamp.epoch >= TRANSACTIONAL_EPOCHS || this.#plainRefusal(stamp) !== undefined) return true;
-    const isDefault = partition === undefined;
-    const created = this.#producers.adopted(stamp, this.#tailIndex + 1, subject, isDefault);
-    if (created === undefined) return true;
-    this.#closeParts(round);
-    this.#append(ENTRY_TYPE.producerCreated, round, 0, encodeProducerCreated(created));
-    return this.#handOver(round);
-  }
-
-  /** An idempotent producer from another cluster keeps its id, even if a transactional one gets it later. */
-  #plainRefusal({ id }: ProducerStamp): ProglogError | undefined {
-    return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
-  }
-
-  /**
-   * Passes the entries of this turn to the log and to the other replicas. Returns false if the log
-   * has failed.
-   */
-  #handOver(round: DecisionRound): boolean {
-    this.#closeParts(round);
-    if (this.#entries.length === 0) return true;
-    const entries = this.#entries;
-    const { lastIndex } = this.#consensus;
-    assert(lastIndex + entries.length === this.#lastIndex, "the entries of a turn are consecutive");
-    this.#entries = [];
-    this.#parts.forget();
-    this.#ahead.clear();
-    this.#producers.releaseAll();
-    this.#transactions.releaseAll();
-    this.#hasNewProducer = false;
+  /** Passes the entries so far to the log and to the other replicas. Returns false if the log has failed. */
+  #handOver(): boolean {
+    const entries = this.#entries.take();
+    if (entries.length === 0) return true;
+    const lastIndex = this.#consensus.lastIndex + entries.length;
+    assert(lastIndex === this.#entries.lastIndex, "the entries of a round are consecutive");
+    this.#stamps.releaseAll();
     this.#hasTopicChange = false;
     return this.#consensus.append(entries);
-  }
-
-  /**
-   * Packs single records for one partition from the front of the queue into one batch. Returns their
-   * size and number.
-   */
-  #appendPacked(
-    round: DecisionRound,
-    roundBytesMax: number,
-    partition: Partition | undefined,
-  ): Pick<Proposal, "bytes" | "count"> {
-    const { to, isChecked } = this.#queue.peek() as Proposal;
-    const isOpen = partition !== undefined && this.#parts.fits(0, undefined);
-    if (!isOpen) this.#closeParts(round);
-    const baseOffset =
-      partition === undefined ? this.#nextOffset : this.#parts.nextOffset(partition);
-    const bytesMax = partition === undefined ? roundBytesMax : limits.topicEntryBytes;
-    let bytes = 0;
-    let count = 0;
-    while (count < limits.roundProposalsMax) {
-      const head = this.#queue.peek();
-      if (!head?.isPackable || !isSameTarget(head.to, to)) break;
-      if (count > 0 && bytes + head.bytes > bytesMax) break;
-      if (this.#queue.isHeldUp(head)) break;
-      if (head.isChecked !== isChecked) break;
-      if (!this.#pack(head, round, baseOffset + count, partition)) break;
-      this.#queue.shift();
-      this.#willAppend(head, round, baseOffset + count, head.count, partition);
-      bytes += head.bytes;
-      count += head.count;
-    }
-    const payload = this.#builder.finish({ baseOffset, leaderEpoch: round.term });
-    if (partition === undefined) this.#append(ENTRY_TYPE.records, round, count, payload);
-    else this.#parts.add(partition, timed(payload, partition, round));
-    return { bytes, count };
-  }
-
-  /** Adds the records of a proposal to the open batch, all or none. Returns false if it is full. */
-  #pack(
-    { content, bytes }: Proposal,
-    { term, appendedAt }: DecisionRound,
-    baseOffset: number,
-    partition: Partition | undefined,
-  ): boolean {
-    const builder = this.#builder;
-    if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
-    assert(content.kind === "records", "only single records are packed");
-    if (builder.count > 0 && builder.size + bytes > baseLimits.batchBytesMax) return false;
-    content.answers = content.records.map((record, at) => {
-      const added = builder.addChecked(record, appendedAt);
-      assert(added, "the records of a proposal fit into one batch");
-      const timestampMs = timeOf(record, appendedAt, partition);
-      return answerOf(
-        { baseOffset: baseOffset + at, recordCount: 1, term },
-        timestampMs,
-        false,
-        partition,
-      );
-    });
-    return true;
   }
 
   /** Returns undefined while the records are compared with those of the earlier batch. */
   #decide(
     proposal: Proposal,
     round: DecisionRound,
-    partition: Partition | undefined,
+    partition: TargetPartition,
   ): Decision | undefined {
-    const nextOffset =
-      partition === undefined ? this.#nextOffset : this.#parts.nextOffset(partition);
-    const tail = { lastIndex: this.#tailIndex, nextOffset };
-    const target = partition && {
-      partition,
-      isDeleted: this.#isDeleted,
-      acceptsAnySequence: proposal.adoptsProducer,
-    };
-    const { content, stamp, subject } = proposal;
-    const recordCount = content.kind === "batch" ? content.recordCount : 1;
-    const decision = decide(proposal, round, tail, (given) => {
-      if (given.epoch >= TRANSACTIONAL_EPOCHS) {
-        return this.#decideTransactional(proposal, given, round, partition);
-      }
-      if (this.#ahead.has(aheadKey(given, partition))) return APPEND;
-      const known = this.#producers.decide(
-        given,
-        recordCount,
-        round.committedIndex,
-        subject,
-        target,
-      );
-      const error = known.kind === "refuse" ? this.#plainRefusal(given) : undefined;
-      return error === undefined ? known : { kind: "refuse", error };
-    });
-    if (decision.kind === "append" && stamp !== undefined && partition !== undefined) {
+    const { lastIndex, lastClosedIndex } = this.#entries;
+    const tail = { lastIndex, nextOffset: this.#entries.nextOffset(partition) };
+    const decision = decide(proposal, round, tail, () =>
+      this.#stamps.decide(proposal, round, partition),
+    );
+    const { stamp, to } = proposal;
+    if (stamp === undefined || decision.kind === "refuse") return decision;
+    if (decision.kind === "append") {
+      // Only a new batch is refused for these reasons. A duplicate must get the offsets of its original,
+      // even if the topic has got more partitions since.
       const error =
-        misplacement(proposal.to, partition.topic.partitions.length) ??
+        partitionCountRefusal(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
-      if (error !== undefined) return { kind: "refuse", error, waitIndex: tail.lastIndex };
+      return error === undefined ? decision : { kind: "refuse", error, waitIndex: lastIndex };
     }
-    if (decision.kind !== "repeat" || stamp === undefined) return decision;
-    const { batch } = decision;
-    const payload = this.#payloads[batch.index - this.#firstIndex];
-    const appended = payload && partition ? batchIn(payload, partition, batch) : payload;
-    const outcome = this.#comparisons.compare(proposal, batch, appended, partition);
+    const original = this.#entries.batchOf(partition, decision.batch);
+    const outcome = this.#comparisons.compare(proposal, decision.batch, original, partition);
     if (outcome === undefined) return undefined;
     if (outcome === "same") return decision;
     if (outcome !== "other") return { kind: "refuse", error: outcome, waitIndex: 0 };
     const error = this.#producers.otherRecords(stamp, partition);
-    return { kind: "refuse", error, waitIndex: this.#lastIndex };
+    return { kind: "refuse", error, waitIndex: lastClosedIndex };
   }
 
   #carryOut(
     proposal: Proposal,
     round: DecisionRound,
     decision: Decision,
-    partition: Partition | undefined,
+    partition: TargetPartition,
   ): void {
     switch (decision.kind) {
       case "append":
-        this.#noteAhead(proposal, round, partition);
-        if (partition === undefined) this.#appendAlone(proposal, round);
-        else this.#appendPart(proposal, round, partition);
+        this.#append(proposal, round, partition);
         break;
       case "repeat":
         this.#answerRepeat(proposal, round, decision.batch, partition);
@@ -547,22 +362,46 @@ export class Decider {
     }
   }
 
-  /** Notes the producer's state after this batch. */
-  #noteAhead(
-    { content, stamp, subject }: Proposal,
-    { committedIndex }: DecisionRound,
-    partition: Partition | undefined,
-  ): void {
-    if (stamp === undefined) return;
-    const count = content.kind === "batch" ? content.recordCount : 1;
-    const key = aheadKey(stamp, partition);
-    const ahead = this.#ahead.get(key);
-    if (stamp.epoch >= TRANSACTIONAL_EPOCHS && ahead === undefined && partition !== undefined) {
-      this.#transactions.acceptBatch(stamp.id, partition);
+  #append(proposal: Proposal, round: DecisionRound, partition: TargetPartition): void {
+    const { content } = proposal;
+    assert(content.kind !== "records", "records without conditions are packed or refused");
+    assert(content.kind !== "transaction", "transactions have rules of their own");
+    switch (content.kind) {
+      case "record":
+      case "batch":
+        this.#appendBatch(proposal, round, partition);
+        break;
+      case "batches":
+        this.#appendBatches(proposal, content, round);
+        break;
+      case "topic":
+      case "removal":
+      case "compaction":
+        this.#appendChange(proposal, content, round);
+        break;
+      case "producer":
+        this.#awaitNextEntry(proposal, round);
+        this.#appendProducer(content, proposal.subject);
+        break;
+      case "logStart":
+        this.#awaitNextEntry(proposal, round);
+        this.#entries.add(ENTRY_TYPE.logStart, encodeLogStart(content.plan()));
+        break;
     }
-    const unanswered =
-      ahead?.unanswered ?? this.#producers.unanswered(stamp, committedIndex, partition);
-    this.#ahead.set(key, producerAfter(stamp, count, subject, unanswered));
+  }
+
+  // --- records -------------------------------------------------------------------------------------
+
+  /** Appends a client's batch, or a record that needs a batch of its own for its stamp or expected offset. */
+  #appendBatch(proposal: Proposal, round: DecisionRound, partition: TargetPartition): void {
+    this.#stamps.accept(proposal, round, partition);
+    const producerId = proposal.stamp?.id;
+    const recordCount = recordCountOf(proposal);
+    const baseOffset = this.#entries.nextOffset(partition);
+    const batch = timed(this.#batchAt(baseOffset, proposal, round), partition, round);
+    const index = this.#entries.prepareBatch(partition, batch.length, producerId);
+    this.#awaitBatch(proposal, round, partition, index, baseOffset, recordCount);
+    this.#entries.addBatch(partition, batch, recordCount, producerId);
   }
 
   /** The batch of a proposal with one record or one batch, as the log stores it. */
@@ -577,18 +416,61 @@ export class Decider {
     return this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
   }
 
-  /** Appends a record or a batch to a topic. */
-  #appendPart(proposal: Proposal, round: DecisionRound, partition: Partition): void {
-    const { content, stamp } = proposal;
-    const baseOffset = this.#parts.nextOffset(partition);
-    const batch = this.#batchAt(baseOffset, proposal, round);
-    if (!this.#parts.fits(batch.length, stamp?.id)) this.#closeParts(round);
-    const recordCount = content.kind === "batch" ? content.recordCount : 1;
-    this.#willAppend(proposal, round, baseOffset, recordCount, partition);
-    this.#parts.add(partition, timed(batch, partition, round), stamp?.id);
+  /**
+   * Packs the next proposals of the queue into one batch, as long as they are single records for this partition.
+   * Returns their size and number.
+   */
+  #appendPacked(
+    round: DecisionRound,
+    roomBytes: number,
+    partition: TargetPartition,
+  ): Pick<Proposal, "bytes" | "count"> {
+    const { to, isChecked } = this.#queue.peek() as Proposal;
+    // The size of the batch is not known yet, so it joins an open entry that has any room.
+    const index = this.#entries.prepareBatch(partition, 0, undefined);
+    const baseOffset = this.#entries.nextOffset(partition);
+    const bytesMax = this.#entries.packedBytesMax(partition, roomBytes);
+    let bytes = 0;
+    let count = 0;
+    while (count < limits.roundProposalsMax) {
+      const head = this.#queue.peek();
+      if (!head?.isPackable || !isSameTarget(head.to, to)) break;
+      if (count > 0 && bytes + head.bytes > bytesMax) break;
+      if (this.#queue.isHeldUp(head)) break;
+      // `missedValidation` has seen only the first one, and would refuse an unchecked one behind it.
+      if (head.isChecked !== isChecked) break;
+      if (!this.#pack(head, round, baseOffset + count, partition)) break;
+      this.#queue.shift();
+      this.#awaitBatch(head, round, partition, index, baseOffset + count, head.count);
+      bytes += head.bytes;
+      count += head.count;
+    }
+    const batch = this.#builder.finish({ baseOffset, leaderEpoch: round.term });
+    this.#entries.addBatch(partition, timed(batch, partition, round), count, undefined);
+    return { bytes, count };
   }
 
-  /** Appends all batches in one entry, or refuses all of them. */
+  /** Adds the records of a proposal to the batch in `#builder`, all or none. Returns false if it is full. */
+  #pack(
+    { content, bytes }: Proposal,
+    { term, appendedAt }: DecisionRound,
+    baseOffset: number,
+    partition: TargetPartition,
+  ): boolean {
+    const builder = this.#builder;
+    if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
+    assert(content.kind === "records", "only single records are packed");
+    if (builder.count > 0 && builder.size + bytes > baseLimits.batchBytesMax) return false;
+    content.answers = content.records.map((record, at) => {
+      const added = builder.addChecked(record, appendedAt);
+      assert(added, "the records of a proposal fit into one batch");
+      const position = { baseOffset: baseOffset + at, recordCount: 1, term };
+      return answerOf(position, timeOf(record, appendedAt, partition), false, partition);
+    });
+    return true;
+  }
+
+  /** Appends all batches in one entry, or refuses all of them. The log has all earlier entries. */
   #appendBatches(proposal: Proposal, content: BatchesContent, round: DecisionRound): void {
     const offsets = new Map<Partition, number>();
     const appended: AppendedBatch[] = [];
@@ -600,13 +482,13 @@ export class Decider {
       const partition =
         tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
       if (partition instanceof ProglogError) {
-        this.#refuse(proposal, round, partition, this.#tailIndex);
+        this.#refuse(proposal, round, partition, this.#entries.lastIndex);
         return;
       }
       const baseOffset = offsets.get(partition) ?? partition.nextOffset;
       if (expectedOffset !== undefined && expectedOffset !== baseOffset) {
         const error = offsetMismatch(expectedOffset, baseOffset, to);
-        this.#refuse(proposal, round, error, this.#tailIndex);
+        this.#refuse(proposal, round, error, this.#entries.lastIndex);
         return;
       }
       stampBatch(batch, baseOffset, round.term);
@@ -615,129 +497,210 @@ export class Decider {
       appended.push({ baseOffset, topicEpoch: topicId });
       parts.push({ topicId, partition: number, batch: timed(batch, partition, round) });
     }
-    // Later appends of this turn follow these batches.
-    for (const [partition, nextOffset] of offsets) this.#parts.appended(partition, nextOffset);
     content.appended = appended;
-    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL, round);
-    this.#willAppend(proposal, round, 0, 0);
-    this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts(parts));
+    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL);
+    // The caller reads the offsets from `content.appended`.
+    this.#awaitBatch(proposal, round, PARTITION_OF_DEFAULT, this.#entries.lastIndex + 1, 0, 0);
+    this.#entries.addAtomic(parts, offsets);
   }
 
-  /** Appends the change of a topic, a removal, or an entry of compaction. */
-  #change(proposal: Proposal, content: TopicContent | CleanupContent, round: DecisionRound): void {
+  // --- producers -----------------------------------------------------------------------------------
+
+  #appendProducer(content: ProducerContent, subject: string | undefined): void {
+    const index = this.#entries.lastIndex + 1;
+    const created = this.#stamps.create(content.name, index, subject);
+    this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
+    // In the entry, the id 0 stands for its own index, which no other entry of the log has.
+    content.identity = { id: created.id === 0 ? index : created.id, epoch: created.epoch };
+  }
+
+  /** Makes the producer of a batch known if Kafka's rule accepts it. Returns false if the log has failed. */
+  #adoptProducer(proposal: Proposal, round: DecisionRound, partition: TargetPartition): boolean {
+    if (round.admission !== undefined) return true;
+    const created = this.#stamps.adopt(proposal, this.#entries.lastIndex + 1, partition);
+    if (created === undefined) return true;
+    this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
+    return this.#handOver();
+  }
+
+  // --- transactions --------------------------------------------------------------------------------
+
+  /**
+   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log has failed.
+   * It hands over twice. Before the step, because the markers of an end take the offsets behind all decided
+   * batches. After it, because a later batch must not be accepted for a transaction that has ended.
+   */
+  #decideTransaction(
+    proposal: Proposal,
+    content: TransactionContent,
+    round: DecisionRound,
+  ): number | undefined {
+    if (!this.#handOver()) return undefined;
+    const step = this.#stepFor(proposal, content, round);
+    if (step instanceof ProglogError) {
+      this.#queue.shift();
+      this.#refuse(proposal, round, step, this.#entries.lastIndex);
+      return 0;
+    }
+    if (step.kind === "answer") {
+      this.#queue.shift();
+      content.producer = step.producer;
+      this.#answerConfirmed(proposal, round);
+      return 0;
+    }
+    this.#raiseLevel(TRANSACTIONS_LEVEL);
+    // After a step that only prepares, the proposal stays first in the queue and is decided again.
+    if (step.kind === "append") {
+      this.#queue.shift();
+      content.producer = step.producer;
+      this.#awaitNextEntry(proposal, round);
+    }
+    const ends = step.kind === "append" ? step.ends : "abort";
+    if (ends !== undefined) content.ended.push(ends);
+    this.#entries.add(ENTRY_TYPE.transaction, step.payload);
+    return this.#handOver() ? step.payload.length : undefined;
+  }
+
+  #stepFor(
+    { subject }: Proposal,
+    { asked }: TransactionContent,
+    { term, appendedAt, admission }: DecisionRound,
+  ): TransactionStep | ProglogError {
+    const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
+    if (tooEarly) return tooEarly.retryable ? tooEarly : refusal("older-servers", tooEarly.message);
+    // A new producer's id is the index of its entry, and an entry for the level may come before that.
+    const needsLevel = this.#log.control.featureLevel < TRANSACTIONS_LEVEL;
+    const index = this.#entries.lastIndex + (needsLevel ? 2 : 1);
+    try {
+      const step = this.#transactions.decide(asked, subject, { index, term, appendedAt });
+      const isNewData = step.kind === "append" && step.ends === undefined;
+      return isNewData && admission !== undefined ? notAppended(admission) : step;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return notAppended(error);
+    }
+  }
+
+  // --- topics --------------------------------------------------------------------------------------
+
+  /**
+   * Brings the log's table of topics up to date, and creates the missing topics of an append that asks for it.
+   * Returns the work in topics; undefined if the log has failed. If a topic cannot be created, `#partitionOf`
+   * finds the reason.
+   */
+  #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
+    if (this.#hasTopicChange && !this.#handOver()) return undefined;
+    if (round.admission !== undefined) return 0;
+    // The usual append has nothing to create.
+    if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
+    let count = 0;
+    for (const change of this.#topics.missing(proposal)) {
+      count += 1;
+      this.#appendTopic(change);
+      if (!this.#handOver()) return undefined;
+    }
+    if (count === 0) return 0;
+    // Each creation closes the open entry. If they all come first, the batches behind them can share one.
+    for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
+      count += TOPIC_AHEAD_COST;
+      this.#appendTopic(change);
+    }
+    return this.#handOver() ? count : undefined;
+  }
+
+  /** Appends the change of a topic, a removal, or an entry of compaction. The log has all earlier entries. */
+  #appendChange(
+    proposal: Proposal,
+    content: TopicContent | CleanupContent,
+    round: DecisionRound,
+  ): void {
     try {
       if (content.kind === "topic") {
         const change = this.#topics.plan(content.request);
-        if (change !== undefined) this.#appendTopic(change, round);
+        if (change !== undefined) this.#appendTopic(change);
       } else {
         const { level, type, payload } = this.#topics.cleanupEntry(content, round);
-        this.#raiseLevel(level, round);
-        this.#append(type, round, 0, payload);
+        this.#raiseLevel(level);
+        this.#entries.add(type, payload);
       }
-      this.#answerAtEnd(proposal, round);
+      this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
       this.#answerOrWait(proposal, round);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      this.#refuse(proposal, round, error, this.#lastIndex);
+      this.#refuse(proposal, round, error, this.#entries.lastIndex);
     }
   }
 
-  /** Gives a proposal without records its answer, which waits for all entries so far. */
-  #answerAtEnd(proposal: Proposal, { term, appendedAt }: DecisionRound): void {
-    const place = { baseOffset: this.#nextOffset, recordCount: 0, term };
-    proposal.answer = answerOf(place, appendedAt, false, undefined);
-    proposal.waitIndex = this.#lastIndex;
+  #appendTopic(change: TopicChange): void {
+    this.#raiseLevel(levelOf(change, this.#log));
+    this.#entries.add(ENTRY_TYPE.topic, encodeTopicChange(change));
+    this.#hasTopicChange = true;
   }
 
-  #appendAlone(proposal: Proposal, round: DecisionRound): void {
-    this.#closeParts(round);
-    const { content } = proposal;
-    assert(content.kind !== "records", "records without conditions are packed or refused");
-    assert(content.kind !== "transaction", "transactions have rules of their own");
-    const baseOffset = this.#nextOffset;
-    switch (content.kind) {
-      case "batches":
-        this.#appendBatches(proposal, content, round);
-        break;
-      case "topic":
-      case "removal":
-      case "compaction":
-        this.#change(proposal, content, round);
-        break;
-      case "record":
-      case "batch": {
-        const count = content.kind === "batch" ? content.recordCount : 1;
-        this.#willAppend(proposal, round, baseOffset, count);
-        this.#append(ENTRY_TYPE.records, round, count, this.#batchAt(baseOffset, proposal, round));
-        break;
-      }
-      case "producer":
-        this.#willAppend(proposal, round, baseOffset, 0);
-        this.#appendProducer(content, round, proposal.subject);
-        break;
-      case "logStart":
-        this.#willAppend(proposal, round, baseOffset, 0);
-        this.#append(ENTRY_TYPE.logStart, round, 0, encodeLogStart(content.plan()));
-        break;
-    }
+  /** Call this before the first entry that needs the level: an older version then refuses the log, and does not misread it. */
+  #raiseLevel(level: number): void {
+    if (this.#log.control.featureLevel >= level) return;
+    const payload = new Uint8Array(4);
+    putU32(payload, 0, level);
+    this.#entries.add(ENTRY_TYPE.featureLevel, payload);
   }
 
-  #appendProducer(
-    content: ProducerContent,
-    round: DecisionRound,
-    subject: string | undefined,
-  ): void {
-    const index = this.#lastIndex + 1;
-    const created = this.#producers.nextIdentity(content.name, index, subject);
-    this.#append(ENTRY_TYPE.producerCreated, round, 0, encodeProducerCreated(created));
-    const id = created.id === 0 ? index : created.id;
-    content.identity = { id, epoch: created.epoch };
-    this.#hasNewProducer = true;
-  }
+  // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Registers the proposal before its entry is passed to the log, so that a log failure can be
-   * reported to its caller.
+   * Lets a proposal wait for the entry at `index`. It is in `Answers` before the hand-over, because a failure of
+   * the log is reported to the proposals there, and can occur within the hand-over.
    */
-  #willAppend(
+  #awaitBatch(
     proposal: Proposal,
-    round: DecisionRound,
+    { term, appendedAt }: DecisionRound,
+    partition: TargetPartition,
+    index: number,
     baseOffset: number,
     recordCount: number,
-    partition?: Partition,
   ): void {
-    const { term, appendedAt } = round;
     const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
     proposal.answer = answerOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
-    proposal.waitIndex = this.#lastIndex + 1;
+    proposal.waitIndex = index;
     this.#answers.add(proposal);
   }
 
-  #append(
-    type: EntryType,
-    { appendedAt }: DecisionRound,
-    recordCount: number,
-    payload: Uint8Array,
-  ): void {
-    const baseOffset = this.#nextOffset;
-    this.#entries.push({ type, baseOffset, appendedAt, recordCount, payload });
-    this.#payloads.push(payload);
-    this.#lastIndex += 1;
-    this.#nextOffset += recordCount;
+  /** The same for a proposal without records, whose entry is added next. */
+  #awaitNextEntry(proposal: Proposal, round: DecisionRound): void {
+    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex + 1);
+    this.#answers.add(proposal);
+  }
+
+  #setEmptyAnswer(proposal: Proposal, round: DecisionRound, waitIndex: number): void {
+    const baseOffset = this.#entries.nextOffset(PARTITION_OF_DEFAULT);
+    const position = { baseOffset, recordCount: 0, term: round.term };
+    proposal.answer = answerOf(position, round.appendedAt, false, PARTITION_OF_DEFAULT);
+    proposal.waitIndex = waitIndex;
+  }
+
+  /**
+   * Answers a request about a transaction that needs no entry. It waits for a quorum like a refusal: a deposed
+   * leader does not know the newest transaction, and would take its commit for a repetition of the one before.
+   */
+  #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
+    this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);
+    if (round.confirmsRefusals) this.#refusals.add(proposal);
+    else this.#answerOrWait(proposal, round);
   }
 
   #answerRepeat(
     proposal: Proposal,
     round: DecisionRound,
-    batch: ProducerBatch,
-    partition: Partition | undefined,
+    original: ProducerBatch,
+    partition: TargetPartition,
   ): void {
-    const timestampMs = timeOf(recordOf(proposal), batch.appendedAt, partition);
-    proposal.answer = answerOf(batch, timestampMs, true, partition);
-    proposal.waitIndex = batch.index;
+    const timestampMs = timeOf(recordOf(proposal), original.appendedAt, partition);
+    proposal.answer = answerOf(original, timestampMs, true, partition);
+    proposal.waitIndex = original.index;
     this.#answerOrWait(proposal, round);
   }
 
+  /** `waitIndex` is 0 if the reason does not lie in the log's content. */
   #refuse(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
     const { content, subject } = proposal;
     const isCreation = content.kind === "topic" && content.request.kind === "create";
@@ -757,16 +720,18 @@ function answerOf(
   { baseOffset, recordCount, term }: Pick<AppendAnswer, "baseOffset" | "recordCount" | "term">,
   timestampMs: number,
   duplicate: boolean,
-  partition: Partition | undefined,
+  { topicId }: TargetPartition,
 ): AppendAnswer {
-  return partition === undefined
+  const topicEpoch = topicEpochOf(topicId);
+  return topicEpoch === undefined
     ? { baseOffset, recordCount, term, timestampMs, duplicate }
-    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: partition.topicId };
+    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
 }
 
-/** The batch, changed in place if its topic wants the time of the append. */
-function timed(batch: Uint8Array, { topic }: Partition, { appendedAt }: DecisionRound): Uint8Array {
-  if (hasAppendTimes(topic.settings) && !isGapBatch(batch)) stampAppendTime(batch, appendedAt);
+/** The batch, with the time of the append written into it if its topic wants that. */
+function timed(batch: Uint8Array, { topic }: TargetPartition, round: DecisionRound): Uint8Array {
+  if (hasAppendTimes(topic.settings) && !isGapBatch(batch))
+    stampAppendTime(batch, round.appendedAt);
   return batch;
 }
 
@@ -774,12 +739,17 @@ function timed(batch: Uint8Array, { topic }: Partition, { appendedAt }: Decision
 function timeOf(
   record: RecordInput | undefined,
   appendedAt: number,
-  partition?: Partition,
+  { topic }: TargetPartition,
 ): number {
-  if (partition !== undefined && hasAppendTimes(partition.topic.settings)) return appendedAt;
-  return record?.timestampMs || appendedAt;
+  // The settings come last: most records have no timestamp, and this runs for each.
+  if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
+  return record.timestampMs;
 }
 
 function recordOf({ content }: Proposal): RecordInput | undefined {
   return content.kind === "record" ? content.record : undefined;
+}
+
+function isRecordOrBatch({ content }: Proposal): boolean {
+  return content.kind === "record" || content.kind === "batch";
 }

@@ -111,13 +111,13 @@ export type Outcome = "same" | "other" | ProglogError;
 /** The overhead of a proposal in bytes: entry, batch and object. */
 const PROPOSAL_BYTES = 128;
 
-/** An append from its arrival until its answer. */
+/** An append from its arrival until its answer. `decider.ts` describes its states. */
 export class Proposal {
   readonly content: Content;
   /** As `ProducerTable` knows it: see `TRANSACTIONAL_EPOCHS`. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
-  /** The partition of a topic; undefined for `default`. */
+  /** Undefined for `default` (see `leaderTarget`), and if the content is for no single partition. */
   readonly to: AppendTarget | undefined;
   readonly stream: AppendStream | undefined;
   /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
@@ -209,6 +209,11 @@ export class Proposal {
   }
 }
 
+/** The number of records of a proposal with one record or one batch. */
+export function recordCountOf({ content }: Proposal): number {
+  return content.kind === "batch" ? content.recordCount : 1;
+}
+
 /** Whether two appends are for the same partition. */
 export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | undefined): boolean {
   return (
@@ -250,8 +255,8 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends. Subjects take turns, and the appends of each keep their order of arrival. The queue
- * also counts unanswered appends that were removed from it, in `PendingAppends`.
+ * Undecided appends. Subjects are served round robin, and the appends of each keep their order of arrival.
+ * The queue also counts unanswered appends that were removed from it, in `PendingAppends`.
  *
  * An append that cannot be decided yet is set aside, with the later appends that must not overtake
  * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
@@ -315,7 +320,7 @@ export class ProposalQueue {
 
   /** Whether a proposal must be set aside: it must not overtake one that was, or a hold applies to it. */
   isHeldUp(proposal: Proposal): boolean {
-    if (this.#aside.size > 0 && this.#aside.has(rowOf(proposal))) return true;
+    if (this.#aside.size > 0 && this.#aside.has(orderKeyOf(proposal))) return true;
     if (this.#holds.size === 0) return false;
     const { to, content, stream } = proposal;
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
@@ -342,9 +347,9 @@ export class ProposalQueue {
   setAside(): void {
     const proposal = this.shift();
     assert(proposal !== undefined, "the queue is not empty");
-    const row = this.#aside.get(rowOf(proposal));
-    if (row === undefined) this.#aside.set(rowOf(proposal), [proposal]);
-    else row.push(proposal);
+    const aside = this.#aside.get(orderKeyOf(proposal));
+    if (aside === undefined) this.#aside.set(orderKeyOf(proposal), [proposal]);
+    else aside.push(proposal);
   }
 
   /**
@@ -352,10 +357,10 @@ export class ProposalQueue {
    * meanwhile.
    */
   restore(proposal: Proposal): void {
-    const row = this.#aside.get(rowOf(proposal));
-    if (row?.[0] !== proposal) return;
-    this.#aside.delete(rowOf(proposal));
-    for (const each of row.reverse()) this.#waiting.unshift(each.subject ?? "", each);
+    const aside = this.#aside.get(orderKeyOf(proposal));
+    if (aside?.[0] !== proposal) return;
+    this.#aside.delete(orderKeyOf(proposal));
+    for (const each of aside.reverse()) this.#waiting.unshift(each.subject ?? "", each);
   }
 
   restoreAll(): void {
@@ -375,7 +380,7 @@ export class ProposalQueue {
   }
 
   *[Symbol.iterator](): Generator<Proposal, void> {
-    for (const row of this.#aside.values()) yield* row;
+    for (const aside of this.#aside.values()) yield* aside;
     yield* this.#waiting;
   }
 
@@ -390,7 +395,7 @@ export class ProposalQueue {
 
 /**
  * Rounds of compaction and the state of groups have limits of their own. A refusal would discard all the
- * work of a round, or fail the groups of all subjects.
+ * work of such a round, or fail the groups of all subjects.
  */
 function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;
@@ -405,6 +410,7 @@ export interface Hold {
   readonly except: AppendStream;
 }
 
-function rowOf({ stream, stamp }: Proposal): AppendStream | number | undefined {
+/** Proposals with the same key must not overtake each other. */
+function orderKeyOf({ stream, stamp }: Proposal): AppendStream | number | undefined {
   return stream ?? stamp?.id;
 }

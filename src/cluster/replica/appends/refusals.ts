@@ -1,8 +1,9 @@
 import type { ProglogError } from "#base";
 import type { Proposal, ProposalQueue } from "./proposals.ts";
 
-interface Round {
-  /** The id of the confirming round; undefined until the round has started. */
+/** The refusals of one round of decisions, which one ReadIndex request confirms together. */
+interface ConfirmationRound {
+  /** The id of that request; undefined until it has started. */
   readId: number | undefined;
   confirmed: boolean;
   readonly proposals: Proposal[];
@@ -15,8 +16,8 @@ interface Round {
  */
 export class Refusals {
   readonly #queue: ProposalQueue;
-  #rounds: Round[] = [];
-  /** Refused in this turn; one round confirms them all. */
+  #rounds: ConfirmationRound[] = [];
+  /** Refused since the last `seal`. */
   #fresh: Proposal[] = [];
 
   constructor(queue: ProposalQueue) {
@@ -28,8 +29,9 @@ export class Refusals {
   }
 
   /**
-   * Called at the end of a turn. `begin` starts a round and returns its id, or undefined if this is
-   * not possible now.
+   * Call this after a round of decisions. `begin` starts a ReadIndex request and returns its id, or undefined
+   * if it cannot start yet. It starts after the decisions, so its quorum shows that no other leader had
+   * committed anything when they were made.
    */
   seal(begin: () => number | undefined): void {
     if (this.#fresh.length > 0) {

@@ -55,7 +55,7 @@ export interface TopicRulesDeps {
 /** Finds the topics of appends, and decides whether a topic can be created. */
 export class TopicRules {
   readonly #deps: TopicRulesDeps;
-  /** An unknown topic was compared with the others in this turn. */
+  /** An unknown topic was compared with the others in this round. */
   #hasCompared = false;
   #term = 0;
 
@@ -63,9 +63,9 @@ export class TopicRules {
     this.#deps = deps;
   }
 
-  /** Call this before the decisions of a turn. */
-  beginTurn(term: number): void {
-    // Other leaders may have deleted topics meanwhile.
+  /** Call this before the decisions of a round. */
+  beginRound(term: number): void {
+    // The counts are of this leader alone. Since its last term, others may have deleted those topics.
     if (term !== this.#term) this.#deps.creators.clear();
     this.#term = term;
     this.#hasCompared = false;
@@ -74,7 +74,7 @@ export class TopicRules {
   /**
    * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
    * data, if there is one. The number of partitions of a batch that `mayRepeat` an earlier one is
-   * not checked: call `misplacement` once it is known to be new.
+   * not checked: call `partitionCountRefusal` once it is known to be new.
    */
   partitionFor(
     to: AppendTarget,
@@ -88,14 +88,14 @@ export class TopicRules {
       const partition = topic.partitions[to.partition];
       if (mayRepeat && partition !== undefined) return partition;
       const count = topic.partitions.length;
-      return misplacement(to, count) ?? partition ?? unknownPartition(to, count);
+      return partitionCountRefusal(to, count) ?? partition ?? unknownPartition(to, count);
     }
     if (to.create === true) {
       const created = admission ?? this.#creation(to.topic, subject);
       if (created instanceof ProglogError) return created;
       if (to.partition !== 0) return needsPartitions(to);
     }
-    // A turn can refuse thousands of appends, and looking for a similar name takes milliseconds.
+    // A round can refuse thousands of appends, and looking for a similar name takes milliseconds.
     const names = this.#hasCompared ? [] : topics.names;
     this.#hasCompared = true;
     return unknownTopic(to.topic, names);
@@ -240,14 +240,14 @@ export class TopicRules {
 
 /**
  * A new topic has only partition 0, so an append to another one is refused, and creates nothing.
- * If keys chose the partition, the refusal names the new number, and they are placed again.
+ * If keys chose the partition, the refusal names the new number, and the client chooses again.
  */
 function fitsNewTopic({ partition, partitionCount }: AppendTarget): boolean {
   return partition === 0 || partitionCount !== undefined;
 }
 
-/** The reason to refuse keys that were placed for another number of partitions, if they were. */
-export function misplacement(
+/** Refuses an append whose keys chose its partition from another number of partitions than the topic has. */
+export function partitionCountRefusal(
   to: AppendTarget | undefined,
   count: number,
 ): ProglogError | undefined {

@@ -4,9 +4,8 @@ import * as limits from "../limits.ts";
 import { ProducerPartitions } from "./partitions.ts";
 
 test("exactly the producers whose batches are forgotten are reported", () => {
-  const table = new ProducerPartitions(1_000);
   const reports: string[] = [];
-  table.onForgotten = (owner, id) => reports.push(`${owner} ${id}`);
+  const table = new ProducerPartitions((owner, id) => reports.push(`${owner} ${id}`), 1_000);
   const partition = { topicId: 7, partition: 0 };
   const batch = {
     baseSequence: 0,
@@ -28,7 +27,7 @@ test("exactly the producers whose batches are forgotten are reported", () => {
 });
 
 test("ids that differ in any one bit have separate rows", () => {
-  const table = new ProducerPartitions();
+  const table = new ProducerPartitions(() => undefined);
   const batch = {
     baseSequence: 0,
     recordCount: 1,

@@ -22,8 +22,8 @@ const COUNTS_AT = 20;
 /** Removed rows are dropped from memory when they have at least this size, and half of all. */
 const REMOVED_BYTES_MIN = 65_536;
 const ROW_BYTES_MAX = ROW_BYTES + baseLimits.producerBatchesMax * BATCH_BYTES;
-/** The most by which one turn of decisions makes the recent rows grow. */
-const TURN_BYTES = limits.roundProposalsMax * ROW_BYTES_MAX;
+/** The most by which one round of decisions makes the recent rows grow. */
+const ROUND_BYTES_MAX = limits.roundProposalsMax * ROW_BYTES_MAX;
 
 /** A row in the list of all, which is in the order of their last use. */
 interface Row extends Piece {
@@ -63,21 +63,23 @@ export class ProducerPartitions {
   #recent: RecentBatches;
   /** The sizes of rows after decided batches that the table does not have yet. */
   readonly #reserved = new Map<string, number>();
-  /** A batch of this turn may be refused for lack of room. */
+  /** A batch of this round may be refused for lack of room. */
   #isTight = false;
   /**
    * Rows that the table has dropped, so that a busy subject does not end the idle producers of others.
    * They are only in this replica's memory. That is safe, because a row here is as exact as it was in
    * the table, and the table accepts any sequence for a row that it does not have.
    */
-  readonly #dropped = new SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>(
-    limits.producerPartitionsDroppedMax,
-    (owner, { id }) => this.onForgotten(owner, id),
-  );
-  /** Called when the batches of a producer in a partition have left the memory too. */
-  onForgotten: (owner: string, producerId: number) => void = () => undefined;
+  readonly #dropped: SharedMap<ProducerIdentity & { readonly batches: ProducerBatch[] }>;
 
-  constructor(capacityBytes: number = baseLimits.producerPartitionBytesMax) {
+  /** `onForgotten` is called when the batches of a producer in a partition have left `#dropped` too. */
+  constructor(
+    onForgotten: (owner: string, producerId: number) => void,
+    capacityBytes: number = baseLimits.producerPartitionBytesMax,
+  ) {
+    this.#dropped = new SharedMap(limits.producerPartitionsDroppedMax, (owner, { id }) =>
+      onForgotten(owner, id),
+    );
     this.#capacityBytes = capacityBytes;
     this.#recent = new RecentBatches(capacityBytes);
   }
@@ -91,7 +93,7 @@ export class ProducerPartitions {
     return this.#arena.usedBytes;
   }
 
-  /** The use of the table by subjects, as of the last `beginTurn`. */
+  /** The use of the table by subjects, as of the last `beginRound`. */
   get usage(): Pick<RecentBatches, "usedRatio" | "largestOwner" | "ratioOf"> {
     return this.#recent;
   }
@@ -126,14 +128,14 @@ export class ProducerPartitions {
   }
 
   /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
-  beginTurn(nowMs: number): void {
+  beginRound(nowMs: number): void {
     for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
       const { appendedAt } = readBatch(this.#arena.bytes, row.at + row.length - BATCH_BYTES);
       if (nowMs - appendedAt < limits.producerPartitionKeptMs) break;
       this.#uncount(row);
     }
     this.releaseAll();
-    this.#isTight = !this.#recent.hasRoomForAll(TURN_BYTES);
+    this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
   }
 
   /** Reserves room for one more batch. Returns false if its subject has used up its share. */
@@ -302,20 +304,15 @@ export function lastBatchOf({ id, epoch }: ProducerIdentity, last: ProducerBatch
   };
 }
 
-/** Each character has 16 bits of a number. Joining decimal numbers takes several times as long. */
-function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
+/**
+ * Identifies a producer in one partition. Each character has 16 bits of a number, because joining decimal
+ * numbers takes several times as long.
+ */
+export function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
   // prettier-ignore
   return String.fromCharCode(
     id, id >>> 16, id / 2 ** 32, id / 2 ** 48,
     topicId, topicId >>> 16, topicId / 2 ** 32, topicId / 2 ** 48,
     partition, partition >>> 16, epoch < TRANSACTIONAL_EPOCHS ? 0 : 1,
   );
-}
-
-/** Identifies a producer in one partition; in `default`, its id is enough. */
-export function aheadKey(
-  { id, epoch }: ProducerStamp,
-  partition: PartitionId | undefined,
-): number | string {
-  return partition === undefined ? id : keyOf(id, epoch, partition);
 }

@@ -2,18 +2,21 @@ import {
   assert,
   BATCH_ATTRIBUTES,
   concatBytes,
+  DEFAULT_TOPIC_ID,
   getU32,
   limitError,
   ProglogError,
   putU32,
   readBatchHeader,
+  reportLimit,
   withFields,
 } from "#base";
-import type { BatchHeader, ErrorCode, ProducerIdentity, ProducerStamp } from "#base";
+import type { BatchHeader, ErrorCode, Observer, ProducerIdentity, ProducerStamp } from "#base";
 import { ENTRY_TYPE, partsOf } from "#storage/log";
-import type { Entry, PartitionId, SideState, TransactionRow } from "#storage/log";
+import type { Entry, PartitionId, SideState, TopicTable, TransactionRow } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { isDefault, PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import {
   decodeProducerCreated,
   decodeProducers,
@@ -32,12 +35,21 @@ import { lastBatchOf, ProducerPartitions } from "./partitions.ts";
 import type { LastBatch } from "./partitions.ts";
 import { ProducerShares } from "./shares.ts";
 
-/** The partition of a topic for which a batch is decided. */
+/** The partition for which a batch is decided. */
 export interface ProducerTarget {
   readonly partition: PartitionId;
   readonly isDeleted: (topicId: number) => boolean;
   /** Kafka's rule: the first batch that is known there may have any sequence. */
   readonly acceptsAnySequence?: boolean | undefined;
+}
+
+const TO_DEFAULT: ProducerTarget = { partition: PARTITION_OF_DEFAULT, isDeleted: () => false };
+
+/** The replica whose log has the table. */
+export interface ProducerTableUser {
+  readonly log: { readonly topics: TopicTable };
+  readonly observer: Observer;
+  readonly isLeading: () => boolean;
 }
 
 /** What is to be done with a stamped batch. */
@@ -57,16 +69,6 @@ interface MutableProducer extends Producer {
   readonly batches: ProducerBatch[];
   /** The stored name of a producer without an owner that would replace this one. */
   readonly successorName: string | undefined;
-}
-
-/** The state of a producer after decided batches that the log does not have yet. */
-export interface ProducerAhead {
-  readonly subject: string | undefined;
-  readonly epoch: number;
-  /** The next sequence. */
-  readonly sequence: number;
-  /** The number of its uncommitted batches, including those in the log. */
-  readonly unanswered: number;
 }
 
 /**
@@ -90,7 +92,7 @@ export interface ProducerAhead {
  * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
-  /** Called when the full table has forgotten a producer, or its batches in a partition. */
+  /** Called when the full table has forgotten a producer, or its batches in a partition. See `register`. */
   onDropped: (
     producer: Pick<Producer, "owner" | "id">,
     limit: "producers" | "producer_batches",
@@ -99,11 +101,11 @@ export class ProducerTable implements SideState {
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
   readonly #shares: ProducerShares;
-  /** How often each subject has looked through all their batches in topics in this turn. */
+  /** How often each subject has looked through all their batches in topics in this round. */
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
   readonly #partitions: ProducerPartitions;
-  /** The subject of a transactional producer. Only the shares depend on it, which are not replicated. */
+  /** The subject of a transactional producer. Only the shares depend on it, which are not replicated. See `register`. */
   transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
   constructor(
@@ -113,8 +115,23 @@ export class ProducerTable implements SideState {
   ) {
     this.#producersMax = producersMax;
     this.#shares = new ProducerShares(share);
-    this.#partitions = new ProducerPartitions(partitionBytesMax);
-    this.#partitions.onForgotten = (owner, id) => this.onDropped({ owner, id }, "producer_batches");
+    this.#partitions = new ProducerPartitions(
+      (owner, id) => this.onDropped({ owner, id }, "producer_batches"),
+      partitionBytesMax,
+    );
+  }
+
+  /**
+   * A replica calls this when it starts. The constructor cannot take it: the log replays its entries into the
+   * table while it opens, and offline commands have no replica at all. Without one, nothing is reported, and
+   * transactional batches count to no subject. What `encode` returns depends on neither.
+   */
+  register({ log, observer, isLeading }: ProducerTableUser): void {
+    this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
+    this.onDropped = ({ owner, id }, limit) => {
+      // Every replica drops the same producer, so only the leader reports it.
+      if (isLeading()) reportLimit(observer, limit, owner, String(id));
+    };
   }
 
   get size(): number {
@@ -125,22 +142,29 @@ export class ProducerTable implements SideState {
     return this.#byId.get(id);
   }
 
-  /** The use of the table of batches in topics, as of the last `beginTurn`. */
+  /** The use of the table of batches in topics, as of the last `beginRound`. */
   get batchesUsage(): ProducerPartitions["usage"] {
     return this.#partitions.usage;
   }
 
-  /** Call this before the decisions of a turn, with the time of its entries. */
-  beginTurn(nowMs: number): void {
+  /** Call this before the decisions of a round, with the time of its entries. */
+  beginRound(nowMs: number): void {
     if (this.#searches.size > 0) this.#searches.clear();
-    this.#partitions.beginTurn(nowMs);
+    this.#partitions.beginRound(nowMs);
+  }
+
+  /** @deprecated The released name of `beginRound`. */
+  beginTurn(nowMs: number): void {
+    this.beginRound(nowMs);
   }
 
   /**
-   * Reserves the room to remember a batch for a topic, after `decide` has accepted it. Returns
+   * Reserves the room to remember a batch, after `decide` has accepted it. Returns
    * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`).
    */
   reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
+    // The batches in `default` are a part of the producer, which has room for them.
+    if (isDefault(partition)) return undefined;
     const isTransactional = stamp.epoch >= TRANSACTIONAL_EPOCHS;
     const producer = isTransactional ? this.#transactional(stamp) : this.#byId.get(stamp.id);
     assert(producer !== undefined, "the producer of an accepted batch is known");
@@ -171,16 +195,16 @@ export class ProducerTable implements SideState {
    * - `TOO_MANY_IN_FLIGHT`: the producer has the maximum number of uncommitted batches.
    * - `SEQUENCE_GAP`: the sequence is higher than the next one.
    *
-   * Sequences are counted separately in each partition of a topic. `to` is that partition; without
-   * it, the batch is for `default`. In a topic, `UNKNOWN_PRODUCER` also means that its batches there
-   * were forgotten, and `RESOURCE_EXHAUSTED` that this cannot be found out in this turn.
+   * Sequences are counted separately in each partition. Outside of `default`, `UNKNOWN_PRODUCER` also means
+   * that the producer's batches there were forgotten, and
+   * `RESOURCE_EXHAUSTED` that this cannot be found out in this round.
    */
   decide(
     stamp: ProducerStamp,
     recordCount: number,
     committedIndex: number,
     subject?: string,
-    to?: ProducerTarget,
+    to: ProducerTarget = TO_DEFAULT,
   ): ProducerDecision {
     const producer = this.#byId.get(stamp.id);
     const isUsable = producer?.owner === "" || producer?.owner === subject;
@@ -205,15 +229,17 @@ export class ProducerTable implements SideState {
       const message = `producer ${stamp.id} was replaced by a later producer with the same name`;
       return refuse("PRODUCER_FENCED", message, stamp);
     }
-    const batches = to ? this.#partitions.batchesOf(producer, to.partition) : producer.batches;
-    if (to !== undefined && batches.length === 0) return this.#decideFirst(stamp, producer, to);
+    const batches = this.#batchesBefore(stamp, to.partition);
+    // Only `ProducerPartitions` forgets the batches of a known producer. In `default`, none means none.
+    const canForget = !isDefault(to.partition);
+    if (canForget && batches.length === 0) return this.#decideFirst(stamp, producer, to);
     const expected = nextSequence(batches);
     if (stamp.sequence === expected) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
     // The table has all batches since the producer became known there, so an earlier one is missing.
     const isFirstMissing =
-      to?.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
+      canForget && to.acceptsAnySequence === true && batches.length < baseLimits.producerBatchesMax;
     return decideOutOfOrder(batches, expected, stamp, recordCount, committedIndex, isFirstMissing);
   }
 
@@ -247,7 +273,9 @@ export class ProducerTable implements SideState {
     const inTopics = this.#partitions.lastBatchesIn(partitions);
     let inDefault: LastBatch[] | undefined;
     return inTopics.map((found, at) =>
-      partitions[at]?.topicId === 0 ? (inDefault ??= this.#lastBatchesInDefault()) : found,
+      partitions[at]?.topicId === DEFAULT_TOPIC_ID
+        ? (inDefault ??= this.#lastBatchesInDefault())
+        : found,
     );
   }
 
@@ -269,7 +297,7 @@ export class ProducerTable implements SideState {
   #decideFirst(stamp: ProducerStamp, { owner }: Producer, to: ProducerTarget): ProducerDecision {
     if (stamp.sequence === 0 || to.acceptsAnySequence === true) return APPEND;
     const searches = this.#searches.get(owner) ?? 0;
-    if (searches >= SEARCHES_PER_TURN) {
+    if (searches >= SEARCHES_PER_ROUND_MAX) {
       const message =
         "too many batches continue sequences that their topics do not have; retry later";
       return { kind: "refuse", error: exhausted(message) };
@@ -280,13 +308,17 @@ export class ProducerTable implements SideState {
     return refuse("UNKNOWN_PRODUCER", message, stamp);
   }
 
-  #batchesBefore(stamp: ProducerStamp, partition?: PartitionId): readonly ProducerBatch[] {
-    if (partition !== undefined) return this.#partitions.batchesOf(stamp, partition);
+  #batchesBefore(stamp: ProducerStamp, partition: PartitionId): readonly ProducerBatch[] {
+    if (!isDefault(partition)) return this.#partitions.batchesOf(stamp, partition);
     return this.#byId.get(stamp.id)?.batches ?? [];
   }
 
   /** The number of uncommitted batches in the log of a producer whose stamp was accepted. */
-  unanswered(stamp: ProducerStamp, committedIndex: number, partition?: PartitionId): number {
+  unanswered(
+    stamp: ProducerStamp,
+    committedIndex: number,
+    partition: PartitionId = PARTITION_OF_DEFAULT,
+  ): number {
     const batches = this.#batchesBefore(stamp, partition);
     return batches.filter(({ index }) => index > committedIndex).length;
   }
@@ -295,7 +327,7 @@ export class ProducerTable implements SideState {
    * The error for a repeated sequence with other records than those in the log: two clients use the same
    * producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as success.
    */
-  otherRecords(stamp: ProducerStamp, partition?: PartitionId): ProglogError {
+  otherRecords(stamp: ProducerStamp, partition: PartitionId = PARTITION_OF_DEFAULT): ProglogError {
     const expected = nextSequence(this.#batchesBefore(stamp, partition));
     const text =
       `sequence ${stamp.sequence} of producer ${stamp.id} was used for other records. These records were ` +
@@ -339,13 +371,13 @@ export class ProducerTable implements SideState {
     { id, epoch, sequence }: ProducerStamp,
     index: number,
     subject: string | undefined,
-    isDefault: boolean,
+    isInDefault: boolean,
   ): ProducerCreated | undefined {
     // An entry with the id 0 would create a producer with another id.
     if (id === 0) return undefined;
     const known = this.#byId.get(id);
     if (known === undefined) {
-      if (isDefault && sequence !== 0) return undefined;
+      if (isInDefault && sequence !== 0) return undefined;
       return { id, epoch, name: storedName("", ownerOf(subject), index) };
     }
     const isUsable = known.owner === "" || known.owner === subject;
@@ -469,37 +501,13 @@ export class ProducerTable implements SideState {
   }
 }
 
-/** The producer's state after one more batch; `unanswered` counts the earlier ones. */
-export function producerAfter(
-  { sequence, epoch }: ProducerStamp,
-  recordCount: number,
-  subject: string | undefined,
-  unanswered: number,
-): ProducerAhead {
-  return {
-    subject,
-    epoch,
-    sequence: (sequence + recordCount) % SEQUENCES,
-    unanswered: unanswered + 1,
-  };
-}
-
-/** Whether the batch is the next one of this producer and may be appended. */
-export function isNextOf(
-  ahead: ProducerAhead,
-  { sequence, epoch }: ProducerStamp,
-  subject: string | undefined,
-): boolean {
-  const isSame = ahead.epoch === epoch && ahead.subject === subject;
-  return isSame && ahead.sequence === sequence && ahead.unanswered < baseLimits.producerBatchesMax;
-}
-
 function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): ProducerBatch {
   const { baseSequence, recordCount, baseOffset } = header;
   return { baseSequence, recordCount, baseOffset, index, term, appendedAt };
 }
 
-const SEARCHES_PER_TURN = 4;
+/** For each subject. A search looks at all rows of `ProducerPartitions`, and a round blocks the event loop. */
+const SEARCHES_PER_ROUND_MAX = 4;
 const TOPICS_VERSION = 2;
 const TOPICS_HEAD_BYTES = 8;
 

@@ -12,7 +12,7 @@ export interface TransactionCapacity {
 }
 
 /** What must happen before a row is stored. */
-export type RoomForId =
+export type IdEviction =
   /** These idle rows are deleted; usually none. */
   | { readonly kind: "drop"; readonly producerIds: readonly number[] }
   /** All rows of the largest owner are open. */
@@ -23,13 +23,13 @@ export type RoomForId =
  * A full table drops idle ids of the subject that has most: first those without a connected client, and
  * the longest unused of them. `replaced` is the present row of the id, whose owner changes.
  */
-export function roomForId(
+export function evictionFor(
   table: TransactionTable,
   { transactionalId, owner }: Pick<TransactionRow, "transactionalId" | "owner">,
   replaced: TransactionRow | undefined,
   capacity: TransactionCapacity,
   isConnected: (row: TransactionRow) => boolean,
-): RoomForId {
+): IdEviction {
   const addedBytes =
     transactionRowBytes(transactionalId, owner) - (replaced ? sizeOf(replaced) : 0);
   let excessIds = table.ids.total + (replaced ? 0 : 1) - capacity.transactionalIdsMax;
@@ -77,10 +77,10 @@ function sizeOf({ transactionalId, owner }: TransactionRow): number {
 }
 
 /**
- * The room for open transactions. A subject can grow up to a part of what the others leave, as in
+ * Limits the state of open transactions. A subject can grow up to a part of what the others leave, as in
  * `RecentBatches`. It also counts what decided batches will add, until the table has them.
  */
-export class OpenRoom {
+export class OpenTransactionQuota {
   readonly #bytesMax: number;
   readonly #reserved = new Shares();
   readonly #reservedPartitions = new Map<TransactionRow, number>();

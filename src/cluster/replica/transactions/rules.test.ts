@@ -13,7 +13,11 @@ const noRoom = (limit: string) => ({ details: { limit, reason: "no-room" } });
 /** Rules with a small table. The subject of an id is its first letter. */
 function leaderWith(capacity: Partial<TransactionCapacity>) {
   const topics = new TopicTable();
-  const rules = new TransactionRules({ topics }, { ...baseLimits, ...capacity });
+  const rules = new TransactionRules({
+    log: { topics },
+    onDropped: () => undefined,
+    capacity: { ...baseLimits, ...capacity },
+  });
   const at = { index: 1, term: 1, appendedAt: 1 };
   const apply = (payload: Uint8Array): void => {
     topics.apply({ ...at, type: ENTRY_TYPE.transaction, payload } as Entry);

@@ -37,11 +37,13 @@ import type {
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { ownerOf } from "../producers/codec.ts";
+import { isDefault } from "../target-partition.ts";
+import type { TargetPartition } from "../target-partition.ts";
 import { ConnectedIds } from "./clients.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
 import { noRoom, refusal } from "./errors.ts";
-import { OpenRoom, roomForId } from "./room.ts";
+import { OpenTransactionQuota, evictionFor } from "./room.ts";
 import type { TransactionCapacity } from "./room.ts";
 
 export type TransactionRequest =
@@ -77,8 +79,7 @@ export interface TransactionalBatch {
   readonly transaction: TransactionalAppend;
   readonly producer: ProducerIdentity;
   readonly subject: string | undefined;
-  /** Undefined for `default`. */
-  readonly partition: Partition | undefined;
+  readonly partition: TargetPartition;
   /** A decided batch of this producer and epoch for this partition is not in the table yet. */
   readonly isAhead: boolean;
 }
@@ -87,6 +88,13 @@ type ProducerRequest = Pick<
   AddToTransaction,
   "transactionalId" | "producer" | "connection" | "client"
 >;
+
+export interface TransactionRulesDeps {
+  readonly log: { readonly topics: TopicTable };
+  /** Called for each id that a step drops, because the table is full. */
+  readonly onDropped: (row: TransactionRow) => void;
+  readonly capacity?: TransactionCapacity;
+}
 
 /**
  * Decides the requests and batches of transactions on the leader. It has no clock and no I/O.
@@ -97,20 +105,20 @@ type ProducerRequest = Pick<
  * - Methods throw a `ProglogError` with `notAppended` to refuse.
  */
 export class TransactionRules {
-  /** Called for each id that a step drops, because the table is full. */
-  onDropped: (row: TransactionRow) => void = () => undefined;
   readonly #log: { readonly topics: TopicTable };
+  readonly #onDropped: TransactionRulesDeps["onDropped"];
   readonly #capacity: TransactionCapacity;
-  readonly #room: OpenRoom;
+  readonly #quota: OpenTransactionQuota;
   readonly #order = new ConnectionOrder();
   readonly #connected: ConnectedIds;
   #opening: TransactionRow[] = [];
 
-  constructor(log: { readonly topics: TopicTable }, capacity: TransactionCapacity = baseLimits) {
+  constructor({ log, onDropped, capacity = baseLimits }: TransactionRulesDeps) {
     this.#log = log;
+    this.#onDropped = onDropped;
     this.#capacity = capacity;
     this.#connected = new ConnectedIds(capacity.transactionalIdsMax);
-    this.#room = new OpenRoom(capacity);
+    this.#quota = new OpenTransactionQuota(capacity);
   }
 
   get #table(): TransactionTable {
@@ -144,11 +152,11 @@ export class TransactionRules {
     const { transaction, producer, subject, partition, isAhead } = batch;
     const { transactionalId, addsPartition } = transaction;
     const row = this.#current({ transactionalId, producer }, subject, "transaction");
-    if (partition === undefined) throw invalidTopic(DEFAULT_TOPIC);
+    if (isDefault(partition)) throw invalidTopic(DEFAULT_TOPIC);
     if (row.open?.partitions.get(partition) !== undefined) return row;
     if (!addsPartition) {
-      const place = `partition ${partition.partition} of "${partition.topic.name}"`;
-      throw refusal("invalid-state", `${place} is not in an open transaction of ${nameOf(row)}`);
+      const where = `partition ${partition.partition} of "${partition.topic.name}"`;
+      throw refusal("invalid-state", `${where} is not in an open transaction of ${nameOf(row)}`);
     }
     if (isInternalTopic(partition.topic)) throw invalidTopic(partition.topic.name);
     if (!isAhead) this.#checkPartitions(row, 1);
@@ -156,18 +164,18 @@ export class TransactionRules {
   }
 
   /** Call this for a batch that will be appended, unless it `isAhead`. */
-  acceptBatch(producerId: number, partition: Partition): void {
+  acceptBatch(producerId: number, partition: TargetPartition): void {
     const row = this.#table.ofProducer(producerId);
     assert(row !== undefined, "the producer of an accepted batch has a row");
     if (row.open?.partitions.get(partition) !== undefined) return;
-    const opens = row.open === undefined && this.#room.partitionsOf(row) === 0;
-    this.#room.reservePartition(row, OPEN_BYTES.partition + (opens ? OPEN_BYTES.transaction : 0));
+    const opens = row.open === undefined && this.#quota.partitionsOf(row) === 0;
+    this.#quota.reservePartition(row, OPEN_BYTES.partition + (opens ? OPEN_BYTES.transaction : 0));
     if (opens) this.#opening.push(row);
   }
 
   /** Call this when the table gets the accepted batches, or when they are dropped. */
   releaseAll(): void {
-    this.#room.releaseAll();
+    this.#quota.releaseAll();
   }
 
   /** Why a batch outside of a transaction must not have this producer id; undefined if it may. */
@@ -196,24 +204,27 @@ export class TransactionRules {
     }
     const isConnected = (other: TransactionRow): boolean =>
       this.#connected.has(other.transactionalId);
-    const room = roomForId(
+    const eviction = evictionFor(
       this.#table,
       { transactionalId, owner },
       row,
       this.#capacity,
       isConnected,
     );
-    if (room.kind === "abort") {
-      return { kind: "prepare", payload: this.#fence(room.row, room.row.producer, at).payload };
+    if (eviction.kind === "abort") {
+      return {
+        kind: "prepare",
+        payload: this.#fence(eviction.row, eviction.row.producer, at).payload,
+      };
     }
-    if (room.kind === "full") {
+    if (eviction.kind === "full") {
       const message =
         "the cluster has no room for another transactional id of this client, and its others have open transactions; retry later, or use fewer ids";
       throw noRoom("transactional_ids", message);
     }
     const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
-    const { producerIds: dropped } = room;
-    for (const id of dropped) this.onDropped(this.#table.ofProducer(id) as TransactionRow);
+    const { producerIds: dropped } = eviction;
+    for (const id of dropped) this.#onDropped(this.#table.ofProducer(id) as TransactionRow);
     this.#connected.note(transactionalId, request.client);
     const payload = encodeTransaction({
       kind: "init",
@@ -358,7 +369,7 @@ export class TransactionRules {
   }
 
   #checkPartitions(row: TransactionRow, added: number): void {
-    if (this.#room.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
+    if (this.#quota.partitionsOf(row) + added > baseLimits.transactionPartitionsMax) {
       const message = `the transaction of ${nameOf(row)} can have at most ${baseLimits.transactionPartitionsMax} partitions; end it sooner`;
       throw refusal("too-many-partitions", message);
     }
@@ -367,7 +378,7 @@ export class TransactionRules {
 
   #checkRoom({ owner, open }: TransactionRow, bytes: number): void {
     const needed = bytes + (open === undefined ? OPEN_BYTES.transaction : 0);
-    if (this.#room.fits(this.#table, owner, needed)) return;
+    if (this.#quota.fits(this.#table, owner, needed)) return;
     const message =
       "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
     throw noRoom("open_transactions", message);

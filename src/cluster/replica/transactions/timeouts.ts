@@ -29,7 +29,7 @@ export class TransactionTimeouts {
     this.#deps = deps;
   }
 
-  /** Call this after each turn of a leader, with the rows that it may have opened. */
+  /** Call this after each round of decisions, with the rows that it may have opened. */
   watch(opening: readonly TransactionRow[]): void {
     if (this.#deadlines !== undefined && opening.length === 0) return;
     const { log, clock } = this.#deps;

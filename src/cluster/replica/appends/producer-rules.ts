@@ -1,0 +1,168 @@
+import { assert, ProglogError } from "#base";
+import type { ProducerStamp } from "#base";
+import type { TopicTable, TransactionRow } from "#storage/log";
+import * as baseLimits from "../../../base/limits.ts";
+import { SEQUENCES, TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
+import type { ProducerCreated } from "../producers/codec.ts";
+import { keyOf } from "../producers/partitions.ts";
+import { APPEND } from "../producers/producers.ts";
+import type { ProducerDecision, ProducerTable } from "../producers/producers.ts";
+import { isDefault } from "../target-partition.ts";
+import type { TargetPartition } from "../target-partition.ts";
+import type { TransactionRules } from "../transactions/rules.ts";
+import type { DecisionRound } from "./append-rules.ts";
+import { recordCountOf } from "./proposals.ts";
+import type { Proposal } from "./proposals.ts";
+
+export interface ProducerRulesDeps {
+  readonly log: { readonly topics: TopicTable };
+  readonly producers: ProducerTable;
+  readonly transactions: TransactionRules;
+}
+
+/** A producer in one partition, after its decided batches that the log does not have yet. */
+interface ProducerAhead {
+  readonly subject: string | undefined;
+  readonly epoch: number;
+  readonly nextSequence: number;
+  /** The number of its uncommitted batches, including those in the log. */
+  readonly unanswered: number;
+}
+
+/**
+ * Decides on the producer stamps of a round, for idempotent and for transactional producers.
+ *
+ * `ProducerTable` changes only when the log gets an entry, so during a round some producers are *ahead* of
+ * it. The usual batch of such a producer is simply its next one, and `#ahead` suffices to accept that. For
+ * any other batch, `needsHandOver` makes the decider pass its entries to the log first. So duplicates, gaps
+ * and fenced epochs are always decided by a current table, and their rules exist only there.
+ */
+export class ProducerRules {
+  readonly #producers: ProducerTable;
+  readonly #transactions: TransactionRules;
+  readonly #isDeleted: (topicId: number) => boolean;
+  readonly #ahead = new Map<number | string, ProducerAhead>();
+  /** An entry that the log does not have yet creates a producer. It can fence or drop any other. */
+  #hasNewProducer = false;
+
+  constructor({ log, producers, transactions }: ProducerRulesDeps) {
+    this.#producers = producers;
+    this.#transactions = transactions;
+    this.#isDeleted = (topicId) => log.topics.withId(topicId) === undefined;
+  }
+
+  /** Whether the log must get the entries of the round before `decide` is right for this proposal. */
+  needsHandOver({ stamp, subject }: Proposal, partition: TargetPartition): boolean {
+    if (stamp === undefined) return false;
+    const ahead = this.#ahead.get(aheadKey(stamp, partition));
+    return this.#hasNewProducer || (ahead !== undefined && !isNextOf(ahead, stamp, subject));
+  }
+
+  /** Decides on the stamp of a proposal for which `needsHandOver` is false. */
+  decide(proposal: Proposal, round: DecisionRound, partition: TargetPartition): ProducerDecision {
+    const { stamp, subject, adoptsProducer } = proposal;
+    if (stamp === undefined) return APPEND;
+    const isAhead = this.#ahead.has(aheadKey(stamp, partition));
+    if (stamp.epoch >= TRANSACTIONAL_EPOCHS) {
+      return this.#decideTransactional(proposal, stamp, round, partition, isAhead);
+    }
+    if (isAhead) return APPEND;
+    const to = { partition, isDeleted: this.#isDeleted, acceptsAnySequence: adoptsProducer };
+    const count = recordCountOf(proposal);
+    const known = this.#producers.decide(stamp, count, round.committedIndex, subject, to);
+    const error = known.kind === "refuse" ? this.#transactionalIdRefusal(stamp) : undefined;
+    return error === undefined ? known : { kind: "refuse", error };
+  }
+
+  #decideTransactional(
+    { content, subject, adoptsProducer }: Proposal,
+    stamp: ProducerStamp,
+    { committedIndex }: DecisionRound,
+    partition: TargetPartition,
+    isAhead: boolean,
+  ): ProducerDecision {
+    assert(content.kind === "batch" && content.transaction !== undefined, "it is transactional");
+    const { transaction, recordCount } = content;
+    const producer = { id: stamp.id, epoch: stamp.epoch - TRANSACTIONAL_EPOCHS };
+    let row: TransactionRow;
+    try {
+      row = this.#transactions.checkBatch({ transaction, producer, subject, partition, isAhead });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return { kind: "refuse", error };
+    }
+    if (isAhead) return APPEND;
+    // With version 2, each transaction has its own epoch, whose sequences begin with 0.
+    const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
+    const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
+    return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
+  }
+
+  /** Call this for a proposal that will be appended. */
+  accept(proposal: Proposal, { committedIndex }: DecisionRound, partition: TargetPartition): void {
+    const { stamp, subject } = proposal;
+    if (stamp === undefined) return;
+    const key = aheadKey(stamp, partition);
+    const ahead = this.#ahead.get(key);
+    if (stamp.epoch >= TRANSACTIONAL_EPOCHS && ahead === undefined) {
+      this.#transactions.acceptBatch(stamp.id, partition);
+    }
+    const earlier =
+      ahead?.unanswered ?? this.#producers.unanswered(stamp, committedIndex, partition);
+    const nextSequence = (stamp.sequence + recordCountOf(proposal)) % SEQUENCES;
+    this.#ahead.set(key, { subject, epoch: stamp.epoch, nextSequence, unanswered: earlier + 1 });
+  }
+
+  /** The content of the entry at `index` that creates a producer on request. */
+  create(name: string, index: number, subject: string | undefined): ProducerCreated {
+    this.#hasNewProducer = true;
+    return this.#producers.nextIdentity(name, index, subject);
+  }
+
+  /**
+   * The content of the entry at `index` that makes the producer of a batch known by Kafka's rule; undefined
+   * if there is none to append. See `ProducerTable.adopted`.
+   */
+  adopt(
+    { stamp, subject }: Proposal,
+    index: number,
+    partition: TargetPartition,
+  ): ProducerCreated | undefined {
+    if (stamp === undefined || this.#ahead.has(aheadKey(stamp, partition))) return undefined;
+    if (stamp.epoch >= TRANSACTIONAL_EPOCHS) return undefined;
+    if (this.#transactionalIdRefusal(stamp) !== undefined) return undefined;
+    return this.#producers.adopted(stamp, index, subject, isDefault(partition));
+  }
+
+  /** Call this when the log gets the decided entries, or when they are dropped. */
+  releaseAll(): void {
+    this.#ahead.clear();
+    this.#hasNewProducer = false;
+    this.#producers.releaseAll();
+    this.#transactions.releaseAll();
+  }
+
+  /**
+   * Refuses a batch outside of a transaction that has the id of a transactional producer. An idempotent
+   * producer that brought the same id from another cluster earlier keeps it.
+   */
+  #transactionalIdRefusal({ id }: ProducerStamp): ProglogError | undefined {
+    return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
+  }
+}
+
+/** Identifies a producer in one partition. In `default` its id is enough, and costs no string. */
+function aheadKey({ id, epoch }: ProducerStamp, partition: TargetPartition): number | string {
+  return isDefault(partition) ? id : keyOf(id, epoch, partition);
+}
+
+/** Whether the batch is the next one of this producer, and the table can remember one more. */
+function isNextOf(
+  ahead: ProducerAhead,
+  { sequence, epoch }: ProducerStamp,
+  subject: string | undefined,
+): boolean {
+  const isSame = ahead.epoch === epoch && ahead.subject === subject;
+  const hasRoom = ahead.unanswered < baseLimits.producerBatchesMax;
+  return isSame && ahead.nextSequence === sequence && hasRoom;
+}
