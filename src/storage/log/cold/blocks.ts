@@ -17,10 +17,10 @@ export interface Block {
   readonly to: number;
   /** `to`, or one less if the last entry is large and probably belongs to another partition. */
   readonly likelyTo: number;
-  /** The place of the entries up to `likelyTo` in the former file. */
+  /** The position of the entries up to `likelyTo` in the former file. */
   readonly position: number;
   readonly bytes: number;
-  /** The place of a reader after it: an offset, or an index for a reader of entries. Infinite if unknown. */
+  /** Where a reader continues after it: an offset, or an index for a reader of entries. Infinite if unknown. */
   readonly end: number;
 }
 
@@ -63,11 +63,11 @@ export async function blocksOf(
       return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity);
     });
   }
-  const placeOf = (row: IndexRow): number => (id === undefined ? row.index : row.baseOffset);
+  const startOf = (row: IndexRow): number => (id === undefined ? row.index : row.baseOffset);
   const blocks: Block[] = [];
-  let at = Math.max(0, firstWhere((row) => placeOf(row) > next) - 1);
+  let at = Math.max(0, firstWhere((row) => startOf(row) > next) - 1);
   for (; at < offsets.rows && blocks.length < BLOCKS_MAX; at++) {
-    const [from, until] = [placeOf(rowAt(at)), placeOf(rowAt(at + 1))];
+    const [from, until] = [startOf(rowAt(at)), startOf(rowAt(at + 1))];
     if (until > from) blocks.push(blockOf(at, at + 1, from, until));
   }
   return blocks;

@@ -44,7 +44,13 @@ export interface Chunk extends Span, Demand {
   usedAtMs: number;
 }
 
-/** Downloads entries of cold segments, and keeps them in memory for a short time. Subjects take turns. */
+/**
+ * Downloads entries of cold segments, and keeps them in memory for a short time. Subjects get the
+ * slots for requests round robin.
+ *
+ * Nothing is cached on the disk. So a replay needs no free space, adds no fsync to those of
+ * appends, and leaves no copy that an erasure would have to find.
+ */
 export class Fetcher {
   readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
   source: Pick<ColdSource, "read"> | undefined;
@@ -52,7 +58,7 @@ export class Fetcher {
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
   readonly #withoutRemoved: (entry: Entry) => Entry;
-  readonly #turns = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
+  readonly #slots = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
   #chunks: Chunk[] = [];
@@ -72,14 +78,14 @@ export class Fetcher {
 
   /** The chunk that has an entry, or will have it. */
   chunkWith(index: number): Chunk | undefined {
-    const chunk = this.#chunks[this.#placeOf(index)];
+    const chunk = this.#chunks[this.#positionOf(index)];
     return chunk !== undefined && chunk.from <= index ? chunk : undefined;
   }
 
   /** The first entry from this one on that no chunk has or will have. */
   firstMissing(index: number): number {
     let next = index;
-    for (let at = this.#placeOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
+    for (let at = this.#positionOf(index); (this.#chunks[at]?.from ?? Infinity) <= next; at++)
       next = (this.#chunks[at] as Chunk).to;
     return next;
   }
@@ -162,9 +168,12 @@ export class Fetcher {
   }
 
   /**
-   * One counted request in the subject's turn. It fails if it makes no progress for `fetchMsMax`. Readers skip what
-   * it finds lost. In a damaged pack that is the rest of the span, which smaller requests may get, so a long span
-   * should count at most `lostEntriesMax` as lost.
+   * One request, which waits for a slot of its subject. It fails if it makes no progress for
+   * `fetchMsMax`.
+   *
+   * What it finds lost is remembered, and readers then skip it. For a damaged pack, the archive
+   * reports the whole rest of the span as lost, although smaller requests may get most of it. The
+   * caller of a long span therefore lets at most `lostEntriesMax` count.
    */
   async download(
     span: Span,
@@ -209,7 +218,7 @@ export class Fetcher {
         Math.round(span.bytes / limits.fetchBytesMax),
       );
       await unlessAborted(
-        this.#turns.run(request, turnOf(subject), Math.max(1, slots)),
+        this.#slots.run(request, limitedSubject(subject), Math.max(1, slots)),
         stop.signal,
       );
       this.#isFailing = false;
@@ -247,9 +256,9 @@ export class Fetcher {
   /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
     const { subject, aheadBytes, limit, active } = demand;
-    if (!this.#turns.mayWait(turnOf(subject), limits.waitingFetchesMax)) return undefined;
-    const place = this.#placeOf(from);
-    const to = Math.min(span.to, this.#chunks[place]?.from ?? Infinity);
+    if (!this.#slots.mayWait(limitedSubject(subject), limits.waitingFetchesMax)) return undefined;
+    const position = this.#positionOf(from);
+    const to = Math.min(span.to, this.#chunks[position]?.from ?? Infinity);
     const chunk: Chunk = {
       from,
       to,
@@ -265,7 +274,7 @@ export class Fetcher {
       isRead: false,
       usedAtMs: 0,
     };
-    this.#chunks.splice(place, 0, chunk);
+    this.#chunks.splice(position, 0, chunk);
     chunk.loaded = this.#load(chunk);
     // A reader that needs the entries later gets the error of its own request.
     chunk.loaded.catch(() => undefined);
@@ -278,7 +287,9 @@ export class Fetcher {
     try {
       await this.download(chunk, chunk.subject, (some, needs) => {
         chunk.needs = Math.max(chunk.needs, needs);
-        // A pack can still have records that had left the segment before its eviction.
+        // The chunk is far larger than the indexes said, so the pack still has records that had
+        // left the segment before its eviction. They are dropped, to keep the memory near what was
+        // planned.
         const needed = bytes > 2 * chunk.bytes ? some.map(this.#withoutRemoved) : some;
         for (const entry of chunk.memory.copy(needed)) {
           entries.push(entry);
@@ -326,7 +337,7 @@ export class Fetcher {
       if (excessBytes <= 0) return;
       excessBytes -= chunk.bytes;
       chunk.memory.free();
-      this.#chunks.splice(this.#placeOf(chunk.from), 1);
+      this.#chunks.splice(this.#positionOf(chunk.from), 1);
     }
   }
 
@@ -336,7 +347,8 @@ export class Fetcher {
       entries === undefined || (!isRead && active.atMs > sinceMs);
   }
 
-  #placeOf(index: number): number {
+  /** The position in `#chunks` of the chunk with this entry, or else of the first one after it. */
+  #positionOf(index: number): number {
     const chunks = this.#chunks;
     return firstIndexWhere(chunks.length, (at) => (chunks[at] as Chunk).to > index);
   }
@@ -346,7 +358,10 @@ function bytesOf(chunks: readonly Chunk[]): number {
   return chunks.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
-/** A semaphore does not limit the empty subject, which is that of the server's own reads. */
-function turnOf(subject: string): string {
+/**
+ * The server's own reads have the empty subject, which a semaphore does not limit. With a prefix it
+ * does.
+ */
+function limitedSubject(subject: string): string {
   return `:${subject}`;
 }

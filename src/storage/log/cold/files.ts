@@ -32,10 +32,17 @@ import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
 import type { ColdPack, ColdPacks, LostPack } from "./source.ts";
 
-type Place = Pick<ResolvedLogOptions, "disk" | "directory">;
+type LogDirectory = Pick<ResolvedLogOptions, "disk" | "directory">;
 
-/** Makes the names of earlier files durable, and then the list. A log without cold segments has no list. */
-export async function writeColdList({ disk, directory }: Place, list: ColdList): Promise<void> {
+/**
+ * Replaces `cold.list` atomically. The directory is synced first too, because the list relies on
+ * earlier changes: a new row on its index files, and the removal of a row on the rename of a `.log`
+ * file. A log without cold segments has no list.
+ */
+export async function writeColdList(
+  { disk, directory }: LogDirectory,
+  list: ColdList,
+): Promise<void> {
   const path = join(directory, COLD_FILE);
   await durably(disk.syncDirectory(directory));
   if (list.rows.length === 0) await unlinkIfThere(disk, path);
@@ -43,7 +50,7 @@ export async function writeColdList({ disk, directory }: Place, list: ColdList):
   await durably(disk.syncDirectory(directory));
 }
 
-async function readColdList({ disk, directory }: Place): Promise<ColdList> {
+async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList> {
   const path = join(directory, COLD_FILE);
   const file = await disk.open(path, "read");
   try {
@@ -68,48 +75,58 @@ function unlessUnreadable(error: unknown): undefined {
 }
 
 /**
- * The listed segments that are cold. A `.log` file overrules the list. Rows after the last `.log` file are
- * from an interrupted join, and those before the first `.side` file are of segments that retention has deleted.
+ * For a start: the rows of the list that are cold segments. The list is written before an eviction,
+ * and after the other changes, so it can have three kinds of rows that are not:
+ *
+ * - A row whose segment has a `.log` file, after an interrupted eviction or fetch back.
+ * - Rows after the last `.log` file, after an interrupted join. A log never ends with a cold segment.
+ * - Rows before the first `.side` file. Retention has deleted their segments, and writes no list.
  */
-export async function findCold(place: Place, files: FoundFiles): Promise<FoundSegment[]> {
+export async function findCold(where: LogDirectory, files: FoundFiles): Promise<FoundSegment[]> {
   const local = new Set(files.firstIndexes);
   const [firstLocal = 0] = files.firstIndexes;
   const lastLocal = files.firstIndexes.at(-1) ?? 0;
   const found: FoundSegment[] = [];
-  for (const cold of (await readColdList(place)).rows) {
+  for (const cold of (await readColdList(where)).rows) {
     let { head } = cold;
     const { firstIndex } = head;
     if (local.has(firstIndex) || firstIndex > lastLocal) continue;
     if (found.length === 0 && firstIndex < firstLocal) {
       if (!files.names.includes(segmentPath("", firstIndex, "side"))) continue;
-      // `forgetFront` changes the head of the first segment.
-      const path = segmentPath(place.directory, firstIndex, "side");
-      head = (await readHead(place.disk, path).catch(unlessUnreadable)) ?? head;
+      // A truncation clears the first segment's link to its deleted predecessor. It does so in the
+      // `.side` file only, so that file is newer than the row.
+      const path = segmentPath(where.directory, firstIndex, "side");
+      head = (await readHead(where.disk, path).catch(unlessUnreadable)) ?? head;
     }
     found.push({ firstIndex, head, guessed: false, fileBytes: cold.sizeBytes, cold });
   }
   return found;
 }
 
-/** Deletes the cold segments of a log that a marker replaces. Returns false if they belong before that marker. */
-export async function removeCold(place: Place, installIndex: number): Promise<boolean> {
-  const list = await readColdList(place);
+/**
+ * For the installation of a prefix marker, which replaces the whole log: deletes the cold segments.
+ * The list goes last, so that a start can repeat this. Returns false and deletes nothing if a join
+ * has written the list for this marker, because those segments are the history before it.
+ */
+export async function removeCold(where: LogDirectory, installIndex: number): Promise<boolean> {
+  const list = await readColdList(where);
   if (list.installIndex === installIndex) return false;
   for (const { head } of list.rows) {
-    await removeSegmentFiles(place.disk, place.directory, head.firstIndex);
+    await removeSegmentFiles(where.disk, where.directory, head.firstIndex);
     for (const extension of COLD_FILES)
-      await unlinkIfThere(place.disk, segmentPath(place.directory, head.firstIndex, extension));
+      await unlinkIfThere(where.disk, segmentPath(where.directory, head.firstIndex, extension));
   }
-  await writeColdList(place, { installIndex: 0, rows: [] });
+  await writeColdList(where, { installIndex: 0, rows: [] });
   return true;
 }
 
 /**
- * Checks and fsyncs the index files of a segment, which are only caches until its eviction. Undefined if
- * they must be rebuilt. `featureLevel` is that of its last entry.
+ * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild
+ * them, so they may be torn or never synced. After the eviction, no read finds its entries without
+ * them. Undefined if they must be rebuilt. `featureLevel` is that of the segment's last entry.
  */
 export async function secureIndexes(
-  { disk }: Place,
+  { disk }: LogDirectory,
   segment: Segment,
   featureLevel: number,
 ): Promise<Pick<ColdRow, "indexBytes" | "termRuns"> | undefined> {
@@ -150,24 +167,35 @@ export function linkTo(row?: ColdRow): { previousFirstIndex: number; previousByt
 interface Stage {
   /** The first index after the marker. */
   readonly installIndex: number;
-  /** That of the empty log, because the first pack can replace its `.side` file. */
+  /**
+   * That of the empty log. A pack that begins at index 1 overwrites the `.side` file of that log, which
+   * must still open if the join is interrupted.
+   */
   readonly salt: Uint8Array;
 }
 
-/** Writes a cold segment for each pack. They count only once the marker `installIndex` is installed. */
-export async function stageCold(place: Place, packs: ColdPacks, stage: Stage): Promise<ColdRow[]> {
+/**
+ * Writes the `.side` file and the indexes of a cold segment for each pack, and then the list. A
+ * start ignores and deletes them until the installation of the marker `installIndex` has begun, so
+ * a join takes effect for all packs or for none.
+ */
+export async function stageCold(
+  where: LogDirectory,
+  packs: ColdPacks,
+  stage: Stage,
+): Promise<ColdRow[]> {
   try {
-    return await writeCold(place, packs, stage);
+    return await writeCold(where, packs, stage);
   } catch (cause) {
     if (!isDiskFull(cause))
-      throw isDiskError(cause) ? directoryError(place.directory, cause) : cause;
-    const message = `the disk of ${place.directory} has no room for the indexes of the archive's packs: use a larger disk`;
+      throw isDiskError(cause) ? directoryError(where.directory, cause) : cause;
+    const message = `the disk of ${where.directory} has no room for the indexes of the archive's packs: use a larger disk`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
 }
 
 async function writeCold(
-  place: Place,
+  where: LogDirectory,
   packs: ColdPacks,
   { installIndex, salt }: Stage,
 ): Promise<ColdRow[]> {
@@ -183,22 +211,27 @@ async function writeCold(
     const files = { side: encodeSide(head).subarray(0, sideBytes), index, time, parts };
     let indexBytes = 0;
     for (const extension of [...INDEX_FILES, "side"] as const) {
-      const path = segmentPath(place.directory, side.firstIndex, extension);
-      await writeWhole(place.disk, path, files[extension]);
+      const path = segmentPath(where.directory, side.firstIndex, extension);
+      await writeWhole(where.disk, path, files[extension]);
       indexBytes += files[extension].length;
     }
     const termRuns = indexes.offsets.termRuns();
-    // `Tiering` finds out later whether it needs a `.kept` file.
+    // Only the entries show whether the segment has batches of internal topics. With `keptBytes` 1,
+    // it seems to have lost its `.kept` file, and `Tiering` builds that from the archive.
     const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
     rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
   }
-  await writeColdList(place, { installIndex, rows });
+  await writeColdList(where, { installIndex, rows });
   return rows;
 }
 
 /**
- * Indexes without batches, which say that any entry may have aborted a transaction. All entries get the term
- * of the last one: a follower that matches it has its entry from the same leader, so Raft sees no false match.
+ * Stands for lost packs: indexes without batches, which say that any entry may have aborted a
+ * transaction.
+ *
+ * The terms of the entries are unknown too, and all get that of the last one. Raft sees no false
+ * match from this. If a follower has an entry of that term at one of these indexes, it has it from
+ * the leader that wrote the last one, so its log is the same up to there.
  */
 async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
   const { offsets, times } = new Indexes(start.term);

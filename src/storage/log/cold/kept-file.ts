@@ -35,14 +35,23 @@ export function isInternal(partition: Partition): boolean {
 interface Content {
   readonly sizeBytes: number;
   readonly index: PartsIndex;
-  /** Each partition, with the end of its first batch, and the offsets of all. */
-  readonly fronts: readonly (PartitionId & { readonly to: number; offsets: OffsetRange })[];
+  readonly partitions: readonly KeptPartition[];
+}
+
+interface KeptPartition extends PartitionId {
+  /** The offset after its first batch. Removals begin there, so they make that batch obsolete first. */
+  readonly firstBatchEnd: number;
+  /** Of all its batches. */
+  offsets: OffsetRange;
 }
 
 export class KeptFile {
   readonly #files: FilePool;
   readonly #path: string;
-  /** The erasures up to this index are applied. */
+  /**
+   * The erasures up to this index are applied. The file does not store it, so after a start it is
+   * 0, and a file with offsets of any known erasure is written again.
+   */
   readonly #erasedIndex: number;
   #content: Content | undefined;
   #loading: Promise<boolean> | undefined;
@@ -70,17 +79,17 @@ export class KeptFile {
   }
 
   has({ topicId, partition }: PartitionId): boolean {
-    const fronts = this.#content?.fronts ?? [];
-    return fronts.some((each) => each.topicId === topicId && each.partition === partition);
+    const partitions = this.#content?.partitions ?? [];
+    return partitions.some((each) => each.topicId === topicId && each.partition === partition);
   }
 
   /** Whether the file is known to be intact, and to have no removed or erased records. */
   isCurrent(table: TopicTable): boolean {
     if (!this.#isChecked || this.#content === undefined) return false;
-    return this.#content.fronts.every((front) => {
-      const partition = table.partition(front);
-      if (partition === undefined || front.to <= partition.ownLowestOffset) return false;
-      return table.erasures.lastIndexIn(originOf(partition), front.offsets) <= this.#erasedIndex;
+    return this.#content.partitions.every((kept) => {
+      const partition = table.partition(kept);
+      if (partition === undefined || kept.firstBatchEnd <= partition.ownLowestOffset) return false;
+      return table.erasures.lastIndexIn(originOf(partition), kept.offsets) <= this.#erasedIndex;
     });
   }
 
@@ -109,7 +118,7 @@ async function readContent(file: DiskFile): Promise<Content | undefined> {
   const sizeBytes = (await file.size()) - TRAILER_BYTES;
   const window = new FileWindow(file, sizeBytes + TRAILER_BYTES);
   const index = new PartsIndex();
-  const fronts: Content["fronts"][number][] = [];
+  const partitions: KeptPartition[] = [];
   let position = 0;
   while (position < sizeBytes && (await window.load(position, 4))) {
     const total = claimedFrameBytes(window.bytes, window.at(position));
@@ -118,17 +127,17 @@ async function readContent(file: DiskFile): Promise<Content | undefined> {
     const entry = readEntry(window.bytes, window.at(position), total);
     index.note(entry, position);
     for (const { topicId, partition, batch } of partsIn(entry)) {
-      const last = fronts.at(-1);
+      const last = partitions.at(-1);
       const offsets = offsetsOf(batch);
       if (last?.topicId === topicId && last.partition === partition)
         last.offsets = { from: last.offsets.from, to: offsets.to };
-      else fronts.push({ topicId, partition, to: offsets.to, offsets });
+      else partitions.push({ topicId, partition, firstBatchEnd: offsets.to, offsets });
     }
     position += total;
   }
   if (position === 0 || !(await window.load(position, TRAILER_BYTES))) return undefined;
   const isWhole = getU64(window.bytes, window.at(position)) === position;
-  return isWhole ? { sizeBytes, index, fronts } : undefined;
+  return isWhole ? { sizeBytes, index, partitions } : undefined;
 }
 
 /** Writes and fsyncs such a file, and returns the size of its frames. Without entries, it creates none. */

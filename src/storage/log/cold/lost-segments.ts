@@ -57,13 +57,20 @@ export class LostSegments {
   }
 
   /**
-   * Like `source.read`. Readers skip the entries of a `DATA_LOSS`, so it has only those that no replica has either.
-   * The replicas are asked for frozen entries too, and their error stays `UNAVAILABLE`.
+   * Like `source.read`, but asks the other replicas for what the archive lacks.
+   *
+   * Readers skip the entries of a `DATA_LOSS` for good, so it is thrown only after three answers in
+   * this order: the archive lacks them, the replicas lack them, and the archive still lacks them.
+   * Without the third, a replica could have uploaded and evicted the last copy between the first
+   * two.
+   *
+   * The replicas are asked for frozen entries too, but their error stays `UNAVAILABLE`.
    */
   async read(
     source: ColdSource,
     ...[fromIndex, toIndex, take, signal]: Parameters<ColdSource["read"]>
   ): Promise<void> {
+    // The other replicas have answered that they lack the entries from `next` up to this index.
     let lackedEnd = 0;
     for (let next = fromIndex; next <= toIndex;) {
       try {
@@ -88,7 +95,7 @@ export class LostSegments {
           // A reader gets one error for the whole loss, also beyond this request.
           if (to < lost.to) found ??= await this.#ask({ from: to, to: lost.to });
           lackedEnd = found?.entries[0].index ?? lost.to;
-          // The archive is then read once more: the last copy may have been uploaded and evicted meanwhile.
+          // No replica has the entry `next`, so the outer loop asks the archive once more.
           if (found === undefined || lackedEnd > next) break;
           await take(found.entries, found.needs ?? 0);
           next += found.entries.length;

@@ -1,3 +1,7 @@
+/**
+ * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which
+ * segment moves, and says what a start finds after a crash between any two of these steps.
+ */
 import {
   ENTRY_TYPE,
   hasCode,
@@ -43,10 +47,15 @@ export interface FetchBackOptions {
   readonly signal: AbortSignal;
 }
 
-/** Moves segments between the disk and the archive. After a crash at any point, a segment is whole or cold. */
+/** Each move prepares its files without a lock, and then installs them under the repair lock. */
 export class Moves {
   readonly #deps: MovesDeps;
-  /** The cold segments. Those that retention is deleting stay in the list, or a crash would leave a gap. */
+  /**
+   * The segments that get a row in `cold.list`. They are not taken from `segments`, because
+   * retention removes several segments from there at once, and then deletes their files one by one.
+   * If a list without them were written meanwhile, a crash could leave an older local segment with
+   * a gap after it, and the log would not open.
+   */
   #listed: Segment[] = [];
 
   constructor(deps: MovesDeps) {
@@ -64,25 +73,33 @@ export class Moves {
     return repairLock.place(repairLock.cuts, () => this.#writeList([]));
   }
 
-  /** Makes the indexes and the `.kept` file durable, then the row in the list, and only then deletes the entries. */
+  /**
+   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then
+   * deletes the `.log` file. Until that deletion the segment is local, whatever else a start finds.
+   *
+   * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
+   * `writeNewest`.
+   */
   async evict(segment: Segment, keepsDelayed: boolean, inflates: boolean): Promise<void> {
     const { options, segments } = this.#deps;
-    const place = this.#placing(segment);
+    const install = this.#installerFor(segment);
     const next = segments.after(segment) as Segment;
     const head = headOnly(intact(segment, await segment.readSide()));
     const { featureLevel } = intact(next, await next.readSide());
     let indexes = await secureIndexes(options, segment, featureLevel);
     if (indexes === undefined) {
       await segment.rebuildIndexes();
-      await place(() => segment.writeIndexes(featureLevel));
+      await install(() => segment.writeIndexes(featureLevel));
       indexes = await secureIndexes(options, segment, featureLevel);
     }
+    // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
+    // them.
     if (indexes === undefined || lossesIn(segment).length > 0)
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
     await writeNewest(options.disk, this.#deps.reader, segment, inflates);
     const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
     await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      place(async () => {
+      install(async () => {
         const row = { ...secured, keptBytes };
         await this.#writeList([row]);
         this.#listed.push(segment);
@@ -91,9 +108,13 @@ export class Moves {
     );
   }
 
-  /** Writes the `.kept` file of a cold segment again, from the old one or from the archive. */
+  /**
+   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its
+   * batches come from the old file, or from the archive if that is missing or damaged. A file that
+   * has only not been checked since the start stays as it is.
+   */
   async renewKept(segment: Segment, keepsDelayed: boolean): Promise<void> {
-    const place = this.#placing(segment);
+    const install = this.#installerFor(segment);
     const { kept: old, cold } = segment;
     if (old === undefined || cold === undefined) return;
     if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
@@ -101,21 +122,27 @@ export class Moves {
       return;
     }
     await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      place(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
+      install(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
     );
   }
 
   /**
-   * Writes the `.log` file of a cold segment again, without removed and erased records. Retention can have
-   * deleted the pack in which the first segment begins. A shorter segment then takes its place.
+   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename
+   * of that file makes the segment local. The `.kept` file and the row go only afterwards.
+   *
+   * Packs and segments have different boundaries, so the archive's retention can have deleted the
+   * pack in which the first segment begins. A shorter segment, which begins with the archive's
+   * first pack, then replaces it.
    */
   async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, log } = this.#deps;
     const { disk, directory } = options;
-    const place = this.#placing(cold);
+    const install = this.#installerFor(cold);
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
     const isShorter = start !== undefined;
+    // The shorter segment must have an entry, and may lack only entries before this log's start.
+    // Otherwise the archive has applied a retention that this replica has not seen yet.
     if (isShorter && start.firstIndex > Math.min(log.control.logStart.index, cold.end.index - 1))
       throw behindArchive();
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
@@ -125,7 +152,7 @@ export class Moves {
       await this.#download(segment, file, checkRoom);
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
-      await place(async () => {
+      await install(async () => {
         if (side !== undefined) {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
@@ -151,7 +178,10 @@ export class Moves {
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
+      // The pack lacks records that entries up to `needs` have removed. A log without those entries
+      // still offers the records, and its own file would have a hole that looks like damage.
       if (needs > log.syncedIndex) throw behindArchive(needs);
+      // This segment stands for lost packs, so its size was unknown when the download began.
       if (cold?.indexBytes === 0) await checkRoom();
       for (const entry of entries.map(withoutRemoved))
         writer.take(
@@ -169,7 +199,9 @@ export class Moves {
     const { disk, directory } = options;
     segments.replaceFirst(shorter);
     await former.remove(() => durably(disk.syncDirectory(directory)));
-    // Versions without cold segments insist that each segment names the one before it.
+    // The next segment still names the former one as its predecessor. Recovery accepts that, so a
+    // crash here does no harm. But releases without cold segments do not, and they must be able to
+    // open the directory once all segments are back.
     const next = segments.after(shorter) as Segment;
     const side = await next.readSide();
     const link = { previousFirstIndex: shorter.firstIndex, previousBytes: shorter.sizeBytes };
@@ -177,10 +209,11 @@ export class Moves {
   }
 
   /**
-   * Returns a function that runs a change of the segment's files under the repair lock. It rejects if the
-   * segment was rewritten or the log was truncated after this call.
+   * Returns a function that runs a change of the segment's files under the repair lock. That
+   * function rejects if the segment was rewritten or the log was truncated after this call, because
+   * the prepared files then describe entries or positions that no longer exist.
    */
-  #placing(segment: Segment): (work: () => Promise<void>) => Promise<void> {
+  #installerFor(segment: Segment): (work: () => Promise<void>) => Promise<void> {
     const { repairLock, segments } = this.#deps;
     const { cuts } = repairLock;
     const { life } = segment;
@@ -198,7 +231,9 @@ export class Moves {
     return writeColdList(this.#deps.options, { installIndex: 0, rows });
   }
 
-  /** Writes the next `.kept` file of a segment under another name, and lets `use` put it in place. */
+  /**
+   * Writes the next `.kept` file of a segment under a temporary name, and lets `use` install it.
+   */
   async #withKept(
     segment: Segment,
     keepsDelayed: boolean,
@@ -207,6 +242,8 @@ export class Moves {
     const { disk, files } = this.#deps.options;
     const path = segment.path("kept");
     const temporary = `${path}.tmp`;
+    // The index is taken before the batches are read. An erasure that is committed meanwhile is
+    // then later than it, and causes a renewal.
     const kept = new KeptFile(files, path, this.#deps.committed.index);
     try {
       const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
@@ -218,6 +255,7 @@ export class Moves {
     }
   }
 
+  /** The live batches of internal topics in a segment, each as an entry of its own. */
   async *#internalIn(segment: Segment, keepsDelayed: boolean): AsyncGenerator<Entry[]> {
     const { segments, committed } = this.#deps;
     const internal = [...committed.table.all]
@@ -230,6 +268,8 @@ export class Moves {
     const after = intact(next, await next.topicsBefore());
     for (const partition of internal) {
       const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
+      // Clients can delay any amount of records, so these are copied only while there is room. A
+      // renewal keeps those that the file has.
       if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
       const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
       yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
@@ -256,7 +296,9 @@ export class Moves {
         }
         yield entries;
       } catch (error) {
-        // A follower that catches up gets emptied batches before their removal, and must evict meanwhile.
+        // Removed records are skipped, also if this replica does not know the removal yet. A
+        // follower that catches up gets emptied batches before the entry that removes them. If it
+        // could not evict until then, its disk might fill first.
         if (!hasCode(error, "OFFSET_OUT_OF_RANGE") && !awaitsCopy(error)) throw error;
         const { details } = error as ProglogError;
         offset = Math.max(offset + 1, Number(details["to_offset"] ?? details["lowest"]));

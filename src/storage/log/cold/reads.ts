@@ -17,11 +17,11 @@ const AHEAD_FACTOR = 4;
 /** The segments that a read-ahead looks at. */
 const AHEAD_SEGMENTS_MAX = 8;
 
-/** One read. Its places are offsets of the partition `id`, or without it, indexes of entries. */
+/** One read. `next` and `limit` are offsets of the partition `id`, or without it, indexes of entries. */
 export interface ColdWalk {
   readonly id: PartitionId | undefined;
   readonly next: () => number;
-  /** Nothing is fetched ahead from this place on. */
+  /** Nothing is fetched ahead from here on. */
   readonly limit: number;
   /**
    * Gets entries in order, also those of other partitions. Returns true to end the read.
@@ -50,8 +50,12 @@ interface ColdReadsDeps {
 }
 
 /**
- * Reads cold segments from fetched entries. A read never waits for the archive: it throws `ColdRead`, and a
- * download begins only if its caller asks for it. Readers that use fetched entries get further ones ahead.
+ * Reads cold segments from fetched entries. Readers that use fetched entries get further ones
+ * ahead.
+ *
+ * A read never waits for the archive, because it occupies a slot that readers of local records need
+ * too, and a store can hang for long. It throws `ColdRead`. Its caller releases the slot, calls the
+ * error's `fetch`, and reads again. No download begins without that call.
  */
 export class ColdReads {
   readonly #deps: ColdReadsDeps;
@@ -138,12 +142,15 @@ export class ColdReads {
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
-    // Only readers of records must know the removals. A new leader may have to send emptied entries
-    // to a follower before it can commit.
+    // The chunk lacks records that entries up to `needs` have removed. Until this replica has
+    // applied those, it would take the records for present, so their readers must wait. Readers of
+    // entries need not: a new leader may have to send emptied entries to a follower before it can
+    // commit.
     if (id !== undefined && chunk.needs > this.#deps.committed.index)
       throw behindArchive(chunk.needs);
     chunk.isRead = true;
-    // Such a chunk must expire, so that readers of records can fetch its entries again.
+    // This chunk came from another replica without a barrier, and never serves records. If reads of
+    // entries kept it fresh, it would keep the readers of records from fetching a usable one.
     if (chunk.needs === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
