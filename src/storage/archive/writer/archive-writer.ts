@@ -94,7 +94,10 @@ export class ArchiveWriter implements AsyncDisposable {
   #hasCheckedStore = false;
   #hasDiverged = false;
 
-  /** Holds the whole log at once. Create it before retention can run. */
+  /**
+   * Holds the whole log at once, because the hold is not stored, and the end of the packs is
+   * unknown until `head` is read. Create it before retention can run.
+   */
   constructor(options: ArchiveWriterOptions) {
     this.#options = options;
     this.#clock = options.clock ?? systemClock;
@@ -155,7 +158,7 @@ export class ArchiveWriter implements AsyncDisposable {
 
   /**
    * Reads the archive without changing it. Returns why this server has lost it to another one, or
-   * undefined. Repeats failed requests until the signal is aborted. With `mustExist`, rejects for an empty place.
+   * undefined. Repeats failed requests until the signal is aborted. With `mustExist`, rejects for an empty location.
    */
   async findLoss(signal: AbortSignal, mustExist = false): Promise<ProglogError | undefined> {
     const { store, source } = this.#options;
@@ -353,7 +356,8 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   #request(owner: string): ClaimRequest {
-    // A log with other entries must not pass the comparison by deleting them.
+    // Behind a gap the comparison is weaker (`compare` in `claim.ts`). A log that has failed the
+    // exact one must not pass later, when retention has deleted the entries that differ.
     const allowsGap = !this.#hasDiverged;
     const beginsAnew = { former: this.#former };
     const { source: log, reliance, isReserved } = this.#options;

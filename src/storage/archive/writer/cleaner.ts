@@ -1,3 +1,21 @@
+/**
+ * Takes erased and expired records out of an archive. Objects never change, so a pack is rewritten
+ * under a new name. An erasure takes these durable steps, and after a crash the next writer
+ * continues from `head` alone:
+ *
+ * 1. Upload the packs without the records. After a crash they are unlisted garbage, and the erasure
+ *    is still in `head`, so the work begins again.
+ * 2. Swap `head` to list them in place of the old ones. After a crash the packs are examined again,
+ *    and need no rewrite.
+ * 3. Swap `head` to strike the erasure. Restores have applied it from there until now.
+ * 4. Sweep the old packs. After a crash they still have the content, until the sweep that every
+ *    session and every backup makes.
+ *
+ * In an archive that is the only copy, 4 comes before 3. The sweep can refuse to delete a pack
+ * there, and the erasure must then stay pending.
+ *
+ * Retention replaces packs by the steps 1, 2 and 4, or only unlists and sweeps them.
+ */
 import { below, ProglogError, silentObserver } from "#base";
 import type { Clock } from "#base";
 import { SegmentAges } from "#storage/log";
@@ -36,8 +54,8 @@ export interface CleanerOptions {
 }
 
 /**
- * Takes erased and expired records out of an archive. If a pack cannot be rewritten, the others still
- * are, and its error is thrown last. Calls must not overlap, but packs may be added meanwhile.
+ * If a pack cannot be rewritten, the others still are, and its error is thrown last. Calls must not
+ * overlap, but packs may be added meanwhile.
  */
 export class Cleaner {
   readonly #options: CleanerOptions;
@@ -78,7 +96,8 @@ export class Cleaner {
     const pending = catalog.head.erasures;
     const found = await ports.retry(() => packsWithErased(ports, packs, pending));
     const failures = await this.#rewriteAll(found.keys(), undefined);
-    // Otherwise one bad pack would keep all erasures pending, until `head` has no room for more.
+    // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all,
+    // `head` would grow until it has no room for more.
     const done = new Set(pending);
     for (const row of failures.keys()) {
       for (const erasure of found.get(row) ?? []) done.delete(erasure);
@@ -86,12 +105,12 @@ export class Cleaner {
     const { isOnlyCopy } = catalog.head;
     const blocked = isOnlyCopy ? await this.#sweepErased(done) : undefined;
     if (done.size > 0) {
-      // The late upload of a former writer can have the content too.
+      // Even if no pack was rewritten, a late upload of a former writer can have the content.
       catalog.hasGarbage = true;
       await catalog.update(({ head }) => ({
         erasures: head.erasures.filter((erasure) => !done.has(erasure)),
       }));
-      // Now, because the retention can take much longer.
+      // `clean` sweeps too, but only after the retention, which can take much longer.
       if (!isOnlyCopy) await sweepAll(catalog);
       onErased?.(done.size);
     }
@@ -138,7 +157,11 @@ export class Cleaner {
     await this.#reclaim(oldest.after.index - 1);
   }
 
-  /** The newest pack that is older than the retention, and to whose end a restore is exact. */
+  /**
+   * The newest pack that is older than the retention, and to whose end a restore is exact. That end
+   * is the earliest point that must stay restorable, so its state decides what may go: records that
+   * were removed later are still needed.
+   */
   #oldestNeeded(packs: readonly Row[]): Row | undefined {
     const { catalog, clock, retentionMs } = this.#options;
     const last = packs.at(-1);

@@ -1,4 +1,99 @@
-import { labelsBy, ProglogError } from "#base";
+/**
+ * A session is the work of one leader on the continuous archive, from its claim until it is deposed
+ * or no longer leads. It copies committed entries to an object store in two forms:
+ *
+ * - A *tail object* has the entries of one interval, so that a disaster loses little. One PUT
+ *   stores it, and `head` does not name it.
+ * - A *pack* has up to a segment of entries, their indexes, and the log's state before them. It is
+ *   a part of the archive once `head` *lists* it, and then replaces the tail up to its end.
+ *
+ * These objects never change. `head` is replaced, by compare-and-swap. Each claim raises its
+ * *epoch*, and the key of every pack and tail object has the epoch of its writer.
+ *
+ * ## States
+ *
+ * Of a server (`archive-writer.ts`). The session has no durable state besides the store.
+ *
+ *                  leads               epoch raised, former tail ended (`catalog/claim.ts`)
+ *     standby ─────────────► claiming ─────────────► session
+ *        ▲                    │    ▲                  │   │
+ *        │                    │    └──── deposed ─────┘   │    `head` has another epoch
+ *        └────────────────────┴──── no longer leads ──────┘
+ *
+ * Of an entry. Under heavy load, and at the beginning of an archive, it skips the tail.
+ *
+ *     committed ──► in the tail ──► in a listed pack ──► verified ──► expired
+ *                   (archived)      (the log may         (only with tiering:
+ *                                   delete it)           the log may evict it)
+ *
+ * ## Marks
+ *
+ * A name with `End` is the index after a last entry. `#assertOrder` checks these relations:
+ *
+ *     handledPacksEnd ≤ packsEnd                    what `head` lists
+ *     brokenTailEnd   ≤ forcedPackEnd ≤ tailEnd     what the tail has
+ *     tailErasuresEnd                 ≤ tailEnd
+ *
+ * The archive ends at the larger of `packsEnd` and `tailEnd`, and either can be ahead.
+ * `earlyPackEnd` follows the commit index, so it has no order with them. It, `forcedPackEnd`,
+ * `brokenTailEnd` and `tailErasuresEnd` ask for packs, and ask for nothing once `packsEnd` has
+ * reached them.
+ *
+ * ## Invariants
+ *
+ * 1. Only committed entries are uploaded, because `PackSource.commitIndex` bounds every read. So
+ *    two leaders of a cluster never upload different entries for one index.
+ * 2. No change of writer loses an entry that was reported as archived. A pack is
+ *    reported after the swap that lists it, and a claim swaps the same `head`. A tail object is
+ *    reported only if `head` still has this epoch after the PUT, and a claim lists the tail after
+ *    it has raised the epoch. So that listing comes after the PUT, and finds the object.
+ * 3. A request of a deposed writer does no harm, however late it arrives. Its swap of `head` fails.
+ *    Its pack is never listed. Its tail object lies beyond the end that the claim has stored for
+ *    its epoch. Its deletions name only objects that no later `head` needs (`catalog/sweep.ts`).
+ * 4. `head` lists only objects that were stored: the PUT ends before the swap begins, and an
+ *    object is deleted only after a swap has stopped listing it.
+ * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
+ *    Every server *holds* its log from there against retention. The hold ends if it would fill the
+ *    disk (`Hold`), and the archive then gets a gap.
+ * 6. An erasure is not forgotten while a listed pack has its records. It enters `head` in the swap
+ *    that lists the pack with its entry, and leaves only after those packs are replaced.
+ *
+ * ## A worked failure: an upload arrives after its writer was deposed
+ *
+ * 1. A leads in epoch 7. The packs end before entry 101, and `tail/7/101-121` is archived.
+ * 2. A sends `tail/7/121-131`. The network delays the PUT, and the cluster elects B.
+ * 3. B checks that its log has entry 120, and swaps `head` to epoch 8.
+ * 4. B lists the tail again, finds only `101-121`, and stores in `head` that epoch 7 ends at 121.
+ * 5. B uploads `tail/8/121-141` from its own log.
+ * 6. A's PUT arrives. It ends at 131, beyond 121, so no reader counts it. A reads `head`, finds
+ *    epoch 8, and ends its session without having reported entry 130 as archived.
+ * 7. B lists a pack with the entries 101 to 200, and its sweep deletes all three tail objects.
+ *
+ * Had the PUT and A's reading of `head` both come before step 3, A would have reported entry 130.
+ * Step 4 would then have found the object, and ended epoch 7 at 131.
+ *
+ * ## After a crash
+ *
+ * A restarted server holds its whole log until it has read `head`. The next leader, which can be
+ * the same server, claims a new epoch and begins a new session. Its first maintenance sweeps the
+ * whole store. By the last step that took effect, that leader finds:
+ *
+ * - A claim has raised the epoch, but not ended the former tail. Two epochs have no end, so all
+ *   their tail objects count, and the next claim ends both.
+ * - A tail object is stored, but was not confirmed. Its epoch has no end, so it counts. The next
+ *   claim keeps it, and the new tail begins after it.
+ * - A pack or a page is stored, but not listed. It is never adopted: the entries are packed again
+ *   under a new name, and a sweep deletes it. In an archive that is the only copy, the sweep keeps
+ *   such a pack until intact listed packs have its entries.
+ * - A pack is listed, but the tail is not swept. The tail objects that end within the packs no
+ *   longer count, and the sweep deletes them.
+ * - A pack is listed, but not verified. `head.verifiedEnd` is before it, so no server has evicted
+ *   its entries, and the task `verify` reads it back.
+ * - A tail object has an erasure that no pack has. Restores apply it from the tail. The first
+ *   maintenance searches the inherited tail, and asks for a pack, which brings it into `head`.
+ * - A rewrite, an expiry or a repair was under way: see `cleaner.ts` and `repair.ts`.
+ */
+import { assert, labelsBy, ProglogError } from "#base";
 import type { BackgroundLoop, Clock, Fields, Observer, Random } from "#base";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
@@ -27,6 +122,14 @@ import { startTask } from "./task.ts";
 
 const byObject = labelsBy("object");
 
+/**
+ * - `tail` uploads the new entries once an interval.
+ * - `packs` uploads and lists packs, and deletes the tail objects that they replace.
+ * - `maintenance` repairs, erases, expires and sweeps.
+ * - `check` compares the store's listings with `head`, and `scrub` slowly reads all objects.
+ * - `verify` reads new packs back, so that servers may evict their entries.
+ * - `head` looks for a successor.
+ */
 export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "verify" | "head";
 
 export interface SessionOptions {
@@ -52,9 +155,8 @@ export interface SessionOptions {
 }
 
 /**
- * The work of a leader from its claim until it is deposed or no longer leads. Its tasks run side by
- * side, so that a large pack, a rewrite or a check never delays the tail. Only the task `head`
- * sends requests while nothing is due.
+ * Its tasks run side by side, so that a large pack, a rewrite or a check never delays the tail.
+ * Each has one step at a time, and they change `head` only through the lock of `Catalog`.
  */
 export class Session {
   /** Resolves when all tasks have ended. */
@@ -67,34 +169,49 @@ export class Session {
     Record<Exclude<SessionTask, "scrub" | "verify" | "head">, BackgroundLoop>
   >;
   readonly #verifier: BackgroundLoop | undefined;
-  /** The tail objects that count. */
+  /** The tail objects that were inherited or confirmed, until packs replace them. */
   #tail: Needed[];
-  /** Packs must reach this index to replace a tail that has lost an object. */
-  #brokenTailEnd = 0;
-  /** The number of comparisons that `check` has asked for, and that number when the last one began. */
-  readonly #checks = { asked: 0, done: 0 };
+  /** The end of the newest of those objects; at first, that of the archive. It never falls. */
   #tailEnd: number;
-  /** An upload that failed is repeated unchanged, because it may still take effect. */
+  /** The end of the packs that `#handleListedPacks` has seen. */
+  #handledPacksEnd: number;
+  /** The end of the tail when one of its objects was found lost; 0 once packs have replaced it. */
+  #brokenTailEnd = 0;
+  /** The end of the newest tail object that may have an erasure. */
+  #tailErasuresEnd = 0;
+  /**
+   * The end of the tail when damage or erasures asked for a pack, which then does not wait for the
+   * end of its segment. 0 once that pack is listed.
+   */
+  #forcedPackEnd = 0;
+  /** The end of the committed entries when so many were new that they asked for a pack. */
+  #earlyPackEnd = 0;
+  /**
+   * A tail object whose upload has begun. After a failure the same object is sent again. The failed
+   * PUT may still take effect, and an object with more entries would then overlap it.
+   */
   #unconfirmed: NamedPack | undefined;
-  /** The end of the inherited tail, until it has been searched for erasures. */
-  #unsearchedEnd: number;
-  /** Packs must reach this index for the erasures in the tail to be listed. */
-  #erasuresEnd = 0;
-  /** Packs are made up to this index, also if its segment has not ended. */
-  #forcedEnd = 0;
-  /** The end of the packs at the last call of `#listed`, and at the last sweep of the tail. */
-  #listedEnd: number;
-  #sweptEnd: number;
-  #nextSweepAtMs = -Infinity;
-  /** Maintenance that is woken before this time forces no pack. */
-  #nextRoundAtMs = -Infinity;
-  /** A large pack shares processor and network with the tail, whose uploads then take longer. */
-  #isPackSlow = false;
-  /** Packs are made up to this index, because the load is heavy. */
-  #earlyEnd = 0;
-  /** The tail has left the entries of this interval to a pack. */
+  /** Whether the tail of the former writers has been searched for erasures. */
+  #isInheritedTailSearched = false;
+  /** Whether the store may have tail objects that packs have replaced. */
+  #isTailSweepDue = false;
+  /** The tail has left the entries of this interval to an early pack. */
   #isTailSkipped = false;
+  /**
+   * A large pack competes with the tail for processor and network, so uploads of the tail take
+   * longer. They are then begun twice as often, to keep the archive's lag near one interval.
+   */
+  #isPackSlow = false;
   #arePacksFailing = false;
+  #nextSweepAtMs = -Infinity;
+  /** The next regular maintenance. One that is woken earlier asks for no pack. */
+  #nextMaintenanceAtMs = -Infinity;
+  /**
+   * `asked` counts the calls of `check`. `done` is that count at the beginning of the last complete
+   * comparison, because one that was already running may have missed a new loss.
+   */
+  readonly #checks = { asked: 0, done: 0 };
+  /** The number of possible repairs at the last step of `verify`. */
   #repairCount = 0;
 
   constructor(options: SessionOptions) {
@@ -103,8 +220,8 @@ export class Session {
     this.#options = options;
     this.#catalog = catalog;
     this.#tail = [...chain.objects];
-    this.#tailEnd = this.#unsearchedEnd = chain.nextIndex;
-    this.#listedEnd = this.#sweptEnd = catalog.head.packsEnd;
+    this.#tailEnd = chain.nextIndex;
+    this.#handledPacksEnd = catalog.head.packsEnd;
     this.#cleaner = new Cleaner({
       catalog,
       clock,
@@ -114,7 +231,7 @@ export class Session {
         this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
       examinedPacksMax: limits.examinedPacksMax,
       onRewritten: (row) => {
-        this.#count(row);
+        this.#countUpload(row);
         observer.log("info", "archive.pack-rewritten", { first_index: row.before.index });
       },
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
@@ -125,7 +242,7 @@ export class Session {
       clock,
       tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
       roundMs: limits.scrubRoundMs,
-      onLost: (losses) => this.#lost(losses),
+      onLost: (losses) => this.#handleLosses(losses),
     });
     this.#tasks = {
       tail: this.#start("tail", () => this.#uploadTail()),
@@ -137,7 +254,7 @@ export class Session {
     const tasks = Object.values(this.#tasks);
     if (options.scrubBytesPerSecond > 0)
       tasks.push(this.#start("scrub", (loop) => this.#scrub(loop)));
-    tasks.push(this.#start("head", () => this.#confirm()));
+    tasks.push(this.#start("head", () => this.#pollHead()));
     if (catalog.verifies)
       tasks.push((this.#verifier = this.#start("verify", () => this.#verify())));
     this.ended = Promise.all(tasks.map(({ ended }) => ended));
@@ -179,11 +296,13 @@ export class Session {
   #start(name: SessionTask, step: (loop: BackgroundLoop) => Promise<number>): BackgroundLoop {
     const { clock, random, stop, limits } = this.#options;
     const onOutcome = (error: ProglogError | undefined): number | undefined => {
+      this.#assertOrder();
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
       if (name === "packs") this.#arePacksFailing = error !== undefined;
       if (name === "packs" && this.#arePacksFailing && this.#isTailSkipped) this.#tasks.tail.wake();
-      // Damage stays for long, and each attempt would download the pack again.
+      // These tasks download whole packs. An error such as damage lasts until a repair, so the
+      // usual short backoff would only download the same pack again and again.
       const downloads = name === "maintenance" || name === "scrub";
       const waitsForRound = downloads && error !== undefined && isLasting(error);
       return waitsForRound ? limits.maintenanceIntervalMs : undefined;
@@ -192,20 +311,35 @@ export class Session {
     return startTask({ name, clock, random, signal: stop.signal, step, onOutcome, backoffMsMax });
   }
 
+  /**
+   * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most
+   * the present value of the one on their right. `tailEnd` never falls, and neither does `packsEnd`:
+   * rewrites and repairs keep the end of a pack, and the last pack never expires. `forcedPackEnd`
+   * returns to 0 when packs reach it, and then they have reached `brokenTailEnd` too.
+   */
+  #assertOrder(): void {
+    assert(this.#handledPacksEnd <= this.#packsEnd, "the end of the packs never falls");
+    assert(this.#brokenTailEnd <= this.#forcedPackEnd, "a pack is asked for a broken tail");
+    assert(this.#forcedPackEnd <= this.#tailEnd, "a forced pack ends within the tail");
+    assert(this.#tailErasuresEnd <= this.#tailEnd, "the erasures of the tail end within it");
+  }
+
+  /** The end of the packs in the last `head` that is known to be stored. */
   get #packsEnd(): number {
     return this.#catalog.head.packsEnd;
   }
 
   /** The index after the last archived entry. */
-  get #nextIndex(): number {
+  get #archivedEnd(): number {
     return Math.max(this.#tailEnd, this.#packsEnd);
   }
 
-  /** Shows a successor or an outage of the store before the next append does. */
-  async #confirm(): Promise<number> {
+  /** Reads `head`, so that an idle leader also notices a successor or an outage of the store. */
+  async #pollHead(): Promise<number> {
     const { head, ports } = this.#catalog;
     await this.#catalog.confirm();
-    // A start leaves an only copy alone without asking.
+    // A server that starts from an empty directory asks whether the owner still runs
+    // (`catalog/presence.ts`). It never takes over an only copy, so it does not ask there.
     if (head.isReserved && !head.isOnlyCopy) await answerQuestion(ports);
     return this.#options.limits.headPollMs;
   }
@@ -215,22 +349,26 @@ export class Session {
     const { store, signal } = this.#catalog.ports;
     const begunAtMs = clock.monotonic();
     const { commitIndex } = this.#options.source;
-    if (commitIndex < this.#nextIndex) this.#options.onCaughtUp(clock.now());
+    if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
+    // An unconfirmed object is given up only if packs have all its entries. It then cannot count,
+    // also if its PUT still arrives.
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
       this.#unconfirmed = await this.#nextTail(commitIndex);
     if (this.#unconfirmed === undefined) return intervalMs;
     const { key, row, body } = this.#unconfirmed;
     await store.put(key, body, { signal });
-    // If the epoch is still this one, every later claim lists the object.
+    // Invariant 2: if the epoch is still this one, the next claim has yet to raise it, and lists
+    // the tail only after that.
     await this.#catalog.confirm();
     this.#unconfirmed = undefined;
     this.#tailEnd = row.after.index;
     this.#tail.push(neededFor(row));
-    if (row.erasureCount > 0) this.#erasuresEnd = row.after.index;
-    // The sweep after a pack may have come before this object.
-    if (row.after.index <= this.#packsEnd) this.#sweptEnd = 0;
-    this.#count(row);
+    if (row.erasureCount > 0) this.#tailErasuresEnd = row.after.index;
+    // A pack has overtaken this upload, and the sweep after that pack may have come before it.
+    if (row.after.index <= this.#packsEnd) this.#isTailSweepDue = true;
+    this.#countUpload(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
+    // The object was cut at its size limit, or was a repetition, so more entries wait.
     if (row.after.index <= commitIndex) return 0;
     return begunAtMs + (this.#isPackSlow ? intervalMs / 2 : intervalMs) - clock.monotonic();
   }
@@ -238,10 +376,12 @@ export class Session {
   /** Undefined if there is nothing new, or if packs come first. */
   async #nextTail(commitIndex: number): Promise<NamedPack | undefined> {
     const { source, limits, stop } = this.#options;
-    const from = this.#nextIndex;
+    const from = this.#archivedEnd;
     this.#isTailSkipped = false;
-    // A tail has no state before its entries, so a new archive and the part after a gap begin with a pack.
+    // A restore needs the log's state before its first entry, and only packs have a state. So a new
+    // archive begins with a pack, and so does the part after entries that the log has deleted.
     if (from > commitIndex || this.#packsEnd === 0 || from < source.firstIndex) return undefined;
+    // The packs are behind. They will have the same entries, so a tail would only slow them down.
     if (source.segmentEnds(this.#packsEnd).length > limits.waitingSegmentsMax) return undefined;
     this.#isTailSkipped = this.#requestEarlyPack(commitIndex);
     if (this.#isTailSkipped) return undefined;
@@ -250,28 +390,33 @@ export class Session {
   }
 
   /**
-   * Asks for a pack if the new entries are large enough for one, so that they are uploaded only once.
-   * Returns whether the tail can skip them. After a longer tail it cannot: the pack repeats those entries first.
+   * Asks for a pack if the new entries are large enough for one, so that they are uploaded once and
+   * not twice.
+   *
+   * Returns whether the tail can skip them. The pack begins at `packsEnd`, so it first repeats the
+   * present tail. If that is larger than the new entries, they would wait too long for the pack.
    */
   #requestEarlyPack(commitIndex: number): boolean {
     const { source, limits } = this.#options;
     const { packs, verifies: mayTier } = this.#catalog;
+    // A new server makes a cold segment of each pack, and their number is limited.
     if (mayTier && packs.length >= limits.earlyPackRowsMax) return false;
     const sideBytes = packs.at(-1)?.sectionBytes.side ?? 0;
     const bytesMin = Math.max(limits.earlyPackBytesMin, limits.earlyPackSidesMin * sideBytes);
-    const newBytes = source.bytesBetween(this.#nextIndex, commitIndex + 1);
+    const newBytes = source.bytesBetween(this.#archivedEnd, commitIndex + 1);
     if (newBytes < bytesMin || this.#arePacksFailing) return false;
-    this.#earlyEnd = commitIndex + 1;
+    this.#earlyPackEnd = commitIndex + 1;
     this.#tasks.packs.wake();
-    return source.bytesBetween(this.#packsEnd, this.#nextIndex) <= newBytes;
+    return source.bytesBetween(this.#packsEnd, this.#archivedEnd) <= newBytes;
   }
 
   async #uploadPacks(): Promise<number> {
     const { source, clock, limits } = this.#options;
     const catalog = this.#catalog;
-    // Packs whose listing had no answer.
+    // A swap of `head` that had no answer may have listed packs. This finds that out, unless another
+    // task has done so. Either way the packs have not been handled yet.
     await catalog.settle();
-    if (this.#listedEnd < this.#packsEnd) this.#listed();
+    if (this.#handledPacksEnd < this.#packsEnd) this.#handleListedPacks();
     const lastIndex = this.#lastIndexDue();
     if (lastIndex >= Math.max(this.#packsEnd, source.firstIndex)) {
       const options = {
@@ -281,8 +426,8 @@ export class Session {
         uploadsMax: limits.packUploadsMax,
         listAfterMs: limits.packIntervalMs,
         packOfTail: () => this.#packOfTail(),
-        onUploaded: (row: Row) => this.#count(row),
-        onListed: () => this.#listed(),
+        onUploaded: (row: Row) => this.#countUpload(row),
+        onListed: () => this.#handleListedPacks(),
       };
       const cancel = clock.after(limits.slowPackMs, () => {
         this.#isPackSlow = true;
@@ -295,20 +440,25 @@ export class Session {
         this.#isPackSlow = false;
       }
     }
-    if (this.#sweptEnd < this.#packsEnd) {
-      const packsEnd = this.#packsEnd;
+    if (this.#isTailSweepDue) {
       await sweepTail(catalog);
-      this.#sweptEnd = packsEnd;
+      this.#isTailSweepDue = false;
     }
     return limits.packIntervalMs;
   }
 
-  /** Undefined if the tail is empty or damaged: damage must not keep later entries from the archive. */
+  /**
+   * Makes a pack from the stored tail, for entries that the log has deleted after its hold ended.
+   * Without it, the next pack would replace their only copy.
+   *
+   * Undefined if the tail is empty or damaged. The archive then gets a gap, because an error would
+   * keep all later entries from it too.
+   */
   async #packOfTail(): Promise<Pack | undefined> {
     const { source, clock, random } = this.#options;
     const { store, signal } = this.#catalog.ports;
     try {
-      // The maintenance may replace the last pack meanwhile.
+      // The maintenance may replace the last pack meanwhile. A `Reading` then begins again.
       const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
       return await reading.run(async () => {
         const { packs, tail } = reading.view;
@@ -327,39 +477,52 @@ export class Session {
     const { source, clock, limits } = this.#options;
     const { packs, head } = this.#catalog;
     const last = packs.at(-1);
+    // The tail cannot begin or continue without a pack (see `#nextTail`), so one is due at once.
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const ageMs = clock.now() - last.after.appendedAt;
     const isTailLong =
       this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
       ageMs >= limits.tailAgeMsMax;
-    // Restores and new servers need the state in the last pack. The age limits a store that freezes each one at once.
+    // Restores and new servers need the state in the last pack, so a frozen one gets a successor.
+    // It must have some age, or a store that freezes every pack at once would cause a pack in each
+    // step.
     const isLastFrozen =
       ageMs >= limits.checkIntervalMs &&
       this.losses.some(({ row, error }) => row === last && isFrozen(error));
-    // A pack that ends with a tail object replaces the whole tail.
+    // The pack reaches the end of the tail, so that no tail object is left.
     const replacesTail = isTailLong || isLastFrozen;
-    const forcedEnd = Math.max(this.#earlyEnd, replacesTail ? this.#tailEnd : this.#forcedEnd);
+    const forcedEnd = Math.max(
+      this.#earlyPackEnd,
+      replacesTail ? this.#tailEnd : this.#forcedPackEnd,
+    );
     return Math.max(forcedEnd - 1, source.segmentEnds(head.packsEnd).at(-1) ?? 0);
   }
 
-  #listed(): void {
+  /**
+   * Releases the log and the tail up to the new end of the packs, and wakes the tasks that wait for
+   * it.
+   */
+  #handleListedPacks(): void {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
-    for (const gap of gapsAfter(packs, this.#listedEnd)) this.#reportGap(gap, GAP_REASON);
+    for (const gap of gapsAfter(packs, this.#handledPacksEnd)) this.#reportGap(gap, GAP_REASON);
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
     if (this.#brokenTailEnd > 0 && this.#brokenTailEnd <= head.packsEnd) {
       this.#brokenTailEnd = 0;
-      this.#repaired({ object: "tail" });
+      this.#reportRepair({ object: "tail" });
     }
-    this.#listedEnd = head.packsEnd;
+    this.#handledPacksEnd = head.packsEnd;
+    this.#isTailSweepDue = true;
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
     this.#verifier?.wake();
+    // The tail may have paused for these packs (see `#nextTail`).
     if (hasPassedTail && !this.#isTailSkipped) this.#tasks.tail.wake();
-    const hasForced = this.#forcedEnd > 0 && this.#forcedEnd <= head.packsEnd;
-    if (hasForced) this.#forcedEnd = 0;
+    const hasForced = this.#forcedPackEnd > 0 && this.#forcedPackEnd <= head.packsEnd;
+    if (hasForced) this.#forcedPackEnd = 0;
+    // `head` now has erasures that the maintenance has waited for, or too many to wait longer.
     if (hasForced || head.erasures.length >= limits.pendingErasuresMax)
       this.#tasks.maintenance.wake();
   }
@@ -384,7 +547,11 @@ export class Session {
     return (await this.#scrubber.readNext(pause)) ? 0 : limits.checkIntervalMs;
   }
 
-  /** Reads the next packs back, and states in `head` which ones the servers can rely on. */
+  /**
+   * Reads new packs back, and states in `head` how far it has come and which packs are lost.
+   * Servers evict only entries of packs before `verifiedEnd` that are not in `lostPacks`. So
+   * `verifiedEnd` can pass a lost pack, because one swap stores both.
+   */
   async #verify(): Promise<number> {
     const { clock, limits, beginsTiering, observer, reliance } = this.#options;
     const catalog = this.#catalog;
@@ -394,7 +561,8 @@ export class Session {
       await markOnlyCopy(catalog);
       observer.log("info", "archive.tiering-begun");
     }
-    // The log may have copied the entries of a lost pack from another server.
+    // A lost pack can become repairable without any event here: the log may have copied its entries
+    // from another server.
     const repairCount = this.#repairs().length;
     if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
     this.#repairCount = repairCount;
@@ -405,7 +573,9 @@ export class Session {
     const missed = reliance?.takeDoubted() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
-    // A former leader or a read has found these losses, or they have ended.
+    // A former leader has listed these packs as lost, or a server has missed their entries.
+    // `lostPacks` is computed from this session's own reads, so they must be read first. Otherwise
+    // a new leader would strike out losses that it has not found yet.
     const doubted = packs.filter(
       (row) => (listed.has(row.before.index) || isMissed(row)) && !known.has(row),
     );
@@ -424,29 +594,34 @@ export class Session {
     return 0;
   }
 
-  #lost(losses: readonly Loss[]): void {
+  #handleLosses(losses: readonly Loss[]): void {
     const fields = { objects: losses.length, reason: this.damage?.message ?? "" };
     this.#options.observer.log("error", "archive.damaged", fields);
     if (losses.some(({ key }) => key.startsWith(TAIL_PREFIX))) this.#replaceTail();
     this.#tasks.maintenance.wake();
   }
 
-  /** The log is held from the end of the packs on, so it has all entries of the tail. */
+  /** Asks for a pack with the entries of the whole tail. The log still has them (invariant 5). */
   #replaceTail(): void {
-    this.#forcedEnd = this.#brokenTailEnd = this.#tailEnd;
+    this.#forcedPackEnd = this.#brokenTailEnd = this.#tailEnd;
     this.#tasks.packs.wake();
   }
 
   #repairs(): Repair[] {
-    // A repair deletes the pack that it replaces, and a frozen one can have more than the log.
+    // A frozen pack is not repaired. The repair would delete it, although it is intact and can have
+    // entries that the log has deleted.
     const lost = new Set(this.losses.flatMap(({ key, error }) => (isFrozen(error) ? [] : key)));
     const { source, reliance } = this.#options;
+    // Cold entries are read from the archive, so they cannot repair it.
     return repairsOf(this.#catalog.packs, lost, source).filter(
       ({ fromIndex, end }) => reliance?.isCold(fromIndex, end.index - 1) !== true,
     );
   }
 
-  /** Returns the first failure that a repetition would not end, so that it stops no other work. */
+  /**
+   * A failure that a repetition would not end is returned and not thrown, so that one pack that
+   * cannot be repaired stops neither other repairs nor erasures.
+   */
   async #repairAll(): Promise<ProglogError | undefined> {
     const catalog = this.#catalog;
     await catalog.settle();
@@ -454,7 +629,7 @@ export class Session {
       if (page === undefined) continue;
       await catalog.restorePage(page);
       await this.#scrubber.readBack([key]);
-      this.#repaired({ object: "page" });
+      this.#reportRepair({ object: "page" });
     }
     const failures = new Map<string, ProglogError>();
     const next = (): Repair | undefined => this.#repairs().find(({ key }) => !failures.has(key));
@@ -462,9 +637,9 @@ export class Session {
       const { fromIndex, lost, key } = due;
       try {
         const rows = await repair(catalog, this.#options.source, due);
-        for (const row of rows) this.#count(row);
+        for (const row of rows) this.#countUpload(row);
         const needs = Math.max(...rows.map((row) => row.needs));
-        this.#repaired({ object: "pack", first_index: fromIndex, exact_from_index: needs });
+        this.#reportRepair({ object: "pack", first_index: fromIndex, exact_from_index: needs });
         if (lost !== undefined && lost.before.index < fromIndex)
           this.#reportGap({ fromIndex: lost.before.index, toIndex: fromIndex - 1 }, LOST_REASON);
       } catch (error) {
@@ -475,18 +650,21 @@ export class Session {
     return [...failures.values()][0];
   }
 
-  #repaired(fields: Fields): void {
+  #reportRepair(fields: Fields): void {
     const { observer } = this.#options;
     observer.count("archive_repairs_total");
     observer.log("info", "archive.repaired", fields);
   }
 
-  /** Repair, erasure, retention and the sweep. */
+  /**
+   * Repair, erasure, retention and the sweep. They share one task because they must not overlap
+   * (see `repair.ts`).
+   */
   async #maintain(): Promise<number> {
     const { clock, limits } = this.#options;
-    if (clock.monotonic() >= this.#nextRoundAtMs) {
-      await this.#packErasures();
-      this.#nextRoundAtMs = clock.monotonic() + limits.maintenanceIntervalMs;
+    if (clock.monotonic() >= this.#nextMaintenanceAtMs) {
+      await this.#requestPackForErasures();
+      this.#nextMaintenanceAtMs = clock.monotonic() + limits.maintenanceIntervalMs;
     }
     if (clock.monotonic() >= this.#nextSweepAtMs) {
       this.#catalog.hasGarbage = true;
@@ -496,30 +674,36 @@ export class Session {
     try {
       await this.#cleaner.clean();
     } catch (error) {
-      // It may have met damage before the scrub.
+      // The cleaner may have met a damaged pack that the scrub has not reached. Only the scrubber's
+      // losses are repaired, so it must read that pack too.
       const key = error instanceof ProglogError ? error.details["key"] : undefined;
       if (key !== undefined && !this.losses.some((loss) => loss.key === key))
         await this.#scrubber.readBack([key]);
       throw error;
     }
     if (failure !== undefined) throw failure;
-    return this.#nextRoundAtMs - clock.monotonic();
+    return this.#nextMaintenanceAtMs - clock.monotonic();
   }
 
-  /** Asks for a pack if the tail has erasures, or is damaged. That pack wakes the maintenance. */
-  async #packErasures(): Promise<void> {
-    if (this.#unsearchedEnd > this.#packsEnd) {
+  /**
+   * Asks for a pack if the tail has erasures. The cleaner sees only those in `head`, and they get
+   * there with a pack, which a quiet log would not make for a long time. A damaged inherited tail
+   * may hide erasures, so it counts too. The listing of that pack wakes the maintenance.
+   */
+  async #requestPackForErasures(): Promise<void> {
+    const inheritedEnd = this.#options.claimed.chain.nextIndex;
+    if (!this.#isInheritedTailSearched && inheritedEnd > this.#packsEnd) {
       const { found, isWhole } = await tailErasures(this.#catalog);
       if (found.length > 0 || !isWhole)
-        this.#erasuresEnd = Math.max(this.#erasuresEnd, this.#unsearchedEnd);
+        this.#tailErasuresEnd = Math.max(this.#tailErasuresEnd, inheritedEnd);
     }
-    this.#unsearchedEnd = 0;
-    if (this.#erasuresEnd <= this.#packsEnd) return;
-    this.#forcedEnd = this.#tailEnd;
+    this.#isInheritedTailSearched = true;
+    if (this.#tailErasuresEnd <= this.#packsEnd) return;
+    this.#forcedPackEnd = this.#tailEnd;
     this.#tasks.packs.wake();
   }
 
-  #count(row: Row): void {
+  #countUpload(row: Row): void {
     const { observer } = this.#options;
     observer.count("archive_uploads_total", 1, byObject(row.kind));
     observer.count("archive_uploaded_bytes_total", objectBytes(row), byObject(row.kind));
