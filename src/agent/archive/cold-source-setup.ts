@@ -1,4 +1,7 @@
-/** Connects the cold segments of a log with its archive. */
+/**
+ * Gives a server's log its archive as the source of cold entries, and checks at a start that it is
+ * the right one. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
+ */
 import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
 import type { CommandOptions, HeadSummary, ObjectStore, Reliance } from "#storage/archive";
 import { keepAlive, misconfigured, systemClock } from "#base";

@@ -1,4 +1,8 @@
-/** A new server of a cluster with tiering takes the history from the archive, as cold segments. */
+/**
+ * A new server of a cluster with tiering takes the history from the archive, as cold segments. Its
+ * directory counts as incomplete until that log is durable. After a crash before that, the next start
+ * deletes the log and begins again.
+ */
 import { commandText, fillForJoin, isFrozen, peekHead, planJoin } from "#storage/archive";
 import type { HeadSummary } from "#storage/archive";
 import { hasCode, keepAlive, misconfigured, ProglogError, systemClock } from "#base";

@@ -1,3 +1,7 @@
+/**
+ * The archive's side of tiering: it answers a log's questions about packs, and reads entries from
+ * them. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
+ */
 import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
 import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
@@ -62,13 +66,16 @@ export class ColdPacks implements ColdSource {
     // Reads need only the archive's id, so that they continue after `cluster recover`.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
-      // A copy of a data directory has the same cluster id, and other entries from some index on.
+      // The owner is not enough: a copy of a data directory has the same cluster id, and other
+      // entries from some index on. So the position after the last pack must be this log's too.
       const own = end.index === to.index ? to : await this.#options.log.cursorAt(end.index);
       if (own === undefined || !isSameCursor(own, end)) return false;
-      // They may have been verified weeks ago, and the leader finds a loss only after minutes.
+      // The packs may have been verified weeks ago, and the leader finds a loss only after minutes.
+      // One small request for each shows that it still exists.
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
     } catch (error) {
-      // Otherwise each further segment would wait for its own failure.
+      // The store fails, not one pack. The listing is dropped, so that the next call makes one that
+      // fails too, and answers for all segments. Otherwise each would wait for its own failure.
       if (worldsError(error).code !== "DATA_LOSS" && !isFrozen(error))
         this.#forEvictions = undefined;
       return false;
@@ -100,7 +107,8 @@ export class ColdPacks implements ColdSource {
   async pendingErasures(): Promise<(erasure: KnownErasure) => boolean> {
     const { erasures, packsEnd } = (await this.#list()).head;
     const listed = erasureTable(erasures);
-    // `head` gets an erasure with the pack that has its entry.
+    // An erasure enters `head` with the pack that has its entry, and leaves when all packs are
+    // clean. So it is pending if it is after the packs, or in `head`.
     return (erasure) => erasure.index >= packsEnd || listed.within(erasure, erasure).length > 0;
   }
 

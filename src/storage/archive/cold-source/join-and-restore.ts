@@ -1,4 +1,7 @@
-/** Fills a new log without downloading its history. */
+/**
+ * Fills a new log for a join or a restore without downloading its history. Each pack becomes a cold
+ * segment, which needs only the pack's state and indexes. `storage/log/cold/join-segments.ts` writes them.
+ */
 import { hasCode } from "#base";
 import { cursorOfMarker, Indexes, markerAt } from "#storage/log";
 import type {
@@ -186,8 +189,9 @@ export interface JoinPlan {
 }
 
 /**
- * For a server that will join the owner of the archive: the verified packs from the log start on, and
- * one more. The leader sends the rest. Undefined if that would save nothing.
+ * For a server that will join the owner of the archive: the verified packs from the log start on,
+ * and one more. That one only supplies the state after the others, which is stored at its
+ * beginning. The leader sends the entries from there on. Undefined if that would save nothing.
  */
 export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefined> {
   const { store, signal, retry } = commandPorts(options);

@@ -1,3 +1,92 @@
+/**
+ * Tiering keeps a log within `localBytes`. It *evicts* the oldest segments once the archive has
+ * their entries: it deletes their `.log` files. Such a segment is *cold*. It stays in the log with
+ * its `.side` file and its indexes, so Raft, offsets and retention see the same log as before. Each
+ * server evicts for itself, and no entry records it.
+ *
+ * This file decides which segment moves. The log knows the archive only as a `ColdSource`, which
+ * `storage/archive/cold-source` implements, and `agent/archive/cold-source-setup.ts` connects.
+ *
+ * ## States of a segment
+ *
+ *                       evict                             a join or a restore makes one
+ *     active ──► local ───────────────► cold ◄─────────── from the indexes of each pack
+ *                 │ ▲                   │  │
+ *                 │ └──── fetch back ───┘  │
+ *                 └─────► deleted ◄────────┘ retention
+ *
+ * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
+ * segment is *fetched back* to the disk only if `localBytes` is 0, if it cannot be read while cold
+ * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
+ * (`lost-segments.ts`).
+ *
+ * ## Invariants
+ *
+ * 1. No eviction deletes the last copy. It needs `ColdSource.covers`: the archive's writer has read
+ *    the packs back, they are of this log, and they still exist. If the store loses one later, a
+ *    replica that has not evicted it supplies the entries.
+ * 2. On the disk, a segment is local if it has a `.log` file, and else cold if it has a row in
+ *    `cold.list`. It always has one of them: an eviction makes the row durable before it deletes the
+ *    file, and a fetch back makes the file durable before it removes the row.
+ * 3. Cold entries are committed, so no truncation reaches them. The active segment and the one
+ *    before it are never evicted.
+ * 4. Groups and schemas need no archive, because an eviction copies the live batches of internal
+ *    topics to a `.kept` file. After a join or damage, they are fetched until that is built.
+ * 5. No read returns an erased record, although a pack has it until the leader rewrites that pack.
+ *    Reads of records apply the log's own erasures to what they get, and so does the writing of a
+ *    `.log` or `.kept` file. `pendingErasures` counts an erasure until packs and `.kept` are clean.
+ * 6. A failure of the store is never taken for a loss. Readers skip the records of a `DATA_LOSS`,
+ *    so they get `UNAVAILABLE` until the archive and the other replicas have answered.
+ *
+ * ## A worked failure: the power fails during an eviction
+ *
+ * 1. The segments begin at the entries 1, 101, 201 and 301, and exceed `localBytes`. Verified packs
+ *    have the entries 1 to 250. So segment 1 is evicted.
+ * 2. `meta.json` gets the archive's id. `1.index`, `1.time` and `1.parts` are checked and synced.
+ *    Two batches of consumer groups are copied to `1.kept.tmp`.
+ * 3. `cold.list` gets a row for segment 1, and `1.kept.tmp` becomes `1.kept`. Both are durable.
+ * 4. `1.log` is deleted, and the power fails before the directory is synced.
+ * 5. If the deletion has survived, the start finds the row and no `1.log`. The segment is cold. A
+ *    read of entry 40 fetches it from its pack, and the groups load from `1.kept`.
+ * 6. If `1.log` is back, it overrules the row, and the segment is local. The start deletes `1.kept`
+ *    and the list, which has no other row. The eviction is then done again.
+ *
+ * With 4 before 3, a start could find neither file nor row. It would refuse the log, because the
+ * segment 101 names a predecessor that retention has not deleted.
+ *
+ * ## After a crash
+ *
+ * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in
+ * `list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
+ * of local ones. The job `fetch` then writes the list again without its stale rows. By the last
+ * step that is durable, the start finds:
+ *
+ * Eviction
+ * - The archive's id, the indexes, the row, or `.kept`: the segment is local. The id alone binds the
+ *   server to no archive while no segment is cold.
+ * - The deletion of `.log`: it is cold, with its indexes and its `.kept` file.
+ *
+ * Fetch back
+ * - The temporary file: the segment is cold, and the download is repeated from its beginning.
+ * - The deletion of the old indexes: it is cold without them. A read that needs them has it fetched
+ *   back, and gets `UNAVAILABLE` until then.
+ * - The rename to `.log`: it is local despite its row, and missing indexes are rebuilt from it.
+ * - For a shorter first segment, its `.side` file is deleted as unknown. Once its `.log` exists, it
+ *   is the first segment because it names no predecessor, and the former one is deleted.
+ * - The empty list: with `localBytes` 0, the job `fetch` takes the archive's id out of `meta.json`.
+ *
+ * Renewal of `.kept`
+ * - One rename replaces the file. If the old one has erased records, it is renewed again.
+ *
+ * Retention
+ * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored.
+ *
+ * Join (`join-segments.ts`)
+ * - Indexes or the list: the log is still empty, and they are deleted.
+ * - The intent to install the marker, in `raft.state`: the start completes the installation, and
+ *   all packs are cold segments. But a server fills its directory anew unless the whole join has
+ *   ended (`agent/archive/join.ts`).
+ */
 import {
   BackgroundLoop,
   errorText,
@@ -13,19 +102,25 @@ import { isDiskError } from "../disk/disk-errors.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { lossesIn } from "../recovery/repair.ts";
+import { lossesIn, type RepairLock } from "../recovery/repair.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
 import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
-import { Moves, type MovesDeps } from "./moves.ts";
+import { Moves } from "./moves.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
 
-export interface TieringDeps extends Omit<MovesDeps, "fetcher" | "withoutRemoved"> {
+export interface TieringDeps extends Pick<LogParts, "log" | "segments" | "committed" | "reader"> {
+  readonly options: ResolvedLogOptions;
+  readonly repairLock: RepairLock;
+  /** Like `reader`, it cannot read cold segments. */
+  readonly finder: BatchFinder;
   readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isStarted">;
   readonly space: SpaceGuard;
   /** Makes everything durable that was written. */
@@ -45,10 +140,7 @@ export interface TieringOptions {
 /** Each has its own loop, so that an eviction never waits for a download. */
 type Job = "evict" | "fetch";
 
-/**
- * Keeps a log within `localBytes` by deleting the `.log` files of its oldest segments, once the archive has
- * their entries. Such a segment is cold. It keeps its place in the log, its state and its indexes.
- */
+/** Runs the jobs that evict and fetch back, and gives the log its readers of cold segments. */
 export class Tiering {
   /** These also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
   readonly reader: Reader;
@@ -65,15 +157,21 @@ export class Tiering {
   #source: ColdSource | undefined;
   #reportedAtMs = -Infinity;
   #localBytes = Infinity;
+  /**
+   * Whether `cold.list` may have rows of segments that are not cold. A crash can leave such rows.
+   */
   #isListStale = true;
   #evictions = 0;
-  #isInArchive: (erasure: KnownErasure) => boolean = () => true;
-  #nextPollAtMs = -Infinity;
+  /** Whether the packs may have the content of an erasure, by the archive's last answer. */
+  #mayBeInPacks: (erasure: KnownErasure) => boolean = () => true;
+  #nextErasuresPollAtMs = -Infinity;
   #nextCopyAtMs = -Infinity;
+  /** See `doubt`. */
   readonly #doubted = new Set<number>();
 
   constructor(deps: TieringDeps) {
-    const { log, committed, options } = (this.#deps = deps);
+    this.#deps = deps;
+    const { log, segments, committed, reader, finder, repairLock, options } = deps;
     const emptied = (entry: Entry): Entry => {
       if (log.control.featureLevel < TOPICS_LEVEL) return entry;
       return withoutRemoved(
@@ -83,16 +181,30 @@ export class Tiering {
     };
     const fetcher = (this.#fetcher = new Fetcher(options, emptied));
     this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
-    const fetchBack = (): Promise<unknown> =>
-      this.#moveNow("fetch").catch((error: unknown) => this.#report(error));
-    const spansOf = readNewest.bind(undefined, options.disk);
     const { clock, observer } = options;
-    this.#lost = new LostSegments({ ...deps, fetcher, clock, observer });
-    const logStartIndex = (): number => log.control.logStart.index;
-    const reads = new ColdReads({ ...deps, fetcher, logStartIndex, spansOf, fetchBack, clock });
-    this.reader = deps.reader.withCold(reads);
-    this.finder = deps.finder.withCold(reads);
-    this.#moves = new Moves({ ...deps, fetcher, finder: this.finder, withoutRemoved: emptied });
+    this.#lost = new LostSegments({ log, segments, fetcher, clock, observer });
+    const reads = new ColdReads({
+      segments,
+      committed,
+      fetcher,
+      clock,
+      logStartIndex: () => log.control.logStart.index,
+      spansOf: (segment, id) => readNewest(options.disk, segment, id),
+      fetchBack: () => this.#moveNow("fetch").catch((error: unknown) => this.#report(error)),
+    });
+    this.reader = reader.withCold(reads);
+    this.finder = finder.withCold(reads);
+    this.#moves = new Moves({
+      log,
+      segments,
+      committed,
+      reader,
+      repairLock,
+      options,
+      fetcher,
+      finder: this.finder,
+      withoutRemoved: emptied,
+    });
   }
 
   start({ source, localBytes, held }: TieringOptions): void {
@@ -107,9 +219,9 @@ export class Tiering {
   /** Names the source of entries that the archive has lost. */
   copyLostFrom(others: OtherReplicas): void {
     this.#lost.others = others;
-    // Reads during the start could not ask them.
+    // Reads during the start could not ask the other replicas, so their losses are not final.
     this.#fetcher.forgetLost(0, Infinity);
-    // A new server is not ready until the archive has answered.
+    // A learner is not promoted until the archive has said what it has lost (`awaitsOthers`).
     void this.#pollLosses();
   }
 
@@ -156,7 +268,7 @@ export class Tiering {
     const { table } = committed;
     if (table.erasures.count === 0 || !segments.hasCold) return 0;
     const isKept = segments.all.some(({ kept }) => kept?.isCurrent(table) === false);
-    return table.erasures.all.filter(this.#isInArchive).length || Number(isKept);
+    return table.erasures.all.filter(this.#mayBeInPacks).length || Number(isKept);
   }
 
   /** Whether any of these entries is in a cold segment. */
@@ -205,7 +317,8 @@ export class Tiering {
   /** Returns false if there is nothing to do. */
   async #moveOne(job: Job): Promise<boolean> {
     const source = this.#source;
-    // Until `reclaim` has started, uncommitted removals count as committed.
+    // A move leaves removed records out for good, in `.kept` or in a fetched file. Until `reclaim`
+    // has started, `committed` also has removals that are not committed and may be truncated.
     if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
       return false;
     return job === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
@@ -214,12 +327,12 @@ export class Tiering {
   async #pollErasures(): Promise<void> {
     const { segments, committed, options } = this.#deps;
     const source = this.#source;
-    if (source === undefined || options.clock.monotonic() < this.#nextPollAtMs) return;
-    if (!segments.hasCold || !committed.table.erasures.all.some(this.#isInArchive)) return;
-    this.#nextPollAtMs = Infinity;
+    if (source === undefined || options.clock.monotonic() < this.#nextErasuresPollAtMs) return;
+    if (!segments.hasCold || !committed.table.erasures.all.some(this.#mayBeInPacks)) return;
+    this.#nextErasuresPollAtMs = Infinity;
     const found = await source.pendingErasures().catch((error: unknown) => this.#report(error));
-    this.#isInArchive = found ?? this.#isInArchive;
-    this.#nextPollAtMs = options.clock.monotonic() + limits.coldErasuresPollMs;
+    this.#mayBeInPacks = found ?? this.#mayBeInPacks;
+    this.#nextErasuresPollAtMs = options.clock.monotonic() + limits.coldErasuresPollMs;
   }
 
   async #pollLosses(): Promise<void> {
@@ -238,14 +351,18 @@ export class Tiering {
       each.end.index <= Math.min(committed.index, log.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
-    // The last closed segment stays too: recovery needs it if the active one has a damaged `.side` file.
+    // The last closed segment stays too. If the `.side` file of the active one is damaged, recovery
+    // computes that state from the entries of the segment before it.
     for (const segment of segments.all.slice(0, -2).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
       return this.#move(segment, async () => {
         this.#lost.archived(segment);
+        // Before any file goes, so that no start accepts cold segments with another archive or
+        // none.
         await source.setOnlyCopy(true);
         await reclaim.release((each) => each === segment);
+        // Far above the limit, freeing the disk matters more than exact timestamps in `.newest`.
         const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
         await this.#moves.evict(segment, this.#keepsDelayed, inflates);
         this.#evictions += 1;
@@ -255,6 +372,11 @@ export class Tiering {
     return false;
   }
 
+  /**
+   * Does the most urgent of the other work: it copies lost entries, fetches back a segment for
+   * which a read waits, renews a `.kept` file, fetches back for `localBytes` 0, or at last writes
+   * the list.
+   */
   async #fetchOne(source: ColdSource): Promise<boolean> {
     const { segments, committed } = this.#deps;
     const isOff = this.#localBytes === 0;
@@ -315,15 +437,21 @@ export class Tiering {
     await this.#moves.fetchBack(segment, { source, checkRoom, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
-    // Until `head` lists the loss, nothing else keeps the segment from being evicted again.
+    // The leader needs time to read the pack and to list it as lost in `head`. Until then the
+    // archive may seem to cover the segment, so only this delay keeps the new copy from being
+    // evicted.
     const atMs = options.clock.monotonic() + limits.copyKeptMs;
     if (wasLost) this.#retries.set(segment, { atMs, atIndex: Infinity });
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
   }
 
   /**
-   * A forgotten `local-bytes` must not fill the disk and stop the appends. `coldBytes` includes removed
-   * records, so a log that seems too large is still fetched until it takes half of its room.
+   * Throws unless the disk has room for this segment and, with `localBytes` 0, probably for all. An
+   * operator who has only forgotten `local-bytes` must not find the disk full and the appends
+   * stopped.
+   *
+   * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high.
+   * A log that seems too large is therefore still fetched while the room exceeds its local bytes.
    */
   async #checkRoomForAll(segment: Segment): Promise<void> {
     const roomBytes = await this.#checkRoom(segment, segment.needsFile ? segment.sizeBytes : 0);
@@ -366,9 +494,11 @@ export class Tiering {
   #mayFetch(segment: Segment): boolean {
     const { segments, log } = this.#deps;
     const { end } = segment;
-    // The fetched file can be larger, and recovery would then delete an empty active segment after it.
-    const hasSequel = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
-    return end.index > log.control.logStart.index && hasSequel && this.#mayMove(segment);
+    // After a join, an empty active segment follows a cold one. The fetched file can be larger than
+    // the active one's `.side` file says. Recovery would conclude that the earlier segment has
+    // continued to grow after an interrupted roll, and would delete the active one.
+    const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
+    return end.index > log.control.logStart.index && isFollowed && this.#mayMove(segment);
   }
 
   #mayMove(segment: Segment): boolean {
@@ -381,17 +511,24 @@ export class Tiering {
     return isDue && !this.#moving.has(segment);
   }
 
+  /**
+   * Runs a move, during which retention leaves the segment alone. After a failure the segment
+   * waits, so that others can move.
+   */
   async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
     const { options, sync, space } = this.#deps;
     this.#moving.add(segment);
     try {
-      // Removals are final only when they are durable.
+      // A move drops removed records for good. Without fsync, a power failure could lose the entry
+      // that removes them, and the log would then offer records that it no longer has.
       if (!options.fsync) await sync();
       await work();
       await space.refresh();
       return true;
     } catch (error) {
-      // A new server can be elected as soon as it has caught up, and then needs its `.kept` files.
+      // If the move has failed because this replica is behind the archive, it is repeated as soon
+      // as the replica has caught up. A new server can be elected from then on, and needs its
+      // `.kept` files.
       const removalIndex = hasCode(error, "UNAVAILABLE")
         ? error.details["removal_index"]
         : undefined;
