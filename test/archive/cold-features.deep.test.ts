@@ -18,7 +18,7 @@ import { rebuildHead } from "../../src/storage/archive/index.ts";
 import { readHead } from "../../src/storage/archive/catalog/head.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
 import { ErasedSegments } from "../../src/storage/log/cleanup/erased-segments.ts";
-import { Moves } from "../../src/storage/log/cold/moves.ts";
+import { Moves } from "../../src/storage/log/cold/evict-and-fetch-back.ts";
 import { fetchesMax, subjectFetchesMax } from "../../src/storage/log/limits.ts";
 import { append, ArchivedServers, valuesOf } from "../support/archived-server.ts";
 import { BOOK_POLICY, credentials, writeServerFiles } from "../support/credentials.ts";

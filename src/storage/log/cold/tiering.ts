@@ -111,7 +111,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
 import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
-import { Moves } from "./moves.ts";
+import { Moves } from "./evict-and-fetch-back.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
