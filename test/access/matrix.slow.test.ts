@@ -22,7 +22,7 @@ import { GrpcServer } from "../../src/protocols/grpc/index.ts";
 import { ROUTES } from "../../src/protocols/http/routes.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { BOOK_POLICY, CLUSTER, credentials, writeServerFiles } from "../support/credentials.ts";
-import { MemoryCommitLog } from "../support/memory-commit-log.ts";
+import { ServedLog } from "../support/served-log.ts";
 
 type Outcome = "allowed" | "denied" | "unauthenticated" | "no handshake";
 type Need =
@@ -136,6 +136,8 @@ async function ask(address: string, name: string, agent: HttpsAgent): Promise<Ou
   }
 }
 
+const topics = await ServedLog.start();
+
 describe("permissions", () => {
   const folder = mkdtempSync(join(tmpdir(), "proglog-access-"));
   const started: { agent?: Agent; shown?: ReadonlyMap<string, Shown> } = {};
@@ -150,7 +152,7 @@ describe("permissions", () => {
     ChangeGroup,
   } = CLUSTER_METHODS;
   const methods = [
-    ...new GrpcServer({ tails: new Tails(new MemoryCommitLog()) }).methods,
+    ...new GrpcServer({ tails: new Tails(topics) }).methods,
     ...[
       ListGroups,
       ListReaders,

@@ -65,7 +65,7 @@ import { cutRun } from "../../src/server/service/tails/cut.ts";
 import { inflateRun } from "../../src/server/service/tails/inflate.ts";
 import { LargeBatches } from "../../src/server/service/tails/large-batches.ts";
 import { ManualClock } from "../log/manual-clock.ts";
-import { MemoryCommitLog } from "../support/memory-commit-log.ts";
+import { ServedLog } from "../support/served-log.ts";
 
 const KiB = 1024;
 const MiB = 1024 * KiB;
@@ -126,13 +126,13 @@ class Order {
 
 /** A log with one record, and partitions of it whose reads for alice never end. */
 async function disk() {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await log.append({ value: bytes("x") });
-  const partitionOf = (subject: string): PartitionReader => ({
-    ...log.reader,
-    readCached: () => undefined,
-    read: (offset, size) => (subject === "alice" ? never() : log.reader.read(offset, size)),
-  });
+  const partitionOf = (subject: string): PartitionReader =>
+    log.readerWith({
+      readCached: () => undefined,
+      read: (offset, size) => (subject === "alice" ? never() : log.reader.read(offset, size)),
+    });
   return { log, tails: new Tails(log), partitionOf };
 }
 
@@ -377,7 +377,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   },
   "streams that a new record wakes": {
     run: async () => {
-      const log = new MemoryCommitLog();
+      const log = await ServedLog.start();
       // With a real clock, a pause of the process can end bob's turn before he is served.
       const tails = new Tails(log, new ManualClock());
       const order = new Order().race(500, (subject) => firstOfStream(tails, log.reader, subject));
@@ -405,7 +405,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
       const large = new LargeBatches(new ManualClock(), new Meter());
       const order = await new Order().race(20, (subject) => {
         return new Promise<void>((wake) => {
-          large.join({ subject, wake, onDropped: ignore }, { ...log.reader }, 0, 1);
+          large.join({ subject, wake, onDropped: ignore }, log.readerWith({}), 0, 1);
         });
       });
       order.bobFollowsAtMost(2);

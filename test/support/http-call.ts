@@ -6,7 +6,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { HttpGateway } from "../../src/protocols/http/gateway.ts";
 import type { HttpGatewayOptions } from "../../src/protocols/http/gateway.ts";
 import { Tails } from "../../src/server/service/index.ts";
-import { MemoryCommitLog } from "./memory-commit-log.ts";
+import { ServedLog } from "./served-log.ts";
 
 export interface Answer {
   readonly status: number;
@@ -21,14 +21,14 @@ export interface CallOptions {
   readonly body?: string | Uint8Array;
 }
 
-/** An HTTP gateway with a log in memory on a loopback port, and methods to call it. */
+/** An HTTP gateway with a log on the simulated disk on a loopback port, and methods to call it. */
 export class HttpServer implements AsyncDisposable {
-  readonly log: MemoryCommitLog;
+  readonly log: ServedLog;
   readonly tails: Tails;
   readonly gateway: HttpGateway;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 32 });
 
-  private constructor(log: MemoryCommitLog, options: Omit<HttpGatewayOptions, "tails">) {
+  private constructor(log: ServedLog, options: Omit<HttpGatewayOptions, "tails">) {
     this.log = log;
     this.tails = new Tails(log);
     this.gateway = new HttpGateway({ ...options, tails: this.tails });
@@ -36,9 +36,9 @@ export class HttpServer implements AsyncDisposable {
 
   static async start(
     options: Omit<HttpGatewayOptions, "tails"> = {},
-    log: MemoryCommitLog = new MemoryCommitLog(),
+    log?: ServedLog,
   ): Promise<HttpServer> {
-    const server = new HttpServer(log, options);
+    const server = new HttpServer(log ?? (await ServedLog.start()), options);
     server.gateway.server.listen(0, "127.0.0.1");
     await once(server.gateway.server, "listening");
     return server;

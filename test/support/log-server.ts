@@ -25,7 +25,7 @@ import { Tails } from "../../src/server/service/index.ts";
 import type { Topics } from "../../src/server/service/index.ts";
 import { startTelemetry } from "../../src/server/telemetry/index.ts";
 import type { Telemetry } from "../../src/server/telemetry/index.ts";
-import { MemoryCommitLog } from "./memory-commit-log.ts";
+import { ServedLog } from "./served-log.ts";
 
 /** Short helpers for tests. */
 export const bytes = (text: string): Buffer => Buffer.from(text);
@@ -89,7 +89,7 @@ export class LogServer implements AsyncDisposable {
     const server = new LogServer(log, options);
     server.#listener.listen(0, "127.0.0.1");
     await once(server.#listener, "listening");
-    if (log instanceof MemoryCommitLog) log.rpcAddress = `127.0.0.1:${server.port}`;
+    if (log instanceof ServedLog) log.rpcAddress = `127.0.0.1:${server.port}`;
     return server;
   }
 

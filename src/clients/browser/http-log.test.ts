@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { inspect } from "node:util";
 import { HttpServer } from "../../../test/support/http-call.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { limits, type ProglogError } from "#base";
 import { startTestServer, type TestServer } from "#clients/test-server";
 import { fromBase64, toBase64 } from "./base64.ts";
@@ -236,7 +236,7 @@ describe("streams in a web page", () => {
     }));
 
   test("wait for a server that is behind the records that the page knows", async () => {
-    const leader = new MemoryCommitLog();
+    const leader = await ServedLog.start();
     const asked: string[] = [];
     await using server = await HttpServer.start({}, leader);
     const log = connect(`http://127.0.0.1:${server.port}`, {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { LogServer } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { ProglogError } from "#base";
 import { ClusterClient } from "#clients/node";
 import { type BackupControl, type Caller, Gate, Meter } from "#server/service";
@@ -42,8 +42,8 @@ class Source implements BackupControl {
   }
 }
 
-const start = (options: Omit<GrpcServerOptions, "tails">): Promise<LogServer> =>
-  LogServer.start(new MemoryCommitLog(), options);
+const start = async (options: Omit<GrpcServerOptions, "tails">): Promise<LogServer> =>
+  LogServer.start(await ServedLog.start(), options);
 const clientOf = (server: LogServer, timeoutMs = 60_000): ClusterClient =>
   new ClusterClient(`127.0.0.1:${server.port}`, { timeoutMs });
 

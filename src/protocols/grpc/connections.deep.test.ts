@@ -22,7 +22,7 @@ import {
   LogServer,
   produceRequest,
 } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { silentObserver } from "#base";
 import type { Observer } from "#base";
 import { Meter } from "../../server/service/memory/meter.ts";
@@ -54,7 +54,7 @@ async function attack({ onCut, heldBytesMax, callsBytesMax }: AttackOptions = {}
       onCut?.();
     },
   };
-  const server = await LogServer.start(new MemoryCommitLog(), {
+  const server = await LogServer.start(await ServedLog.start(), {
     observer,
     meter: new Meter({ bytesMax: heldBytesMax, callsBytesMax }),
   });
@@ -148,7 +148,7 @@ describe("the limits of a connection", () => {
   }
 
   test("a compressed message is not decompressed", async () => {
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using server = await LogServer.start(log);
     const gzip = { "grpc.default_compression_algorithm": compressionAlgorithms.gzip };
     await assert.rejects(server.client(gzip).unary("Produce", produceRequest("x".repeat(9_000))), {

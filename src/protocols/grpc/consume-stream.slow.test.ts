@@ -10,7 +10,7 @@ import {
   take,
   text,
 } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -21,7 +21,7 @@ async function turnsUntil(condition: () => boolean): Promise<void> {
 }
 
 test("a stream follows the log: it waits, and continues after every commit", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   const stream = client.serverStream("ConsumeStream", consumeRequest(0));
@@ -39,7 +39,7 @@ test("a stream follows the log: it waits, and continues after every commit", asy
 });
 
 test("max_records ends a stream with OK; min_offset and LINEARIZABLE delay its start", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   for (const value of ["a", "b"]) await client.unary("Produce", produceRequest(value));
@@ -57,11 +57,11 @@ test("max_records ends a stream with OK; min_offset and LINEARIZABLE delay its s
 });
 
 test("an invalid or deleted offset ends the stream at once", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   await client.unary("Produce", produceRequest("a"));
-  log.lowestOffset = 1;
+  await log.deleteBefore(1);
   const beyond = Buffer.from([8, ...new Array<number>(9).fill(0xff), 1]);
   for (const method of ["ConsumeStream", "ConsumeBatches"] as const) {
     for (const request of [consumeRequest(0), beyond]) {
@@ -72,7 +72,7 @@ test("an invalid or deleted offset ends the stream at once", async () => {
 });
 
 test("a deadline ends a waiting stream and frees its place", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const options = { deadline: Date.now() + 50 };
   const stream = server.client().serverStream("ConsumeStream", consumeRequest(0), options);
@@ -82,14 +82,14 @@ test("a deadline ends a waiting stream and frees its place", async () => {
 });
 
 test("a slow reader pauses its own stream only, within the limits", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const value = Buffer.alloc(baseLimits.recordBytesMax / 4);
   let encoded = 0;
   const count = 200;
   for (let i = 0; i < count; i++) await log.append({ value });
-  const readCached = log.readCached.bind(log);
-  log.readCached = (offset, maxBytes) => {
+  const readCached = log.reader.readCached.bind(log.reader);
+  log.reader.readCached = (offset, maxBytes) => {
     encoded = Math.max(encoded, offset);
     return readCached(offset, maxBytes);
   };
@@ -126,7 +126,7 @@ test("a slow reader pauses its own stream only, within the limits", async () => 
 });
 
 test("a reader that disconnects leaves nothing behind, whether it was slow or waiting", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   for (let i = 0; i < 20; i++) await log.append({ value: Buffer.alloc(baseLimits.recordBytesMax) });
   const client = server.client();

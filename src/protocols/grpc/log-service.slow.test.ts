@@ -9,13 +9,13 @@ import {
   take,
   text,
 } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import { encodeBatch, ProglogError, splitBatches, decodeBatch } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 
 test("a produced record can be consumed", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   const record = {
     value: bytes("hello world"),
@@ -40,7 +40,7 @@ test("a produced record can be consumed", async () => {
 });
 
 test("an offset beyond the end is out of range, in the words of the book, after a read barrier", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   await client.unary("Produce", produceRequest("x"));
@@ -51,7 +51,7 @@ test("an offset beyond the end is out of range, in the words of the book, after 
     details: { offset: "1", lowest: "0", highest: "0", next: "1" },
   });
   assert.equal(log.barriers, 1);
-  log.lowestOffset = 1;
+  await log.deleteBefore(1);
   await assert.rejects(client.unary("Consume", consumeRequest(0)), {
     code: "OFFSET_OUT_OF_RANGE",
     details: { offset: "0", lowest: "1", highest: "0", next: "1" },
@@ -65,7 +65,7 @@ test("an offset beyond the end is out of range, in the words of the book, after 
 });
 
 test("a stream of records is answered in order, and can be read", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   const produce = client.bidirectional("ProduceStream");
   const answers = collect(produce);
@@ -93,7 +93,7 @@ test("a stream of records is answered in order, and can be read", async () => {
 });
 
 test("whole batches are stored and returned unchanged", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   const batches = [0, 1, 2].map((b) =>
     encodeBatch([{ value: bytes(`${b}.0`) }, { value: bytes(`${b}.1`) }], { nowMs: 5 }),
@@ -133,7 +133,8 @@ test("whole batches are stored and returned unchanged", async () => {
 });
 
 test("offsets, servers, producers", async () => {
-  const log = new MemoryCommitLog();
+  let nowMs = 1_000;
+  const log = await ServedLog.start({ now: () => nowMs });
   await using server = await LogServer.start(log);
   const client = server.client();
   const record = { value: bytes("x"), timestampMs: 1_000 };
@@ -145,7 +146,8 @@ test("offsets, servers, producers", async () => {
   assert.deepEqual(await ask(undefined), { lowest: 0, next: 1, atTimestamp: undefined });
   assert.deepEqual(await ask(900), { lowest: 0, next: 1, atTimestamp: 0 });
   assert.deepEqual(await ask(1_001), { lowest: 0, next: 1, atTimestamp: undefined });
-  log.duringSearch = () => log.append({ ...record, timestampMs: 2_000 });
+  nowMs = 2_000;
+  log.duringSearch(() => log.append({ ...record, timestampMs: 2_000 }));
   const told = { lowest: 0, next: 1, atTimestamp: undefined };
   assert.deepEqual(
     await ask(1_001),
@@ -162,14 +164,16 @@ test("offsets, servers, producers", async () => {
 
   const create = (name: string): Promise<Buffer> =>
     client.unary("CreateProducer", api.encodeCreateProducerRequest({ name, log: "" }));
-  assert.deepEqual(api.decodeCreateProducerResponse(await create("p")), { id: 1, epoch: 0 });
+  // The id of a producer is the index of its entry.
+  const id = log.fixture.log.lastIndex + 1;
+  assert.deepEqual(api.decodeCreateProducerResponse(await create("p")), { id, epoch: 0 });
   await assert.rejects(create("x".repeat(baseLimits.producerNameBytesMax + 1)), {
     code: "INVALID_ARGUMENT",
   });
 });
 
 test("methods reject an unknown topic and a malformed request", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   const log = "other";
   const named: [api.LogMethodName, Buffer][] = [
@@ -202,7 +206,7 @@ test("methods reject an unknown topic and a malformed request", async () => {
 });
 
 test("a record at the limit is accepted, one above it is rejected, and a frame far above it is cut off", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   const ofSize = (size: number): Buffer =>
@@ -235,11 +239,11 @@ test("a record at the limit is accepted, one above it is rejected, and a frame f
 });
 
 test("a linearizable read uses the topic that exists after its read barrier", async () => {
-  const [deleted, present] = [new MemoryCommitLog(), new MemoryCommitLog()];
+  const [deleted, present] = [await ServedLog.start(), await ServedLog.start()];
   await deleted.append({ value: bytes("deleted") });
   await present.append({ value: bytes("present") });
   let known = deleted;
-  const log = Object.assign(new MemoryCommitLog(), {
+  const log = Object.assign(await ServedLog.start(), {
     partition: () => known.reader,
     readBarrier: () => {
       known = present;
@@ -253,7 +257,7 @@ test("a linearizable read uses the topic that exists after its read barrier", as
 });
 
 test("min_offset waits for the record, LINEARIZABLE waits for a read barrier, and a deadline ends both", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   const waiting = client.unary("Consume", consumeRequest(0, { minOffset: 1 }));
@@ -272,7 +276,7 @@ test("min_offset waits for the record, LINEARIZABLE waits for a read barrier, an
 });
 
 test("only methods with records take messages of the larger size", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const request = Buffer.alloc(baseLimits.grpcMessageBytesMax + 1);
   await assert.rejects(server.client().unary("GetOffsets", request), /larger than max/);
 });

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import fc from "fast-check";
 import { LogServer } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { freePort } from "../../../test/system/support/ports.ts";
 import { LOG_METHODS } from "#api/codecs";
 import { RequestMeter } from "./open-call.ts";
@@ -26,7 +26,7 @@ async function askServers(session: ClientHttp2Session): Promise<string> {
 
 test("clients of the internal and the external port get different addresses, even from the same local port", async () => {
   let externalPort = 0;
-  await using server = await LogServer.start(new MemoryCommitLog(), {
+  await using server = await LogServer.start(await ServedLog.start(), {
     external: { isAt: (port) => port === externalPort, addressOf: () => OUTSIDE },
   });
   const external = createServer((socket) => server.grpc.accept(socket)).listen(0, "127.0.0.1");

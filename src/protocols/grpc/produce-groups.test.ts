@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collect, LogServer, produceRequest, take } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { decodeProduceGroupResult, encodeProduceGroup } from "#api/codecs";
 import * as limits from "../../api/codecs/limits.ts";
 import { ProglogError } from "#base";
@@ -16,7 +16,7 @@ const codesOf = (message: Buffer | undefined): string[] =>
   );
 
 test("each request of a group has its own result, at its place", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const stream = server.client().bidirectional("ProduceGroups");
   const parts = [produceRequest("a"), produceRequest("b", { log: "other" }), Buffer.of(1, 2, 3)];
   stream.write(encodeProduceGroup({ id: 7, parts }));
@@ -30,15 +30,15 @@ test("each request of a group has its own result, at its place", async () => {
 });
 
 test("a server that shuts down answers what it has received, and says that nothing else was appended", async () => {
-  const log = new MemoryCommitLog({ autoCommit: false });
+  const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
   const stream = server.client().bidirectional("ProduceGroups");
   const answers = collect(stream);
-  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  const proposed = new Promise((resolve) => (log.onAppend = resolve));
   stream.write(group(1, "a"));
   await proposed;
   const closing = server.grpc.drain();
-  log.commit();
+  await log.commit();
   const { messages, error } = await answers;
   assert.deepEqual(messages.map(codesOf), [[""]]);
   assert.deepEqual([error?.code, error?.notAppended], ["UNAVAILABLE", true]);
@@ -46,7 +46,7 @@ test("a server that shuts down answers what it has received, and says that nothi
 });
 
 test("a group that is malformed or has too many requests ends the stream and appends nothing", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const tooMany = encodeProduceGroup({
     id: 1,

@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { largeWhenInflated } from "../../../test/support/compressed.ts";
 import { collect, LogServer } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import {
   ProduceBatchRequestSchema,
   ProduceBatchResponseSchema,
@@ -35,7 +35,7 @@ async function exchange(server: LogServer, messages: readonly Uint8Array[]) {
 }
 
 test("the first answer offers it, and answers share a message only after requests have", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const single = await exchange(server, [requestOf(), requestOf()]);
   assert.deepEqual(
     single.answers
@@ -57,7 +57,7 @@ test("the first answer offers it, and answers share a message only after request
 });
 
 test("more requests than a stream may have unanswered keep their order", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const { offsets, error } = await exchange(server, [
     several(500),
     several(500),
@@ -69,7 +69,7 @@ test("more requests than a stream may have unanswered keep their order", async (
 });
 
 test("a failed request ends the stream after the answers to those before it", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const message = api.encodeSeveral([requestOf(), Buffer.alloc(0), requestOf()]);
   const { offsets, error } = await exchange(server, [message, requestOf()]);
@@ -78,7 +78,7 @@ test("a failed request ends the stream after the answers to those before it", as
 });
 
 test("no batch is dropped silently: other fields, nesting and too many are rejected", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   for (const [message, reason] of [
     [Buffer.concat([requestOf(), several(1)]), /only field/],
@@ -92,7 +92,7 @@ test("no batch is dropped silently: other fields, nesting and too many are rejec
 });
 
 test("reading pauses within a message whose batches decompress to too many bytes", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   let running = 0;
   let runningMax = 0;

@@ -12,7 +12,7 @@ import {
   produceRequest,
   text,
 } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import type { AppendAnswer, RecordInput } from "#base";
@@ -23,8 +23,8 @@ import { InFlightBytes } from "./produce-call.ts";
 import { ProduceStream } from "./produce-stream.ts";
 import type { AppendMethod } from "./produce.ts";
 
-/** A log whose appends are settled by the test, in any order. */
-class ManualLog extends MemoryCommitLog {
+/** Takes the appends of a log, and lets the test settle them in any order. */
+class ManualAppends {
   readonly proposed: {
     value: string;
     resolve: (offset: number) => void;
@@ -32,7 +32,13 @@ class ManualLog extends MemoryCommitLog {
   }[] = [];
   #wanted = { count: 0, reached: (): void => undefined };
 
-  override append(record: RecordInput): Promise<AppendAnswer> {
+  async serve(): Promise<LogServer> {
+    const log = await ServedLog.start();
+    log.append = (record) => this.#append(record);
+    return LogServer.start(log);
+  }
+
+  #append(record: RecordInput): Promise<AppendAnswer> {
     return new Promise((resolve, reject) => {
       const answer = { recordCount: 1, term: 1, timestampMs: 1, duplicate: false };
       this.proposed.push({
@@ -70,8 +76,8 @@ const offsets = (messages: readonly Buffer[]): number[] =>
 const refusal = new ProglogError("RESOURCE_EXHAUSTED", "full", { notAppended: true });
 
 test("answers have the order of the requests, whatever the order of the commits", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
   send(stream, "a", "b", "c");
@@ -84,8 +90,8 @@ test("answers have the order of the requests, whatever the order of the commits"
 });
 
 test("after a failure, earlier requests are answered and later ones are not proposed", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
   send(stream, "a", "b", "c");
@@ -105,8 +111,8 @@ test("after a failure, earlier requests are answered and later ones are not prop
 
 test("notAppended is not set if a request after the failed one is in the log", async () => {
   for (const outcome of ["appended", "unknown"] as const) {
-    const log = new ManualLog();
-    await using server = await LogServer.start(log);
+    const log = new ManualAppends();
+    await using server = await log.serve();
     const stream = server.client().bidirectional("ProduceStream");
     const answers = collect(stream);
     send(stream, "a", "b");
@@ -122,8 +128,8 @@ test("notAppended is not set if a request after the failed one is in the log", a
 });
 
 test("the error is that of the first unanswered request, not the first in time", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
   send(stream, "a", "b");
@@ -137,7 +143,7 @@ test("the error is that of the first unanswered request, not the first in time",
 });
 
 test("a request that is rejected before it is proposed ends the stream at its place", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
@@ -178,8 +184,8 @@ test("requests that arrive after a failure are not proposed", () => {
 });
 
 test("reading pauses at the limit of unanswered requests, and continues", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
   const count = limits.streamInFlightMax + 200;
@@ -203,8 +209,8 @@ test("reading pauses at the limit of unanswered requests, and continues", async 
 });
 
 test("reading pauses at the limit of unanswered bytes, per stream and for all streams together", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const value = "x".repeat(baseLimits.recordBytesMax);
   const perStream = limits.streamInFlightBytesMax / baseLimits.recordBytesMax;
   const streams: Stream[] = [];
@@ -232,11 +238,11 @@ test("reading pauses at the limit of unanswered bytes, per stream and for all st
 });
 
 test("reading pauses while waiting batches decompress to too many bytes", async () => {
-  const log = new MemoryCommitLog();
-  const proposed: (() => void)[] = [];
+  const log = await ServedLog.start();
+  const proposed: (() => Promise<void>)[] = [];
   log.appendBatch = (batch, options) =>
     new Promise((resolve) => {
-      proposed.push(() => resolve(MemoryCommitLog.prototype.appendBatch.call(log, batch, options)));
+      proposed.push(() => ServedLog.prototype.appendBatch.call(log, batch, options).then(resolve));
     });
   await using server = await LogServer.start(log);
   const stream = server.client().bidirectional("ProduceBatches");
@@ -252,7 +258,7 @@ test("reading pauses while waiting batches decompress to too many bytes", async 
     const inflatedBytes = proposed.length * baseLimits.inflatedBatchBytesMax;
     assert.ok(inflatedBytes <= limits.streamInflatedBytesMax + baseLimits.inflatedBatchBytesMax);
     answered += proposed.length;
-    for (const answer of proposed.splice(0)) answer();
+    await Promise.all(proposed.splice(0).map((answer) => answer()));
   }
   const { messages, error } = await answers;
   assert.equal(error, undefined);
@@ -260,7 +266,7 @@ test("reading pauses while waiting batches decompress to too many bytes", async 
 });
 
 test("reading pauses while the client does not read its answers", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const session = connect(`http://127.0.0.1:${server.port}`);
   const stream = session.request({
@@ -287,8 +293,8 @@ test("reading pauses while the client does not read its answers", async () => {
 });
 
 test("after a cancellation nothing more is proposed, and nothing is kept", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   stream.on("error", () => undefined);
   send(stream, "a", "b");
@@ -303,8 +309,8 @@ test("after a cancellation nothing more is proposed, and nothing is kept", async
 });
 
 test("a server that drains answers proposed requests, and says that the others were not appended", async () => {
-  const log = new ManualLog();
-  await using server = await LogServer.start(log);
+  const log = new ManualAppends();
+  await using server = await log.serve();
   const stream = server.client().bidirectional("ProduceStream");
   const answers = collect(stream);
   send(stream, "a", "b");
@@ -319,7 +325,7 @@ test("a server that drains answers proposed requests, and says that the others w
 });
 
 test("expected_offset and the stamp are passed to the log", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const client = server.client();
   await client.unary("Produce", produceRequest("a", { expectedOffset: 0 }));
@@ -330,9 +336,9 @@ test("expected_offset and the stamp are passed to the log", async () => {
   let stamp: unknown;
   log.append = (record, options) => {
     stamp = options?.stamp;
-    return MemoryCommitLog.prototype.append.call(log, record, options);
+    return ServedLog.prototype.append.call(log, record, options);
   };
-  const sent = { id: 7, epoch: 1, sequence: 2 };
+  const sent = { ...(await log.createProducer("")), sequence: 0 };
   await client.unary("Produce", produceRequest("c", { stamp: sent }));
   assert.deepEqual(stamp, sent);
   const consumed = await client.unary(

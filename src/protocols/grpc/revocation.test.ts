@@ -12,7 +12,7 @@ import {
   produceRequest,
   take,
 } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import { ProglogError } from "#base";
 import { Gate } from "../../server/service/access/gate.ts";
@@ -63,7 +63,7 @@ const DENIED = { code: "PERMISSION_DENIED", message: "revoked" } as const;
 describe("a permission that is revoked, over gRPC", () => {
   test("a call whose request arrives later appends nothing", async () => {
     const whim = new Whim();
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using server = await LogServer.start(log, { gate: whim.gate });
     const session = connect(`http://127.0.0.1:${server.port}`);
     const stream = session.request({
@@ -87,35 +87,35 @@ describe("a permission that is revoked, over gRPC", () => {
 
   test("a stream of appends does not claim that nothing was appended", async () => {
     const whim = new Whim();
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     await using server = await LogServer.start(log, { gate: whim.gate });
     const stream = server.client().bidirectional("ProduceStream");
-    const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+    const proposed = new Promise((resolve) => (log.onAppend = resolve));
     stream.write(produceRequest("under way"));
     await proposed;
     whim.revoke();
     stream.write(produceRequest("too late"));
     const { error } = await collect(stream);
     assert.deepEqual([error?.code, error?.notAppended], [DENIED.code, false]);
-    log.commit();
+    await log.commit();
     assert.equal(log.highWatermark, 1);
   });
 
   test("an append in progress is answered", async () => {
     const whim = new Whim();
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     await using server = await LogServer.start(log, { gate: whim.gate });
-    const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+    const proposed = new Promise((resolve) => (log.onAppend = resolve));
     const produced = server.client().unary("Produce", produceRequest("x"));
     await proposed;
     whim.revoke();
-    log.commit();
+    await log.commit();
     assert.equal(api.decodeProduceResponse(await produced).baseOffset, 0);
   });
 
   test("a read that waits for its record does not get it", async () => {
     const whim = new Whim();
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using server = await LogServer.start(log, { gate: whim.gate });
     const client = server.client();
     const waiting = client.unary("Consume", consumeRequest(0, { minOffset: 0 }));
@@ -169,7 +169,7 @@ describe("a permission that is revoked, over HTTP", () => {
 });
 
 test("a watch of an unknown service continues, and its name is not stored", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const asItIs = (of: Buffer): Buffer => of;
   const name = "x".repeat(100_000);
   const length = Buffer.from([

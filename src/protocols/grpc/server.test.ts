@@ -12,7 +12,7 @@ import {
   take,
 } from "../../../test/support/log-server.ts";
 import type { LogClient } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import * as api from "#api/codecs";
 import { encodeBatch, silentCallObserver, silentObserver } from "#base";
 import type { CallObserver, ClusterStatus, Observer } from "#base";
@@ -43,7 +43,7 @@ const NOT_SERVING = Buffer.from([8, 2]);
 const SERVICE_UNKNOWN = Buffer.from([8, 3]);
 
 test("health checks know the server and the log service, and a watch reports changes", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   assert.deepEqual(await checkHealth(client, ""), SERVING);
   assert.deepEqual(await checkHealth(client, "log.v1.Log"), SERVING);
@@ -71,7 +71,7 @@ test("health checks know the server and the log service, and a watch reports cha
 });
 
 test("the list of health checks is what gRPC's library decodes", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const { path, responseDeserialize } = HEALTH["List"] ?? assert.fail();
   const list = await new Promise((resolve) => {
     const answer = (error: unknown, reply: unknown): void => resolve(error ?? reply);
@@ -82,7 +82,7 @@ test("the list of health checks is what gRPC's library decodes", async () => {
 });
 
 test("reflection lists the services and returns their descriptors, in both versions", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   for (const version of ["v1", "v1alpha"]) {
     const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
@@ -100,7 +100,7 @@ test("reflection lists the services and returns their descriptors, in both versi
 });
 
 test("an unknown method is UNIMPLEMENTED, and a request that is not gRPC is 415", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const client = server.client();
   const error = await new Promise((resolve) => {
     client.grpc.makeUnaryRequest("/log.v1.Log/Other", asItIs, asItIs, Buffer.alloc(0), resolve);
@@ -115,7 +115,7 @@ test("an unknown method is UNIMPLEMENTED, and a request that is not gRPC is 415"
 });
 
 test("a client may send far ahead of the server's reading, on a stream and on a connection", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const session = connect(`http://127.0.0.1:${server.port}`);
   await once(session, "remoteSettings");
   const answered = new Promise<void>((resolve, reject) => {
@@ -138,7 +138,7 @@ function openProduce(session: ClientHttp2Session): ClientHttp2Stream {
 }
 
 test("a frame that declares 4 GiB is rejected before any memory is allocated for it", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const session = connect(`http://127.0.0.1:${server.port}`);
   const request = openProduce(session);
   request.on("error", () => undefined);
@@ -149,7 +149,7 @@ test("a frame that declares 4 GiB is rejected before any memory is allocated for
 });
 
 test("random bytes instead of messages never end the server", async () => {
-  await using server = await LogServer.start(new MemoryCommitLog());
+  await using server = await LogServer.start(await ServedLog.start());
   const session = connect(`http://127.0.0.1:${server.port}`);
   const noise = [[], [0], [0, 0, 0, 0, 1], [1, 0, 0, 0, 1, 5], [7, 0, 0, 0, 0], [0, 0, 0, 0, 0, 0]];
   for (const [at, name] of (Object.keys(api.LOG_METHODS) as api.LogMethodName[]).entries()) {
@@ -174,7 +174,7 @@ test("random bytes instead of messages never end the server", async () => {
 
 test("a deadline of weeks does not pass at once, and only accepted encodings are advertised", async () => {
   const leftMs: number[] = [];
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const append = log.append.bind(log);
   log.append = (record, options) => {
     leftMs.push((options?.origin?.deadlineMs ?? Infinity) - Date.now());
@@ -216,7 +216,7 @@ test("an observer gets every call of every service", async () => {
       return silentCallObserver.begin(kind, facts);
     },
   };
-  await using server = await LogServer.start(new MemoryCommitLog(), { calls });
+  await using server = await LogServer.start(await ServedLog.start(), { calls });
   const client = server.client();
   await client.unary("Produce", produceRequest("x"));
   await checkHealth(client, "");
@@ -229,9 +229,9 @@ test("an internal error is reported to the observer, without details to the clie
     ...silentObserver,
     log: (level, event, fields) => void told.push({ level, event, method: fields?.["method"] }),
   };
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   log.append = () => Promise.reject(new TypeError("internal details"));
-  log.readCached = () => {
+  log.reader.readCached = () => {
     throw new TypeError("internal details");
   };
   await using server = await LogServer.start(log, { observer });
@@ -255,18 +255,18 @@ test("an internal error is reported to the observer, without details to the clie
 });
 
 test("draining answers running calls, ends streams that follow the log, and rejects new connections", async () => {
-  const log = new MemoryCommitLog({ autoCommit: false });
+  const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
   const client = server.client();
   const following = collect(client.serverStream("ConsumeStream", consumeRequest(0)));
-  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  const proposed = new Promise((resolve) => (log.onAppend = resolve));
   const produced = client.unary("Produce", produceRequest("x"));
   await proposed;
   let isDrained = false;
   const drained = server.grpc.drain(60_000).then(() => (isDrained = true));
   assert.equal((await following).error?.code, "UNAVAILABLE");
   assert.equal(isDrained, false);
-  log.commit();
+  await log.commit();
   assert.equal(api.decodeProduceResponse(await produced).baseOffset, 0);
   await drained;
 });
@@ -315,10 +315,10 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
 const PING_FRAME_BYTES = 17;
 
 test("a draining server answers pings while calls are open", async () => {
-  const log = new MemoryCommitLog({ autoCommit: false });
+  const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
   const client = server.client({ "grpc.keepalive_time_ms": 20 });
-  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  const proposed = new Promise((resolve) => (log.onAppend = resolve));
   const produced = client.unary("Produce", produceRequest("x"));
   await proposed;
   const drained = server.grpc.drain(60_000);
@@ -338,7 +338,7 @@ test("a draining server answers pings while calls are open", async () => {
   );
   const told = await collect(watched);
   assert.deepEqual([told.messages, told.error], [[NOT_SERVING], undefined]);
-  log.commit();
+  await log.commit();
   assert.equal(api.decodeProduceResponse(await produced).baseOffset, 0);
   await drained;
 });
@@ -354,7 +354,7 @@ test("a draining server rejects changes of its cluster, and still returns its st
       return { leader: "b" };
     },
   } as unknown as ClusterControl;
-  await using server = await LogServer.start(new MemoryCommitLog(), { control });
+  await using server = await LogServer.start(await ServedLog.start(), { control });
   const client = server.client();
   const ask = (name: LeaderMethodName): Promise<Buffer> =>
     client.unary(name, api.CONTROL_METHODS[name].encodeRequest(REQUESTS[name] as never));
@@ -375,9 +375,9 @@ test("a draining server rejects changes of its cluster, and still returns its st
 });
 
 test("draining cancels the remaining calls after its time limit", async () => {
-  const log = new MemoryCommitLog({ autoCommit: false });
+  const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
-  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  const proposed = new Promise((resolve) => (log.onAppend = resolve));
   const produced = server.client().unary("Produce", produceRequest("x"));
   const rejected = assert.rejects(produced);
   await proposed;
@@ -386,16 +386,16 @@ test("draining cancels the remaining calls after its time limit", async () => {
 });
 
 test("a cancelled unary call leaves nothing behind except its append", async () => {
-  const log = new MemoryCommitLog({ autoCommit: false });
+  const log = await ServedLog.start({ holdsCommits: true });
   await using server = await LogServer.start(log);
   const client = server.client();
-  const proposed = new Promise<void>((resolve) => (log.onPropose = resolve));
+  const proposed = new Promise((resolve) => (log.onAppend = resolve));
   // Connects first, so that the time limit applies to the call only.
   await client.unary("GetServers", Buffer.alloc(0));
   const options = { deadline: Date.now() + 500 };
   const produced = client.unary("Produce", produceRequest("x"), options);
   await Promise.race([proposed, produced]);
   await assert.rejects(produced, { code: "DEADLINE_EXCEEDED", notAppended: false });
-  log.commit();
+  await log.commit();
   assert.equal(log.highWatermark, 1);
 });

@@ -216,7 +216,7 @@ describe("the requests of the book", () => {
     const past = await server.get("/?offset=3");
     assert.equal(server.log.barriers, 1);
     assert.equal(past.text.includes("The requested offset is outside of the log: 3"), true);
-    server.log.lowestOffset = 2;
+    await server.log.deleteBefore(2);
     const below = await server.get("/?offset=1");
     assert.equal(below.status, 404);
     assert.equal(server.log.barriers, 1);
@@ -232,7 +232,7 @@ describe("the requests of the book", () => {
     await using server = await HttpServer.start();
     const body = `{"record":{"value":"${FIRST}"}}`;
     const failWith = (notAppended: boolean): void => {
-      server.log.onPropose = () => {
+      server.log.onAppend = () => {
         throw new ProglogError("RESOURCE_EXHAUSTED", "the disk is full", { notAppended });
       };
     };
@@ -249,7 +249,7 @@ describe("the requests of the book", () => {
 
   test("an internal error is 500 without details", async () => {
     await using server = await HttpServer.start();
-    server.log.onPropose = () => {
+    server.log.onAppend = () => {
       throw new TypeError("secret.path is not a function");
     };
     const answer = await server.post("/", `{"record":{"value":"${FIRST}"}}`);

@@ -118,7 +118,7 @@ function appendedBy(text: string): number {
 
 function check({ method, body }: Case, { status, head, text }: RawAnswer, seed: number): void {
   const what = `seed ${seed}: ${status} ${text} to ${JSON.stringify(body.toString("latin1"))}`;
-  assert.ok(status === 200 || [400, 404, 412, 413].includes(status), what);
+  assert.ok(status === 200 || [400, 404, 409, 412, 413].includes(status), what);
   assert.match(head, /\r\ncontent-type: application\/json\r\n/, what);
   assert.doesNotThrow(() => JSON.parse(text) as unknown, what);
   if (status !== 200 && method === "POST") {

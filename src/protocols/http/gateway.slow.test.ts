@@ -11,7 +11,7 @@ import {
   readAll,
   readUntil,
 } from "../../../test/support/http-call.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { silentCallObserver } from "#base";
 import type { CallObserver } from "#base";
 import { Meter } from "../../server/service/memory/meter.ts";
@@ -112,7 +112,7 @@ describe("routes of the gateway", () => {
   });
 
   test("servers and offsets", async () => {
-    const log = new MemoryCommitLog({ now: () => 1_000 });
+    const log = await ServedLog.start({ now: () => 1_000 });
     await using server = await HttpServer.start({}, log);
     await server.post("/", RECORD);
     assert.deepEqual((await server.get("/v1/servers")).json, {
@@ -124,7 +124,7 @@ describe("routes of the gateway", () => {
           is_leader: true,
           role: "voter",
           high_watermark: 1,
-          fsync_relaxed: true,
+          fsync_relaxed: false,
         },
       ],
       cluster_id: "memory",
@@ -383,7 +383,7 @@ describe("limits of the gateway", () => {
 describe("connections of the gateway", () => {
   test("sockets that another server accepted are served, with timeouts", async () => {
     const gateway = new HttpGateway({
-      tails: new Tails(new MemoryCommitLog()),
+      tails: new Tails(await ServedLog.start()),
       limits: { headersTimeoutMs: 250, requestTimeoutMs: 500, timeoutsCheckIntervalMs: 5 },
     });
     await using port = await Port.before(gateway);
@@ -401,10 +401,10 @@ describe("connections of the gateway", () => {
   });
 
   test("closing answers open requests, rejects new ones, and ends", async () => {
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     const server = await HttpServer.start({}, log);
     const proposals = new EventEmitter();
-    log.onPropose = () => proposals.emit("proposed");
+    log.onAppend = () => proposals.emit("proposed");
     const first = once(proposals, "proposed");
     const asked = server.post("/", RECORD);
     await first;
@@ -419,7 +419,7 @@ describe("connections of the gateway", () => {
     const second = once(proposals, "proposed");
     socket.write(RECORD);
     await second;
-    log.commit();
+    await log.commit();
     const answer = await asked;
     assert.equal(answer.status, 200);
     assert.equal(answer.headers.connection, "close");
@@ -430,10 +430,10 @@ describe("connections of the gateway", () => {
   });
 
   test("closing cancels the remaining requests after its time limit", async () => {
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     const server = await HttpServer.start({}, log);
-    const proposed = new Promise<void>((resolve) => {
-      log.onPropose = resolve;
+    const proposed = new Promise((resolve) => {
+      log.onAppend = resolve;
     });
     const asked = server.post("/", RECORD).catch((error: unknown) => error);
     await proposed;
@@ -443,24 +443,19 @@ describe("connections of the gateway", () => {
   });
 
   test("a read of the log ends when its client disconnects", async () => {
-    class WaitingLog extends MemoryCommitLog {
-      signal: AbortSignal | undefined;
-      readonly asked = new EventEmitter();
-      override readBarrier(signal?: AbortSignal): Promise<void> {
-        this.signal = signal;
-        this.asked.emit("asked");
+    const log = await ServedLog.start();
+    const asked = new Promise<AbortSignal>((resolve) => {
+      log.readBarrier = (signal = assert.fail()) => {
+        resolve(signal);
         return new Promise((_, reject) => {
-          signal?.addEventListener("abort", () => reject(signal.reason as Error));
+          signal.addEventListener("abort", () => reject(signal.reason as Error));
         });
-      }
-    }
-    const log = new WaitingLog();
+      };
+    });
     await using server = await HttpServer.start({}, log);
-    const asked = once(log.asked, "asked");
     const socket = await server.connect();
     socket.write("GET /?offset=7 HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    await asked;
-    const signal = log.signal as AbortSignal;
+    const signal = await asked;
     assert.equal(signal.aborted, false);
     const aborted = once(signal, "abort");
     socket.destroy();

@@ -16,7 +16,7 @@ import {
   PREFACE,
 } from "../../../test/support/http2-frames.ts";
 import { LogServer, produceRequest } from "../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { LOG_METHODS } from "#api/codecs";
 import { silentCallObserver, silentObserver } from "#base";
 import type { CallObserver, Observer } from "#base";
@@ -29,7 +29,7 @@ import * as limits from "./limits.ts";
 const RECORD = '{"record":{"value":"AA=="}}';
 
 async function start(t: TestContext, options: Partial<HttpGatewayOptions> = {}) {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const tails = new Tails(log);
   const gateway = new HttpGateway({ ...options, tails });
   const { meter, observer = silentObserver } = options;

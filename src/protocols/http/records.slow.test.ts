@@ -3,9 +3,8 @@ import { describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { codeOf, HttpServer, messageOf } from "../../../test/support/http-call.ts";
 import type { Answer } from "../../../test/support/http-call.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { BATCH_OVERHEAD_BYTES, crc32c, encodeBatch, readBatchHeader } from "#base";
-import type { AppendAnswer, AppendOptions, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -22,26 +21,25 @@ function json(value: unknown): string {
   return JSON.stringify(value);
 }
 
-/** Records the arguments of the appends. */
-class SpyLog extends MemoryCommitLog {
-  readonly asked: unknown[] = [];
-  duplicate = false;
-
-  override async append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
-    this.asked.push({ stamp: options.stamp, expectedOffset: options.expectedOffset });
-    return { ...(await super.append(record, options)), duplicate: this.duplicate };
-  }
-
-  override async appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+/** Records the conditions of the appends to a log. */
+function conditionsOf(log: ServedLog): unknown[] {
+  const asked: unknown[] = [];
+  const [append, appendBatch] = [log.append.bind(log), log.appendBatch.bind(log)];
+  log.append = (record, options) => {
+    asked.push({ stamp: options?.stamp, expectedOffset: options?.expectedOffset });
+    return append(record, options);
+  };
+  log.appendBatch = (batch, options) => {
     const { producerId, baseSequence } = readBatchHeader(batch);
-    this.asked.push({ producerId, baseSequence, expectedOffset: options.expectedOffset });
-    return { ...(await super.appendBatch(batch, options)), duplicate: this.duplicate };
-  }
+    asked.push({ producerId, baseSequence, expectedOffset: options?.expectedOffset });
+    return appendBatch(batch, options);
+  };
+  return asked;
 }
 
 describe("POST /v1/records", () => {
   test("accepts one record, several records, and NDJSON", async () => {
-    await using server = await HttpServer.start({}, new MemoryCommitLog({ now: () => 1_000 }));
+    await using server = await HttpServer.start({}, await ServedLog.start({ now: () => 1_000 }));
     const one = await server.post("/v1/records", '{"value":"a"}');
     assert.equal(one.status, 200);
     assert.equal(one.text, '{"offsets":[0]}\n');
@@ -105,7 +103,7 @@ describe("POST /v1/records", () => {
       monotonic: () => 0,
       after: () => () => undefined,
     };
-    const log = new MemoryCommitLog({ now: () => 42 });
+    const log = await ServedLog.start({ now: () => 42 });
     await using server = await HttpServer.start({ clock }, log);
     await server.post("/v1/records", '{"value":"a"}');
     await server.post("/v1/records", '{"records":[{"value":"b"},{"value":"c","timestamp_ms":0}]}');
@@ -116,25 +114,29 @@ describe("POST /v1/records", () => {
   });
 
   test("conditions are in the body of JSON, and in the query of NDJSON", async () => {
-    const log = new SpyLog();
+    const log = await ServedLog.start();
+    const asked = conditionsOf(log);
     await using server = await HttpServer.start({}, log);
-    const producer = { id: 7, epoch: 1, sequence: 3 };
+    // A name that is used again gets the next epoch.
+    await log.createProducer("p");
+    const { id } = await log.createProducer("p");
+    const producer = { id, epoch: 1, sequence: 0 };
     const conditions = { expected_offset: 0, producer };
     await server.post("/v1/records", json({ value: "a", ...conditions }));
-    assert.deepEqual(log.asked.pop(), { stamp: producer, expectedOffset: 0 });
+    assert.deepEqual(asked.pop(), { stamp: producer, expectedOffset: 0 });
 
     const records = [{ value: "b" }, { value: "c" }];
-    await server.post("/v1/records", json({ records, ...conditions, expected_offset: "1" }));
-    assert.deepEqual(log.asked.pop(), { producerId: 7, baseSequence: 3, expectedOffset: 1 });
+    const second = { ...producer, sequence: 1 };
+    await server.post("/v1/records", json({ records, producer: second, expected_offset: "1" }));
+    assert.deepEqual(asked.pop(), { producerId: id, baseSequence: 1, expectedOffset: 1 });
 
-    const search = "expected_offset=3&producer_id=7&producer_epoch=1&producer_sequence=5";
+    const search = `expected_offset=3&producer_id=${id}&producer_epoch=1&producer_sequence=3`;
     const lines = '{"value":"d"}\n{"value":"e"}';
     assert.equal((await server.post(`/v1/records?${search}`, lines, NDJSON)).status, 200);
-    assert.deepEqual(log.asked.pop(), { producerId: 7, baseSequence: 5, expectedOffset: 3 });
+    assert.deepEqual(asked.pop(), { producerId: id, baseSequence: 3, expectedOffset: 3 });
 
-    log.duplicate = true;
-    const again = await server.post("/v1/records", json({ records, producer }));
-    assert.deepEqual(again.json, { offsets: [5, 6], duplicate: true });
+    const again = await server.post("/v1/records", json({ records, producer: second }));
+    assert.deepEqual(again.json, { offsets: [1, 2], duplicate: true });
   });
 
   test("a failed condition or an invalid record appends nothing", async () => {
@@ -314,15 +316,16 @@ describe("GET /v1/records", () => {
     linesOf(answer).map((record) => (record as { offset: number }).offset);
 
   const filled = async (count: number): Promise<HttpServer> => {
-    const server = await HttpServer.start(
-      {},
-      new MemoryCommitLog({ now: () => 1_700_000_000_000 }),
-    );
+    let nowMs = 0;
+    const server = await HttpServer.start({}, await ServedLog.start({ now: () => nowMs }));
     const records = Array.from({ length: count }, (_, index) => ({
       value: String(index),
       timestamp_ms: 1_700_000_000_000 + index * 1_000,
     }));
-    for (const record of records) await server.post("/v1/records", json(record));
+    for (const record of records) {
+      nowMs = record.timestamp_ms;
+      await server.post("/v1/records", json(record));
+    }
     return server;
   };
 
@@ -349,7 +352,7 @@ describe("GET /v1/records", () => {
     assert.deepEqual(await from(at(1_700_000_002_001)), []);
     assert.deepEqual(await from("2001-01-01"), [0, 1, 2]);
     assert.deepEqual(await from("2001-01-01T00:00:00%2b02:00"), [0, 1, 2]);
-    server.log.duringSearch = () => server.log.append({ value: Buffer.from("just now") });
+    server.log.duringSearch(() => server.log.append({ value: Buffer.from("just now") }));
     assert.deepEqual(
       await from(at(1_700_000_002_001)),
       [3],
@@ -362,7 +365,7 @@ describe("GET /v1/records", () => {
     const past = await server.get("/v1/records?offset=4");
     assert.equal(past.status, 404);
     assert.equal(codeOf(past), "OFFSET_OUT_OF_RANGE");
-    server.log.lowestOffset = 2;
+    await server.log.deleteBefore(2);
     assert.equal((await server.get("/v1/records?offset=1")).status, 404);
     assert.equal((await server.get("/v1/records?offset=1&follow")).status, 404);
     assert.deepEqual(offsetsOf(await server.get("/v1/records")), [2]);

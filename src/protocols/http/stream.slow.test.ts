@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { HttpServer, readAll, readUntil } from "../../../test/support/http-call.ts";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { ColdRead, Deferred, ProglogError } from "#base";
 
 const SSE = { accept: "text/event-stream" };
@@ -27,10 +27,10 @@ function eventsOf(stream: string): { id: string; data: unknown }[] {
 
 /** A server with three records, whose reads from `offset` on fail. */
 async function failingFrom(offset: number, error: ProglogError): Promise<HttpServer> {
-  const log = new MemoryCommitLog({ cached: false });
+  const log = await ServedLog.start({ cached: false });
   for (const value of ["a", "b", "c"]) await log.append(text(value));
-  const read = log.read.bind(log);
-  log.read = async (from, ...rest) => {
+  const read = log.reader.read.bind(log.reader);
+  log.reader.read = async (from, ...rest) => {
     if (from >= offset) throw error;
     return (await read(from, ...rest)).slice(0, 1);
   };
@@ -251,7 +251,7 @@ describe("streams over HTTP", () => {
 
   test("a slow reader pauses the reading of the log, and gets every record", async () => {
     const recordBytes = 64 * 1024;
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     const count = 400;
     for (let index = 0; index < count; index++) {
       void log.append({ value: Buffer.alloc(recordBytes, "x") });
@@ -314,14 +314,7 @@ describe("streams over HTTP", () => {
   });
 
   test("damaged data is reported after the records that could be read", async () => {
-    class DamagedLog extends MemoryCommitLog {
-      override read(offset: number): Promise<readonly Uint8Array[]> {
-        if (offset < 2) return super.read(offset, 1);
-        return Promise.reject(new ProglogError("DATA_LOSS", "the disk lost it"));
-      }
-    }
-    await using server = await HttpServer.start({}, new DamagedLog({ cached: false }));
-    for (const value of ["a", "b", "c"]) await server.log.append(text(value));
+    await using server = await failingFrom(2, new ProglogError("DATA_LOSS", "the disk lost it"));
     const lines = (await server.get("/v1/records")).text.split("\n");
     assert.equal(lines.length, 4);
     assert.deepEqual(JSON.parse(lines[2] ?? ""), {

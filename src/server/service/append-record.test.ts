@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../test/support/served-log.ts";
 import { decodeBatch, DEFAULT_TARGET, ProglogError } from "#base";
 import type { AppendOptions, RecordInput } from "#base";
 import { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
@@ -9,29 +9,25 @@ import * as limits from "./limits.ts";
 import type { Topics } from "./topics.ts";
 
 test("a record with many headers is encoded while it waits, and is read unchanged", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const waiting: string[] = [];
-  const watched: Topics = Object.create(log, {
-    append: {
-      value: (record: RecordInput, options: AppendOptions) => {
-        waiting.push("objects");
-        return log.append(record, options);
-      },
+  const watched = {
+    append: (record: RecordInput, options: AppendOptions) => {
+      waiting.push("objects");
+      return log.append(record, options);
     },
-    appendBatch: {
-      value: (batch: Uint8Array, options: AppendOptions) => {
-        waiting.push("bytes");
-        return log.appendBatch(batch, options);
-      },
+    appendBatch: (batch: Uint8Array, options: AppendOptions) => {
+      waiting.push("bytes");
+      return log.appendBatch(batch, options);
     },
-  }) as Topics;
+  } as Topics;
   const value = Buffer.from("x");
   for (const [index, count] of [0, 4, 5, 1_000].entries()) {
     const offset = 2 * index;
     const headers = Array.from({ length: count }, (_, at) => ({ key: `${at}`, value: null }));
     const answer = await appendRecord(watched, { value, headers }, {});
     assert.deepEqual([answer.baseOffset, answer.recordCount], [offset, 1]);
-    const [batch] = await log.read(offset, 1);
+    const [batch] = await log.reader.read(offset, 1);
     const [record] = decodeBatch(batch ?? assert.fail());
     assert.deepEqual(record?.headers, headers);
     assert.equal(answer.timestampMs, record.timestampMs);
@@ -42,7 +38,7 @@ test("a record with many headers is encoded while it waits, and is read unchange
 });
 
 test("small records share a proposal for each partition, keep their order, and fail alone", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const runs: number[] = [];
   const appendEach = log.appendEach.bind(log);
   log.appendEach = (records, options) => {

@@ -6,8 +6,8 @@ import { describe, mock, test } from "node:test";
 import { context, createContextKey, ROOT_CONTEXT } from "@opentelemetry/api";
 import type { ContextManager } from "@opentelemetry/api";
 import { LogServer } from "../../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
-import { decodeBatch, ProglogError, silentObserver } from "#base";
+import { ServedLog } from "../../../../test/support/served-log.ts";
+import { decodeBatch, problemOf, ProglogError, silentObserver } from "#base";
 import type { CallObserver } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
 import * as limits from "../limits.ts";
@@ -17,7 +17,7 @@ const RETRY = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 
 /** Starts a server and a client, and counts the gRPC methods that are called. */
 async function start(
-  log: MemoryCommitLog,
+  log: ServedLog,
   options: ConnectOptions = {},
 ): Promise<{ server: LogServer; client: Client; methods: string[] } & AsyncDisposable> {
   const methods: string[] = [];
@@ -42,7 +42,7 @@ const several = (client: Client, count: number): Promise<{ offset: number }>[] =
 
 describe("calls of produce that are made together", () => {
   test("share a stream and a batch; a single call is unary", async () => {
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using started = await start(log);
     const { client, methods } = started;
     await client.produce({ value: "alone" });
@@ -55,12 +55,12 @@ describe("calls of produce that are made together", () => {
       methods.filter((name) => name.startsWith("Produce")),
       ["Produce", "ProduceGroups"],
     );
-    const [batch] = await log.read(1, 1);
+    const [batch] = await log.reader.read(1, 1);
     assert.equal(decodeBatch(batch as Uint8Array).length, 20);
   });
 
   test("are appended in their order, including the first ones of a client", async () => {
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using started = await start(log);
     const answers = await Promise.all(several(started.client, 5));
     assert.deepEqual(
@@ -70,17 +70,24 @@ describe("calls of produce that are made together", () => {
   });
 
   test("fail separately, and are retried if nothing was appended", async () => {
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using started = await start(log);
     const { client } = started;
     let proposed = 0;
-    log.onPropose = () => {
+    const append = log.append.bind(log);
+    log.append = (record, options) => {
       proposed += 1;
       const notAppended = true;
       if (proposed === 5)
-        throw new ProglogError("INVALID_ARGUMENT", "not this one", { notAppended });
-      if (proposed === 6) throw new ProglogError("UNAVAILABLE", "not now", { notAppended });
+        return Promise.reject(
+          new ProglogError("INVALID_ARGUMENT", "not this one", { notAppended }),
+        );
+      if (proposed === 6)
+        return Promise.reject(new ProglogError("UNAVAILABLE", "not now", { notAppended }));
+      return append(record, options);
     };
+    log.appendEach = (records, options) =>
+      Promise.all(records.map((record) => log.append(record, options).catch(problemOf)));
     const outcomes = await Promise.allSettled(several(client, 10));
     const failures = outcomes.flatMap((outcome) =>
       outcome.status === "rejected" ? [outcome.reason as ProglogError] : [],
@@ -93,10 +100,10 @@ describe("calls of produce that are made together", () => {
   });
 
   test("have an unknown outcome when the connection breaks, and are not retried", async () => {
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     await using started = await start(log);
     let proposed = 0;
-    log.onPropose = () => void (proposed += 1);
+    log.onAppend = (count) => void (proposed += count);
     const outcomes = Promise.allSettled(several(started.client, 5));
     await untilTurn(() => proposed === 5);
     for (const socket of started.server.sockets) socket.destroy();
@@ -108,7 +115,7 @@ describe("calls of produce that are made together", () => {
   });
 
   test("end by their own signal and time limit", async () => {
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 300 });
     const { client } = started;
     const late = several(client, 2);
@@ -133,11 +140,11 @@ describe("calls of produce that are made together", () => {
   });
 
   test("keep their own deadlines on a shared stream", async () => {
-    const log = new MemoryCommitLog({ autoCommit: false });
+    const log = await ServedLog.start({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 60_000 });
     const { client } = started;
     const first = several(client, 2);
-    await new Promise<void>((resolve) => (log.onPropose = resolve));
+    await new Promise((resolve) => (log.onAppend = resolve));
     // The second one began almost a time limit ago, like a call that is repeated.
     const patient = client.produce({ value: "x" });
     const beganAtMs = performance.now() - 59_800;
@@ -145,13 +152,8 @@ describe("calls of produce that are made together", () => {
     const hasty = client.produce({ value: "x" });
     now.mock.restore();
     await assert.rejects(hasty, { code: "DEADLINE_EXCEEDED" });
-    log.onPropose = undefined;
-    let isAnswered = false;
-    const answered = Promise.all([...first, patient]).finally(() => (isAnswered = true));
-    await untilTurn(() => {
-      log.commit();
-      return isAnswered;
-    });
+    await log.commit();
+    const answered = Promise.all([...first, patient]);
     assert.deepEqual(
       (await answered).map(({ offset }) => offset),
       [0, 1, 2],
@@ -159,7 +161,7 @@ describe("calls of produce that are made together", () => {
   });
 
   test("wait for a slot beyond the limit of calls, in their order", async () => {
-    await using started = await start(new MemoryCommitLog());
+    await using started = await start(await ServedLog.start());
     const answers = await Promise.all(several(started.client, limits.clientCallsMax + 10));
     assert.deepEqual(
       answers.map(({ offset }) => offset),
@@ -168,7 +170,7 @@ describe("calls of produce that are made together", () => {
   });
 
   test("are unary calls if they have an expected offset or are traced", async () => {
-    const log = new MemoryCommitLog();
+    const log = await ServedLog.start();
     await using started = await start(log);
     const { client, methods } = started;
     await client.produce({ value: "0" });
@@ -187,7 +189,7 @@ describe("calls of produce that are made together", () => {
   });
 
   test("do not keep the process alive if the client is not closed", async () => {
-    await using server = await LogServer.start(new MemoryCommitLog());
+    await using server = await LogServer.start(await ServedLog.start());
     const client = fileURLToPath(new URL("../index.ts", import.meta.url));
     const program = `
       const { connect } = await import(${JSON.stringify(client)});

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { LogServer } from "../../../../test/support/log-server.ts";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
 import { ROUTES } from "../../../protocols/http/routes.ts";
 import { permissionOfMethod, permissionOfRoute } from "./permissions.ts";
 
 describe("permissions", () => {
   test("every method that is served is in the table", async () => {
-    await using server = await LogServer.start(new MemoryCommitLog());
+    await using server = await LogServer.start(await ServedLog.start());
     const { methods } = server.grpc;
     // Nine of the log, two of health, and reflection in two versions.
     assert.ok(methods.length >= 13, methods.join(" "));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { compressed } from "../../../../test/support/compressed.ts";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
 import { encodeBatch, ProglogError, searchQueryOf, seededRandom, systemClock } from "#base";
 import { searchPages } from "#clients/core";
 import type { Clock, RecordInput, SearchOptions, SearchPage } from "#base";
@@ -17,41 +17,43 @@ const batchOf = (...records: RecordInput[]): Uint8Array => encodeBatch(records, 
 const placesOf = (pages: readonly SearchPage[]): string[] =>
   pages.flatMap(({ records }) => records.map(({ partition, offset }) => `${partition}/${offset}`));
 
-/** A topic whose partitions are logs in memory. */
-class Topic extends MemoryCommitLog {
-  readonly logs: MemoryCommitLog[];
-  readonly #readers: PartitionReader[];
+/** The topic `t` of a log of its own. */
+class Topic {
+  readonly log: ServedLog;
+  readonly readers: PartitionReader[];
   clock: Clock = systemClock;
 
-  constructor(count: number) {
-    super();
-    this.logs = Array.from({ length: count }, () => new MemoryCommitLog({ autoCommit: false }));
-    this.#readers = this.logs.map(
-      ({ reader }, partition) =>
-        Object.create(reader, { partition: { value: partition } }) as PartitionReader,
+  private constructor(log: ServedLog, count: number) {
+    this.log = log;
+    this.readers = Array.from(
+      { length: count },
+      (_, partition) => log.partition({ topic: "t", partition }) ?? assert.fail(),
     );
   }
 
-  override withId(): ReturnType<MemoryCommitLog["withId"]> {
-    return { id: 0, name: "t", settings: {}, partitionCount: this.logs.length };
+  /** `first` is appended to partition 0. */
+  static async create(partitionCount: number, first?: Uint8Array): Promise<Topic> {
+    const log = await ServedLog.start();
+    await log.fixture.replica.appends.changeTopic({
+      kind: "create",
+      name: "t",
+      partitions: partitionCount,
+      settings: {},
+    });
+    const topic = new Topic(log, partitionCount);
+    if (first !== undefined) await topic.add(first);
+    return topic;
   }
 
-  override partition({ partition }: { partition: number }): PartitionReader | undefined {
-    return this.#readers[partition];
-  }
-
-  add(batch: Uint8Array, partition = 0): this {
-    const log = this.logs[partition] as MemoryCommitLog;
-    void log.appendBatch(new Uint8Array(batch));
-    log.commit();
-    return this;
+  async add(batch: Uint8Array, partition = 0): Promise<void> {
+    await this.log.appendBatch(new Uint8Array(batch), { to: { topic: "t", partition } });
   }
 
   page(options: SearchOptions, caller: Partial<SearchCaller> = {}): Promise<SearchPage> {
     const target = { log: "t", partition: "all", topicEpoch: undefined } as const;
     const request = { ...searchQueryOf(options), ...target, linearizable: false };
     const { subject = "", signal = new AbortController().signal, holding } = caller;
-    return searchRecords(new Tails(this, this.clock), request, { subject, signal, holding });
+    return searchRecords(new Tails(this.log, this.clock), request, { subject, signal, holding });
   }
 
   /** `limit` applies to each page. */
@@ -80,18 +82,18 @@ describe("a search", () => {
     for (let seed = 1; seed <= 40; seed++) {
       const random = seededRandom(seed);
       const below = (count: number): number => random.u32() % count;
-      const topic = new Topic(1 + below(4));
+      const topic = await Topic.create(1 + below(4));
       const all: { place: string; partition: number; value: string }[] = [];
       for (let batches = below(40); batches > 0; batches--) {
-        const partition = below(topic.logs.length);
-        const first = topic.logs[partition]?.highWatermark ?? 0;
+        const partition = below(topic.readers.length);
+        const first = topic.readers[partition]?.highWatermark ?? 0;
         const records = Array.from({ length: 1 + below(9) }, (_, at) => {
           const value = "x".repeat(below(20) === 0 ? 150_000 : below(9)) + "abc".charAt(below(3));
           all.push({ place: `${partition}/${first + at}`, partition, value });
           return { value: bytes(value), timestampMs: seed % 2 ? all.length : 1 + below(50) };
         });
         const batch = batchOf(...records);
-        topic.add(below(6) === 0 ? compressed(batch) : batch, partition);
+        await topic.add(below(6) === 0 ? compressed(batch) : batch, partition);
       }
       const isHurried = seed % 3 === 0;
       topic.clock = tickingClock(isHurried ? 100 : 0);
@@ -100,7 +102,7 @@ describe("a search", () => {
         const pages = await topic.pages({ text, newestFirst, limit: 1 + below(30) });
         const expected = all.filter(({ value }) => value.includes(text));
         const found = newestFirst ? placesOf(pages).reverse() : placesOf(pages);
-        for (const partition of topic.logs.keys()) {
+        for (const partition of topic.readers.keys()) {
           assert.deepEqual(
             found.filter((place) => place.startsWith(`${partition}/`)),
             expected.filter((each) => each.partition === partition).map(({ place }) => place),
@@ -117,7 +119,8 @@ describe("a search", () => {
   });
 
   test("takes the text literally, within one field, and can ignore case", async () => {
-    const topic = new Topic(1).add(
+    const topic = await Topic.create(
+      1,
       batchOf(
         { key: bytes("Ärger"), value: bytes("a.*b") },
         { value: Buffer.concat([Buffer.of(0xff, 0xc3), bytes("äRGER ΟΔΟΣ")]) },
@@ -139,10 +142,12 @@ describe("a search", () => {
   });
 
   test("finds a match at every border between the pieces of a long value or header", async () => {
-    const topic = new Topic(1);
+    const topic = await Topic.create(1);
     for (let shift = 0; shift <= 8; shift++) {
       const long = bytes(`${"-".repeat(limits.searchWindowBytes - shift)}nädel${"-".repeat(99)}`);
-      topic.add(batchOf({ value: long }, { value: null, headers: [{ key: "h", value: long }] }));
+      await topic.add(
+        batchOf({ value: long }, { value: null, headers: [{ key: "h", value: long }] }),
+      );
     }
     assert.equal((await topic.page({ text: "nädel" })).records.length, 18);
     assert.equal((await topic.page({ text: "nädel", fields: ["key"] })).records.length, 0);
@@ -153,7 +158,8 @@ describe("a search", () => {
       { key: "a", value: bytes("1") },
       { key: "b", value: bytes("2".repeat(50)) },
     ];
-    const topic = new Topic(1).add(
+    const topic = await Topic.create(
+      1,
       batchOf({ key: bytes("k".repeat(50)), value: bytes(`${"€".repeat(50)}end`), headers }),
     );
     const [cut] = (await topic.page({ text: "end", recordBytesMax: 40 })).records;
@@ -166,18 +172,25 @@ describe("a search", () => {
   });
 
   test("reads little for the newest records of 1,024 partitions", async () => {
-    const topic = new Topic(1_024);
+    const topic = await Topic.create(1_024);
     let reads = 0;
-    for (const [partition, log] of topic.logs.entries()) {
+    const added: Promise<void>[] = [];
+    for (const [partition, reader] of topic.readers.entries()) {
       for (let round = 0; round < 5; round++) {
-        topic.add(batchOf({ value: null, timestampMs: 1 + round * 2_000 + partition }), partition);
+        added.push(
+          topic.add(
+            batchOf({ value: null, timestampMs: 1 + round * 2_000 + partition }),
+            partition,
+          ),
+        );
       }
-      const read = log.readCached.bind(log);
-      log.readCached = (...given) => {
+      const read = reader.readCached.bind(reader);
+      reader.readCached = (...given) => {
         reads += 1;
         return read(...given);
       };
     }
+    await Promise.all(added);
     topic.clock = tickingClock(0);
     const page = await topic.page({ newestFirst: true, limit: 3 });
     assert.deepEqual(placesOf([page]), ["1023/4", "1022/4", "1021/4"]);
@@ -186,12 +199,13 @@ describe("a search", () => {
   });
 
   test("ends a page at the limits of time and bytes, and returns its memory", async () => {
-    const topic = new Topic(1);
+    const topic = await Topic.create(1);
     const batch = batchOf({ value: Buffer.alloc(baseLimits.recordBytesMax - 100) });
-    const [log] = topic.logs as [MemoryCommitLog];
+    const [reader = assert.fail()] = topic.readers;
     // The same bytes stand for many batches.
-    Object.defineProperty(log, "highWatermark", { value: 1_000 });
-    log.readCached = (offset) => {
+    for (const end of ["highWatermark", "stableOffset", "visibleEnd"])
+      Object.defineProperty(reader, end, { value: 1_000 });
+    reader.readCached = (offset) => {
       Buffer.from(batch.buffer, batch.byteOffset).writeBigInt64BE(BigInt(offset));
       return [batch];
     };
@@ -207,7 +221,7 @@ describe("a search", () => {
   });
 
   test("lets the event loop turn within one record, and stops when its caller leaves", async () => {
-    const topic = new Topic(1).add(batchOf({ value: Buffer.alloc(500_000) }));
+    const topic = await Topic.create(1, batchOf({ value: Buffer.alloc(500_000) }));
     topic.clock = tickingClock(limits.tailTurnMs);
     const caller = new AbortController();
     let turns = 0;
@@ -220,13 +234,16 @@ describe("a search", () => {
   });
 
   test("counts deleted offsets, and rejects a start beyond the end", async () => {
-    const topic = new Topic(1).add(batchOf(...Array.from({ length: 5 }, () => ({ value: null }))));
-    (topic.logs[0] as MemoryCommitLog).lowestOffset = 3;
+    const topic = await Topic.create(
+      1,
+      batchOf(...Array.from({ length: 5 }, () => ({ value: null }))),
+    );
+    await topic.log.fixture.replica.removeBefore({ topic: "t", partition: 0 }, 3);
     const page = await topic.page({ from: 1 });
     assert.deepEqual([placesOf([page]), page.deleted, page.searched], [["0/3", "0/4"], 2, 2]);
     assert.equal((await topic.page({})).deleted, 0);
     await assert.rejects(topic.page({ from: 6 }), { code: "OFFSET_OUT_OF_RANGE" });
-    assert.equal(topic.barriers, 1);
+    assert.equal(topic.log.barriers, 1);
   });
 });
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
 import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#api/codecs";
 import {
@@ -72,13 +72,15 @@ function largeBatchOf(from: number, to: number): Uint8Array {
   return batch;
 }
 
+const topics = await ServedLog.start();
+
 /** It returns one batch for each read. */
 class Partition implements PartitionReader {
   readonly topic = "prices";
   readonly topicId = 5;
   readonly partition = 0;
   readonly lowestOffset = 0;
-  readonly tails: PartitionTails = new Tails(new MemoryCommitLog()).of(this);
+  readonly tails: PartitionTails = new Tails(topics).of(this);
   isCompacted = true;
   isCached = false;
   erasures = 0;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { gzipSync } from "node:zlib";
 import { test } from "node:test";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
 import { decodeConsumeBatchResponse, decodeConsumeResponse } from "#api/codecs";
 import {
@@ -58,7 +58,7 @@ class Sink implements TailSink {
   }
 }
 
-async function append(log: MemoryCommitLog, count: number): Promise<void> {
+async function append(log: ServedLog, count: number): Promise<void> {
   await Promise.all(
     Array.from({ length: count }, () => log.append({ value: Buffer.from("some bytes") })),
   );
@@ -75,7 +75,7 @@ const records = { format: CONSUME_RESPONSES, offset: 0 };
 for (const cached of [true, false]) {
   const from = cached ? "memory" : "the disk";
   test(`a stream gets the existing records from ${from}, waits, and continues after a commit`, async () => {
-    const log = new MemoryCommitLog({ cached });
+    const log = await ServedLog.start({ cached });
     const tails = new Tails(log).of(log.reader);
     await append(log, 2_000);
     await append(log, 1);
@@ -95,7 +95,7 @@ for (const cached of [true, false]) {
 }
 
 test("an offset that is not written yet is waited for", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const sink = new Sink();
   new Tails(log).of(log.reader).follow(sink, { ...records, offset: 5 });
   await append(log, 5);
@@ -106,8 +106,9 @@ test("an offset that is not written yet is waited for", async () => {
   assert.deepEqual(sink.offsets, [5, 6]);
 });
 
-test("readers of the same record share its bytes, and readers at the same offset share one read", async () => {
-  const log = new MemoryCommitLog({ cached: false });
+test("readers of the same record share its bytes, and readers at the same offset share one read", async (t) => {
+  const log = await ServedLog.start({ cached: false });
+  const reads = t.mock.method(log.reader, "read");
   // The clock stands still: otherwise a turn could end early, and the next one would read again.
   const tails = new Tails(log, { ...systemClock, monotonic: () => 0 }).of(log.reader);
   await append(log, 100);
@@ -123,12 +124,12 @@ test("readers of the same record share its bytes, and readers at the same offset
   for (const sink of sinks) tails.follow(sink, { format, offset: 0 });
   for (const sink of sinks) await sink.until(100);
   assert.equal(encoded, 100);
-  assert.equal(log.reads, 1);
+  assert.equal(reads.mock.callCount(), 1);
   for (const sink of sinks) assert.equal(sink.chunks[99], sinks[0]?.chunks[99]);
 });
 
 test("streams at different offsets of one batch get their own records", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const tails = new Tails(log).of(log.reader);
   await append(log, 300);
   const sinks = upTo(30).map((at) => {
@@ -149,7 +150,7 @@ test("streams at different offsets of one batch get their own records", async ()
 });
 
 test("a full sink gets nothing until it has room", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await append(log, 100);
   const sink = new Sink();
   sink.room = 10;
@@ -168,29 +169,25 @@ test("a full sink gets nothing until it has room", async () => {
   assert.deepEqual(sink.offsets, upTo(101));
 });
 
-/** A log from which some records were removed. */
-class LogWithGaps extends MemoryCommitLog {
-  readonly removed = new Set<number>();
-
-  override readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined {
-    return super.readCached(offset, maxBytes)?.map((batch) => this.#asLeft(batch));
-  }
-
-  override async read(offset: number, maxBytes: number): Promise<readonly Uint8Array[]> {
-    return (await super.read(offset, maxBytes)).map((batch) => this.#asLeft(batch));
-  }
-
-  #asLeft(batch: Uint8Array): Uint8Array {
-    return withoutRecords(batch, (offset) => this.removed.has(offset));
-  }
+/** A log whose reads omit the records in `removed`. */
+async function startWithGaps(cached = true): Promise<{ log: ServedLog; removed: Set<number> }> {
+  const log = await ServedLog.start({ cached });
+  const removed = new Set<number>();
+  const asLeft = (batch: Uint8Array): Uint8Array =>
+    withoutRecords(batch, (offset) => removed.has(offset));
+  const { reader } = log;
+  const [read, readCached] = [reader.read.bind(reader), reader.readCached.bind(reader)];
+  reader.read = async (...given) => (await read(...given)).map(asLeft);
+  reader.readCached = (...given) => readCached(...given)?.map(asLeft);
+  return { log, removed };
 }
 
 for (const cached of [true, false]) {
   test(`streams pass over offsets without a record, ${cached ? "in memory" : "on disk"}`, async () => {
-    const log = new LogWithGaps({ cached });
+    const { log, removed } = await startWithGaps(cached);
     const tails = new Tails(log).of(log.reader);
     for (const size of [4, 3, 3, 5]) await append(log, size);
-    for (const offset of [0, 1, 4, 5, 6, 8, 13, 14]) log.removed.add(offset);
+    for (const offset of [0, 1, 4, 5, 6, 8, 13, 14]) removed.add(offset);
     const left = [2, 3, 7, 9, 10, 11, 12];
 
     const follower = new Sink();
@@ -221,26 +218,26 @@ for (const cached of [true, false]) {
         (cursor) => cursor.offset,
       );
     assert.deepEqual(await Promise.all([0, 3, 4, 8, 13].map(read)), [2, 3, 7, 9, 15]);
-    log.removed.add(15);
+    removed.add(15);
     await assert.rejects(read(13), { code: "OFFSET_OUT_OF_RANGE" });
   });
 }
 
 test("a single read does not take records that the server lacks for a gap", async () => {
-  const log = new MemoryCommitLog({ cached: false });
+  const log = await ServedLog.start({ cached: false });
   await append(log, 3);
   const missing = offsetOutOfRange(0, { lowestOffset: 2 });
-  log.read = () => Promise.reject(missing);
+  log.reader.read = () => Promise.reject(missing);
   const signal = (): AbortSignal => AbortSignal.timeout(10_000);
   const read = readRecord(new Tails(log).of(log.reader), 0, signal, (cursor) => cursor.offset);
   await assert.rejects(read, missing);
 });
 
 test("a stream without records to send gives its room for them back", async () => {
-  const log = new LogWithGaps();
+  const { log, removed } = await startWithGaps();
   const tails = new Tails(log).of(log.reader);
   await append(log, 3);
-  for (const offset of [0, 1, 2]) log.removed.add(offset);
+  for (const offset of [0, 1, 2]) removed.add(offset);
   let reserved = 0;
   const sink = Object.assign(new Sink(), {
     hasRoom: (): boolean => (reserved += 1) > 0,
@@ -252,7 +249,7 @@ test("a stream without records to send gives its room for them back", async () =
 });
 
 test("max_records and max_bytes end a stream", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const tails = new Tails(log).of(log.reader);
   await append(log, 50);
   const byRecords = new Sink();
@@ -266,7 +263,7 @@ test("max_records and max_bytes end a stream", async () => {
 });
 
 test("batches are returned whole, the first from before the offset, up to the limit", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const tails = new Tails(log).of(log.reader);
   for (const size of [3, 4, 5, 6]) await append(log, size);
   const all = new Sink();
@@ -284,14 +281,14 @@ test("batches are returned whole, the first from before the offset, up to the li
 });
 
 test("a stream below the start of the log is out of range, also when retention moves the start", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const tails = new Tails(log).of(log.reader);
   await append(log, 20);
   const sink = new Sink();
   sink.room = 2;
   const stream = tails.follow(sink, records);
   await sink.until(2);
-  log.lowestOffset = 10;
+  await log.deleteBefore(10);
   stream.resume();
   const late = new Sink();
   tails.follow(late, { ...records, offset: 9 });
@@ -301,9 +298,9 @@ test("a stream below the start of the log is out of range, also when retention m
 });
 
 test("a read that fails ends the streams that waited for it", async () => {
-  const log = new MemoryCommitLog({ cached: false });
+  const log = await ServedLog.start({ cached: false });
   await append(log, 5);
-  log.read = () => Promise.reject(new ProglogError("DATA_LOSS", "gone"));
+  log.reader.read = () => Promise.reject(new ProglogError("DATA_LOSS", "gone"));
   const tails = new Tails(log).of(log.reader);
   const sinks = [new Sink(), new Sink()];
   for (const sink of sinks) tails.follow(sink, records);
@@ -313,7 +310,7 @@ test("a read that fails ends the streams that waited for it", async () => {
 });
 
 test("more reads than the limit are all served, and closing a stream frees its place", async () => {
-  const log = new MemoryCommitLog({ cached: false });
+  const log = await ServedLog.start({ cached: false });
   const tails = new Tails(log).of(log.reader);
   for (let batch = 0; batch < 3 * limits.tailReadsMax; batch++) await append(log, 2);
   const count = 6 * limits.tailReadsMax;
@@ -335,7 +332,7 @@ test("more reads than the limit are all served, and closing a stream frees its p
 });
 
 test("a compressed batch is returned decompressed, record by record", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   const plain = encodeBatch(
     upTo(10).map((at) => ({ value: Buffer.from(`value ${at}`) })),
     { nowMs: 1 },
@@ -360,7 +357,7 @@ test("a compressed batch is returned decompressed, record by record", async () =
 });
 
 test("one turn of the event loop is short, however many streams wait", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   let nowMs = 0;
   // Each read of the clock advances it by a tenth of a turn.
   const clock = { now: () => 0, monotonic: () => (nowMs += limits.tailTurnMs / 10) };
@@ -376,7 +373,17 @@ test("one turn of the event loop is short, however many streams wait", async () 
 });
 
 test("waiting for an offset ends by a commit, a signal, a shutdown, or the limit of waiters", async () => {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
+  let listeners = 0;
+  const onCommit = log.reader.onCommit.bind(log.reader);
+  log.reader.onCommit = (listener) => {
+    const unsubscribe = onCommit(listener);
+    listeners += 1;
+    return () => {
+      listeners -= 1;
+      unsubscribe();
+    };
+  };
   const tails = new Tails(log).of(log.reader);
   const waiting = tails.waitFor(1);
   await append(log, 2);
@@ -404,5 +411,5 @@ test("waiting for an offset ends by a commit, a signal, a shutdown, or the limit
   assert.equal(sink.error, goodbye);
   await assert.rejects(tails.waitFor(9), goodbye);
   assert.throws(() => tails.follow(sink, records), goodbye);
-  assert.equal(log.listeners, 0);
+  assert.equal(listeners, 0);
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemoryCommitLog } from "../../../../test/support/memory-commit-log.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
 import { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
@@ -18,18 +18,19 @@ async function settle(): Promise<void> {
 
 /** A stream of partitions with one record each, which is not in memory. Its sink is always full. */
 async function slowStream() {
-  const log = new MemoryCommitLog();
+  const log = await ServedLog.start();
   await log.append({ value: Buffer.from("x") });
   const seen = { reads: 0, written: 0, heldBytes: 0, error: "" };
-  const partitions = Array.from({ length: COUNT }, (_, partition): PartitionReader => ({
-    ...log.reader,
-    partition,
-    readCached: () => undefined,
-    read: (offset, bytes) => {
-      seen.reads += 1;
-      return log.reader.read(offset, bytes);
-    },
-  }));
+  const partitions = Array.from({ length: COUNT }, (_, partition): PartitionReader =>
+    log.readerWith({
+      partition,
+      readCached: () => undefined,
+      read: (offset, bytes) => {
+        seen.reads += 1;
+        return log.reader.read(offset, bytes);
+      },
+    }),
+  );
   const tails = new Tails(log);
   const sink = {
     write: () => (seen.written += 1) < 0,
@@ -70,10 +71,7 @@ test("a running stream continues when all places are taken", async () => {
   const { tails, stream: first, seen, log, sink, options } = await slowStream();
   first.close();
   const offsets = options.partitions.map(() => 1);
-  const partitions = options.partitions.map((each): PartitionReader =>
-    Object.defineProperty({ ...each }, "stableOffset", { get: () => log.reader.stableOffset }),
-  );
-  const stream = new TopicStream(tails, sink, { ...options, partitions, offsets });
+  const stream = new TopicStream(tails, sink, { ...options, offsets });
   while (tails.count < limits.tailWaitersMax) tails.admit();
   await log.append({ value: Buffer.from("y") });
   await settle();
