@@ -134,7 +134,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "cut-not-synced",
-    file: "src/storage/log/log.ts",
+    file: "src/storage/log/recovery/log-truncation.ts",
     find: "    await file.truncate(position);\n    await durably(file.sync());",
     replace: "    await file.truncate(position);",
     why: "deleted entries at the end of the log return after a power cut",
@@ -148,8 +148,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "mark-not-lowered",
-    file: "src/storage/log/log.ts",
-    find: "    await this.#lowerMark(segment, before, position, true);\n",
+    file: "src/storage/log/recovery/log-truncation.ts",
+    find: "    await durably(stateFile.lowerMark({ ...mark, cutting: true }));\n",
     replace: "",
     why: "a log counts as damaged after its end was deleted on purpose",
   },

@@ -69,7 +69,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "fetch-ignores-needs",
     file: "src/storage/log/cold/evict-and-fetch-back.ts",
-    find: "needs > log.syncedIndex",
+    find: "needs > appender.syncedIndex",
     replace: "false",
     why: "a server that is behind fetches back a segment without records that it still serves",
   },

@@ -27,7 +27,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "front-goes-with-default",
     file: "src/storage/log/cleanup/topic-retention.ts",
-    find: "    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#front);",
+    find: "    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#firstNeededIndex);",
     replace: "    return index + 1 + table.size * 0;",
     why: "segments are deleted with the records of `default`, although topics need them",
   },

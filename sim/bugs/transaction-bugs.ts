@@ -32,10 +32,14 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "stable-offset-of-the-tail",
     file: "src/storage/log/log.ts",
-    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);",
-    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);
-    const get = () => Math.min(this.topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
-    return Object.defineProperty(records, "stableOffset", { get });`,
+    find: "    this.tiering = tiering;",
+    replace: `this.tiering = tiering;
+    const recordsOf = this.records.partition.bind(this.records);
+    this.records.partition = (partition) => {
+      const records = recordsOf(partition);
+      const get = () => Math.min(topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
+      return Object.defineProperty(records, "stableOffset", { get });
+    };`,
     why: "an end that is not committed releases readers",
   },
   {

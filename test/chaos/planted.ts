@@ -24,9 +24,9 @@ const OWN: readonly Mistake[] = [
   ...known("stale-linearizable-read", "barrier-without-round"),
   {
     name: "producers-lost-on-install",
-    file: "src/storage/log/log.ts",
-    find: "this.#stateFile, marker, cold)",
-    replace: "this.#stateFile, { ...marker, state: new Uint8Array(0) }, cold)",
+    file: "src/storage/log/recovery/log-truncation.ts",
+    find: "stateFile, marker, cold)",
+    replace: "stateFile, { ...marker, state: new Uint8Array(0) }, cold)",
     why: "a server that installs a marker forgets the producers",
   },
   {

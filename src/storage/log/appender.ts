@@ -127,6 +127,13 @@ export class Appender {
   get written(): Cursor {
     return this.#written;
   }
+  get lastIndex(): number {
+    return this.#appended.index - 1;
+  }
+  /** The last index that `sync` has confirmed. */
+  get syncedIndex(): number {
+    return this.#written.index - 1;
+  }
   get commitIndex(): number {
     return this.#commitIndex;
   }

@@ -115,10 +115,11 @@ export {
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 export type { StoredBatch } from "./read/removed-batches.ts";
 export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
-export type { ConfigurationAt } from "./recovery/history.ts";
+export type { ConfigurationAt } from "./read/log-entries.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
-export type { EntrySource, InTurn } from "./recovery/repair.ts";
-export { realLogOf, ReleasedLog, releasedLogOf } from "./released-log.ts";
+export type { EntrySource } from "./recovery/rebuild.ts";
+export type { Exclusively } from "./recovery/repair.ts";
+export { type InTurn, realLogOf, ReleasedLog, releasedLogOf } from "./released-log.ts";
 export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
 export { PartsFile } from "./segment/parts-index.ts";
 export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";

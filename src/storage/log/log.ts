@@ -1,148 +1,230 @@
-import { assert, ENTRY_TYPE, isEmptiedBatch, ProglogError, TOPICS_LEVEL } from "#base";
-import type { Entry, ReclaimStatus } from "#base";
+import type { Entry, ProglogError } from "#base";
 import { Appender } from "./appender.ts";
-import { BatchRetention, expiredEnd } from "./cleanup/batch-retention.ts";
 import { ErasedSegments } from "./cleanup/erased-segments.ts";
+import { LogRetention } from "./cleanup/log-retention.ts";
 import { Reclaim } from "./cleanup/reclaim.ts";
-import { dropCountMax, factsOf, planRetention } from "./cleanup/retention.ts";
-import { SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
-import { planTotalCut } from "./cleanup/total-retention.ts";
-import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
-import { stageCold } from "./cold/files.ts";
-import type { ColdPacks } from "./cold/source.ts";
 import { Tiering } from "./cold/tiering.ts";
 import { CommittedEntries } from "./copy/committed-entries.ts";
 import { Hold } from "./copy/hold.ts";
 import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 import { FilePool } from "./disk/file-pool.ts";
-import type { ColdRow } from "./format/cold-list.ts";
 import type { Control } from "./format/control-entries.ts";
 import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
-import type { LogStart } from "./format/log-start.ts";
-import { markerOf, type PrefixMarker } from "./format/side-file.ts";
-import { type HardState, type StateFile, syncedMarkAt } from "./format/state-file.ts";
-import { DEFAULT_PARTITION, type Removal } from "./format/topic-entry.ts";
+import type { HardState, StateFile } from "./format/state-file.ts";
 import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
 import type { LogOptions, ResolvedLogOptions } from "./options.ts";
-import type { LogParts } from "./parts.ts";
-import { CommittedPartition } from "./read/committed-partition.ts";
-import { Reader, readTwice } from "./read/reader.ts";
-import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
-import { TailCache } from "./read/tail-cache.ts";
 import { BatchFinder } from "./read/batch-finder.ts";
-import { lastConfiguration, lastLogStart, replay, termRunsOf } from "./recovery/history.ts";
-import { type ConfigurationAt, topicsBefore } from "./recovery/history.ts";
-import { recover, reportRecovery } from "./recovery/recovery.ts";
-import type { Recovered, RecoveryReport } from "./recovery/recovery.ts";
-import {
-  atOnce,
-  changedMeanwhile,
-  isShared,
-  lossesBefore,
-  lossesIn,
-  needsRestart,
-  RepairLock,
-  Rebuild,
-  refusalOf,
-} from "./recovery/repair.ts";
-import type { EntrySource, InTurn, RebuildOptions } from "./recovery/repair.ts";
+import { LogEntries } from "./read/log-entries.ts";
+import { LogRecords } from "./read/log-records.ts";
+import { Reader } from "./read/reader.ts";
+import { TailCache } from "./read/tail-cache.ts";
+import { VisibleStart } from "./read/visible-start.ts";
+import { AppendedState } from "./recovery/appended-state.ts";
+import { CommittedState } from "./recovery/committed-state.ts";
+import { LogRepair } from "./recovery/repair.ts";
+import { LogTruncation } from "./recovery/log-truncation.ts";
+import { recover, type Recovered, reportRecovery } from "./recovery/recovery.ts";
+import { RepairLock } from "./recovery/repair-lock.ts";
 import { Scrub } from "./recovery/scrub.ts";
-import { forgetFront, installMarker } from "./recovery/truncation.ts";
-import { readDeletions, removeDeletions, writeDeletions } from "./recovery/truncation.ts";
-import type { TermRun } from "./segment/indexes.ts";
-import type { Cursor, DamagedRange } from "./segment/scan.ts";
+import type { DamagedRange } from "./segment/scan.ts";
 import { SegmentList } from "./segment/segment-list.ts";
-import { closingSide, type Segment, writeClosingSide } from "./segment/segment.ts";
+import { writeClosingSide } from "./segment/segment.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
-import { withoutErased } from "./topics/erasures.ts";
 import { LogState } from "./topics/log-state.ts";
-import type { Partition, TopicTable } from "./topics/topic-table.ts";
+import type { TopicTable } from "./topics/topic-table.ts";
 
 /**
- * One log on one disk. Raft reads entries by index; clients read records by offset.
+ * One log on one disk. The class itself opens, appends, commits and closes. Everything else is a part
+ * that callers use directly. No part knows this class.
  *
  * Invariants: indexes and offsets have no gaps; everything confirmed by `sync` survives a crash;
  * recovery never truncates durable data; readers never see records at or above their limit.
  */
 export class Log implements AsyncDisposable {
+  /** Reads by index, for Raft and for copies of the log. */
+  readonly entries: LogEntries;
+  /** Reads by offset, for clients. */
+  readonly records: LogRecords;
+  readonly retention: LogRetention;
+  readonly truncation: LogTruncation;
+  readonly repairs: LogRepair;
+  readonly tiering: Tiering;
+  readonly space: SpaceGuard;
+  /** The topics after the last appended entry, committed or not. Decisions depend on them. */
+  readonly topics: TopicTable;
+  /** The topics after the last committed entry, for readers. */
+  readonly committedTopics: CommittedTopics;
+
   readonly #options: ResolvedLogOptions;
   readonly #stateFile: StateFile;
   readonly #segments: SegmentList;
-  readonly #ages: SegmentAges;
-  readonly #tail: TailCache;
+  readonly #start: VisibleStart;
+  readonly #appended: AppendedState;
   readonly #appender: Appender;
-  readonly #reader: Reader;
-  readonly #space: SpaceGuard;
+  readonly #committedState: CommittedState;
   readonly #scrub: Scrub;
   readonly #reclaim: Reclaim;
-  readonly #repairLock = new RepairLock();
-  readonly #state: LogState;
-  readonly #committed: CommittedTopics;
-  readonly #topicRetention: TopicRetention;
-  readonly #batchRetention: BatchRetention;
-  readonly #hold: Hold;
-  #start: LogStart;
-  #repaired: Segment | undefined;
-  /**
-   * The end of the last entry of `default` without records. Another replica has removed them, and
-   * this one may not have the log start yet that says so.
-   */
-  #emptiedTo = 0;
   #closing: Promise<void> | undefined;
-  readonly recovery: RecoveryReport;
-  /** For backups and archives. */
-  readonly committedEntries: CommittedEntries;
-  readonly tiering: Tiering;
 
-  private constructor(options: ResolvedLogOptions, state: LogState, found: Recovered) {
-    this.#options = options;
-    this.#state = state;
-    this.#stateFile = found.stateFile;
-    this.#segments = new SegmentList(found.segments);
-    this.#segments.markIndexesUsed(this.#segments.active);
-    this.#ages = new SegmentAges(options, this.#segments.active.end.appendedAt);
-    this.#tail = new TailCache(options.tailCacheBytesMax);
-    this.#committed = new CommittedTopics(this.#tail);
-    const reader = new Reader(this.#segments, this.#tail);
-    const finder = new BatchFinder(this.#segments, () => this.#appender.isBusy);
-    this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
-    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, finder);
-    this.#committed.restore(state.topics.encode(), found.end.index - 1);
-    this.#space = new SpaceGuard(options);
-    this.#scrub = new Scrub(options, this.#segments, this.#repairLock);
-    this.#start = found.control.logStart;
-    this.recovery = found;
-    this.#appender = new Appender({
-      ...found,
+  /** Each part gets only parts that were built before it. */
+  private constructor(options: ResolvedLogOptions, topics: TopicTable, found: Recovered) {
+    // The state that the parts share.
+    const { stateFile } = found;
+    const segments = new SegmentList(found.segments);
+    segments.markIndexesUsed(segments.active);
+    const start = new VisibleStart(segments, found.control.logStart);
+    const tail = new TailCache(options.tailCacheBytesMax);
+    const committed = new CommittedTopics(tail);
+    committed.restore(topics.encode(), found.end.index - 1);
+    const space = new SpaceGuard(options);
+    const hold = new Hold(segments, space, options.observer);
+    const repairLock = new RepairLock();
+    const topicRetention = new TopicRetention(segments, committed);
+
+    // The writer.
+    const appended = new AppendedState({
       options,
-      segments: this.#segments,
-      tail: this.#tail,
-      space: this.#space,
-      replay: () => this.#replay(),
+      stateFile,
+      segments,
+      topics,
+      committed,
+      topicRetention,
     });
-    const hold = (this.#hold = new Hold(this.#segments, this.#space, options.observer));
-    const stored = { segments: this.#segments, committed: this.#committed };
-    const parts: LogParts = { ...stored, log: this, reader, hold };
-    const rewriting = {
-      ...parts,
+    const appender = new Appender({
       options,
-      repairLock: this.#repairLock,
-      space: this.#space,
-      sync: () => durably(this.#appender.file.sync()),
-      onFailed: (error: ProglogError) => this.#appender.fail("rewriting a segment failed", error),
+      stateFile,
+      segments,
+      tail,
+      space,
+      control: found.control,
+      end: found.end,
+      commitIndex: found.commitIndex,
+      file: found.file,
+      replay: () => appended.replay(),
+    });
+    const committedState = new CommittedState({ segments, appender, appended, committed, start });
+
+    // Work in the background. This reader and this finder read no cold segment, so it causes no download.
+    const reader = new Reader(segments, tail);
+    const finder = new BatchFinder(segments, () => appender.isBusy);
+    const sync = (): Promise<void> => durably(appender.file.sync());
+    const onFailed = (error: ProglogError): void => {
+      appender.fail("rewriting a segment failed", error);
     };
-    this.#reclaim = new Reclaim({
-      ...rewriting,
-      erased: new ErasedSegments({ ...parts, batchFinder: finder }),
-      awaitsRepair: () => this.#awaitsRepair,
-      endSegment: () => this.#appender.endSegment(),
+    const erased = new ErasedSegments({
+      segments,
+      appender,
+      committed,
+      reader,
+      batchFinder: finder,
     });
-    this.tiering = new Tiering({ ...rewriting, finder, reclaim: this.#reclaim });
-    this.#reader = this.tiering.reader;
-    this.committedEntries = new CommittedEntries(parts, this.#reader);
+    const reclaim = new Reclaim({
+      options,
+      segments,
+      appender,
+      appended,
+      committed,
+      start,
+      space,
+      hold,
+      repairLock,
+      erased,
+      sync,
+      onFailed,
+    });
+    const tiering = new Tiering({
+      options,
+      segments,
+      appender,
+      committed,
+      start,
+      space,
+      repairLock,
+      reader,
+      finder,
+      reclaim,
+      sync,
+      onFailed,
+    });
+    this.#scrub = new Scrub(options, segments, repairLock);
+
+    // The parts for callers.
+    const copied = new CommittedEntries(
+      { segments, appender, committed, start, reader, hold },
+      tiering.reader,
+    );
+    this.entries = new LogEntries({
+      segments,
+      appender,
+      start,
+      reader: tiering.reader,
+      committed: copied,
+    });
+    this.records = new LogRecords({
+      start,
+      committed,
+      tail,
+      reader: tiering.reader,
+      finder: tiering.finder,
+    });
+    this.repairs = new LogRepair({
+      disk: options.disk,
+      recovery: found,
+      stateFile,
+      segments,
+      tail,
+      start,
+      committed,
+      committedState,
+      appender,
+      repairLock,
+      reclaim,
+    });
+    this.retention = new LogRetention({
+      options,
+      segments,
+      appender,
+      start,
+      appendedTopics: topics,
+      committed,
+      space,
+      finder,
+      records: this.records,
+      topicRetention,
+      reclaim,
+      hold,
+      tiering,
+      repairs: this.repairs,
+    });
+    this.truncation = new LogTruncation({
+      options,
+      stateFile,
+      segments,
+      tail,
+      start,
+      appendedTopics: topics,
+      committed,
+      appender,
+      repairLock,
+      topicRetention,
+      tiering,
+    });
+    this.tiering = tiering;
+    this.space = space;
+    this.topics = topics;
+    this.committedTopics = committed;
+
+    this.#options = options;
+    this.#stateFile = stateFile;
+    this.#segments = segments;
+    this.#start = start;
+    this.#appended = appended;
+    this.#appender = appender;
+    this.#committedState = committedState;
+    this.#reclaim = reclaim;
   }
 
   /**
@@ -158,20 +240,27 @@ export class Log implements AsyncDisposable {
       await files.close();
       throw isDiskError(error) ? directoryError(options.directory, error) : error;
     });
-    const log = new Log(resolved, state, found);
+    const log = new Log(resolved, state.topics, found);
     reportRecovery(resolved.observer, found);
-    await log.#space.refresh();
+    await log.space.refresh();
     log.#scrub.start();
     return log;
   }
 
-  /** The first index in the log. */
-  get firstIndex(): number {
-    return this.#segments.first.firstIndex;
+  /**
+   * The second step of a replica's start. Opening has applied all entries, but uncommitted ones may still be
+   * truncated. This sets the log start and `committedTopics` to those of the committed entries. Only then
+   * may segments be rewritten, because that is final. Returns the first damaged range that was skipped.
+   */
+  async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
+    const lacked = await this.#committedState.restore(commitIndex);
+    this.#reclaim.start();
+    return lacked;
   }
-  /** The last appended index, durable or not; `firstIndex − 1` for an empty log. */
+
+  /** The last appended index, durable or not; `entries.firstIndex − 1` for an empty log. */
   get lastIndex(): number {
-    return this.#appender.appended.index - 1;
+    return this.#appender.lastIndex;
   }
   get lastTerm(): number {
     return this.#appender.appended.term;
@@ -183,18 +272,6 @@ export class Log implements AsyncDisposable {
   get nextOffset(): number {
     return this.#appender.appended.offset;
   }
-  /** The first readable offset. */
-  get lowestOffset(): number {
-    return Math.max(this.#start.offset, this.#segments.first.head.nextOffset, this.#emptiedTo);
-  }
-  /** The last index that `sync` has confirmed. */
-  get syncedIndex(): number {
-    return this.#appender.written.index - 1;
-  }
-  /** The offset after the last record that `sync` has confirmed. */
-  get syncedOffset(): number {
-    return this.#appender.written.offset;
-  }
   /** The last commit index set by `setCommitIndex`, or after a start, the last one stored. */
   get commitIndex(): number {
     return this.#appender.commitIndex;
@@ -204,13 +281,6 @@ export class Log implements AsyncDisposable {
   }
   get hardState(): HardState {
     return this.#stateFile.hard;
-  }
-  /** The size of all segments, also of cold ones. */
-  get sizeBytes(): number {
-    return this.#segments.all.reduce((sum, segment) => sum + segment.sizeBytes, 0);
-  }
-  get segmentCount(): number {
-    return this.#segments.all.length;
   }
   get failure(): ProglogError | undefined {
     return this.#appender.failure;
@@ -231,10 +301,9 @@ export class Log implements AsyncDisposable {
    */
   append(entry: Entry): void {
     this.#appender.append(entry);
-    if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload))
-      this.#emptiedTo = entry.baseOffset + entry.recordCount;
-    this.#committed.appended(entry);
-    this.#space.take(ENTRY_HEADER_BYTES + entry.payload.length);
+    this.#start.appended(entry);
+    this.committedTopics.appended(entry);
+    this.space.take(ENTRY_HEADER_BYTES + entry.payload.length);
   }
 
   /**
@@ -249,443 +318,8 @@ export class Log implements AsyncDisposable {
   /** Sets the commit index. The next fence stores it. */
   setCommitIndex(index: number): void {
     this.#appender.setCommitIndex(index);
-    const skipped = this.#committed.commit(index);
-    if (skipped !== undefined && skipped.offset > this.#start.offset) this.#start = skipped;
-  }
-
-  /** Whether entries are being truncated. `topics` and the state above the log are incomplete then. */
-  get isTruncating(): boolean {
-    return this.#appender.isTruncating;
-  }
-
-  /** The topics after the last appended entry, committed or not. Decisions depend on them. */
-  get topics(): TopicTable {
-    return this.#state.topics;
-  }
-
-  /** The topics after the last committed entry, for readers. */
-  get committedTopics(): CommittedTopics {
-    return this.#committed;
-  }
-
-  /** The committed records of a partition. */
-  partition(partition: Partition): CommittedPartition {
-    return new CommittedPartition(partition, this.#committed, this.#tail, this.tiering.finder);
-  }
-
-  /**
-   * Why an entry from another replica does not continue the partitions of topics here; undefined if
-   * it does. `default` is checked by the entry's own offset.
-   */
-  conflictWith(entry: Entry): string | undefined {
-    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
-    return this.isTruncating ? undefined : this.topics.conflictWith(entry);
-  }
-
-  /** The free space when it was last read, and the space that is reserved. */
-  get space(): { readonly freeBytes: number; readonly reserveBytes: number } {
-    return this.#space;
-  }
-
-  /** The error for new data while space is short (`RESOURCE_EXHAUSTED`); undefined otherwise. */
-  admission(): ProglogError | undefined {
-    return this.#space.admission();
-  }
-
-  /** Returns batches from memory, or undefined if a disk read is needed. */
-  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
-    return this.#reader.cached(offset, options);
-  }
-
-  /**
-   * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
-   * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
-   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
-   */
-  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
-    const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
-    return withoutErased(DEFAULT_PARTITION, batches, this.#committed.table.erasures);
-  }
-
-  /** The entry with the record at `offset`; undefined after the end of the log. */
-  async entryAt(offset: number): Promise<Entry | undefined> {
-    return this.#retried(offset, () => this.#reader.entryAt(offset));
-  }
-
-  /** Written entries from `fromIndex`. Waits for those of cold segments. */
-  async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return this.#retried(this.lowestOffset, () => this.#reader.entries(fromIndex, options));
-  }
-
-  /**
-   * The first offset of the first batch appended at or after a time; undefined if there is none.
-   */
-  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
-    const found = await this.#reader.offsetAtTime(timestampMs, this.lowestOffset);
-    return found === undefined ? undefined : Math.max(found, this.lowestOffset);
-  }
-
-  /** The term of an entry; undefined if it is not in the log. */
-  termAt(index: number): Promise<number | undefined> {
-    return this.#reader.termAt(index);
-  }
-
-  /**
-   * The terms of the whole log, oldest first, starting with the term of the entry before the first
-   * one.
-   */
-  termRuns(): Promise<TermRun[]> {
-    return termRunsOf(this.#segments);
-  }
-
-  /** The last configuration set by an entry in (`afterIndex`, `upToIndex`]. */
-  lastConfiguration(afterIndex: number, upToIndex: number): Promise<ConfigurationAt | undefined> {
-    return lastConfiguration(this.#segments, afterIndex, upToIndex);
-  }
-
-  /**
-   * Sets the log start and the topics to those of the committed entries. Opening the log has also applied
-   * uncommitted ones, which may be truncated. Returns the first damaged range that was skipped.
-   */
-  async startAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
-    this.#start = await this.#logStartAsOf(commitIndex);
-    const areTopicsExact = commitIndex >= this.lastIndex && !this.#awaitsRepair;
-    const lacked = areTopicsExact ? undefined : await this.#topicsAsOf(commitIndex);
-    this.startReclaiming();
-    return lacked;
-  }
-
-  /** Call this when the committed topics are known. */
-  startReclaiming(): void {
-    this.#reclaim.start();
-  }
-
-  /**
-   * Gives back the space of removed records now, at full speed. It also happens in the background,
-   * after `startReclaiming`.
-   */
-  reclaim(): Promise<void> {
-    return this.#reclaim.run();
-  }
-
-  /** The removed records that are still on the disk, and the space that rewriting has given back. */
-  get reclaimStatus(): ReclaimStatus {
-    const { status } = this.#reclaim;
-    return {
-      ...status,
-      pendingErasures: Math.max(status.pendingErasures, this.tiering.pendingErasures),
-    };
-  }
-
-  /**
-   * Separates the committed topics from the entries that may still be truncated. Nothing may be appended
-   * meanwhile. A log without topics needs this too, because a skipped entry can be a deletion in `default`.
-   */
-  async #topicsAsOf(commitIndex: number): Promise<DamagedRange | undefined> {
-    const { lastIndex } = this;
-    if (commitIndex >= lastIndex) {
-      const lacked = this.#awaitsRepair ? this.tailDamage[0] : undefined;
-      this.#committed.restore(this.topics.encode(), lastIndex, lacked);
-      return undefined;
-    }
-    const past = await topicsBefore(this.#segments, commitIndex);
-    if (past === undefined) return undefined;
-    this.#committed.restorePast(past);
-    if (past.lacked) this.#committed.completeFrom(this.#wholeTopics, lastIndex, this.control);
-    // More may have been committed meanwhile.
-    this.#committed.commit(this.commitIndex);
-    return past.lacked;
-  }
-
-  async #logStartAsOf(commitIndex: number): Promise<LogStart> {
-    if (commitIndex >= this.lastIndex) return this.control.logStart;
-    return (await lastLogStart(this.#segments, commitIndex)) ?? this.#start;
-  }
-
-  /** The state before the first entry; undefined if its file is damaged. */
-  async prefixMarker(): Promise<PrefixMarker | undefined> {
-    const side = await this.#segments.first.readSide();
-    return side && markerOf(side);
-  }
-
-  /** Known damage that is not repaired yet, oldest first. */
-  get damage(): readonly DamagedRange[] {
-    const { all, active } = this.#segments;
-    return all.flatMap((each) => lossesIn(each, each === active ? 0 : this.#start.index));
-  }
-
-  /** Damage in the active segment. The side state lacks the lost entries. */
-  get tailDamage(): readonly DamagedRange[] {
-    return lossesIn(this.#segments.active);
-  }
-
-  /**
-   * Whether the side state lacks entries that other replicas have. It must not be stored then, because a
-   * repair computes it again only from the `.side` file of the active segment.
-   */
-  get #awaitsRepair(): boolean {
-    return this.#wholeTopics === undefined && isShared(this.hardState.configuration, this.#options);
-  }
-
-  /** The appended topics, unless they lack entries of the active segment. */
-  get #wholeTopics(): TopicTable | undefined {
-    return this.topics.isIncomplete && this.tailDamage.length > 0 ? undefined : this.topics;
-  }
-
-  /**
-   * Damage before the log start. Only new servers are affected, because they copy whole segments.
-   */
-  get hiddenDamage(): readonly DamagedRange[] {
-    return this.#segments.sealed.flatMap((each) => lossesBefore(each, this.#start.index));
-  }
-
-  /**
-   * Repairs the oldest damaged segment with entries from another replica, segments with hidden
-   * damage last. Returns false if there is no damage. In the active segment, everything from the
-   * first damaged entry above `keepIndex` is truncated, and the repaired copy replaces the file
-   * `inTurn`, while nothing is appended.
-   *
-   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
-   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
-   */
-  async repair(source: EntrySource, keepIndex: number, inTurn: InTurn = atOnce): Promise<boolean> {
-    const [first = this.hiddenDamage[0]] = this.damage;
-    const segment = first && this.#segments.all.find(({ damage }) => damage.includes(first));
-    if (segment === undefined) return false;
-    await this.#reclaim.release((each) => each === segment);
-    this.#repaired = segment;
-    const sealed = segment !== this.#segments.active;
-    const options = { sealed, source, keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex };
-    await this.#repair(segment, options, inTurn).finally(() => (this.#repaired = undefined));
-    return true;
-  }
-
-  async #repair(segment: Segment, options: RebuildOptions, inTurn: InTurn): Promise<void> {
-    const { cuts } = this.#repairLock;
-    const { life } = segment;
-    const repaired: Entry[] = [];
-    const kept = this.#committed.awaitsEntries ? repaired : undefined;
-    const rebuild = await Rebuild.prepare(this.#options.disk, segment, { ...options, kept });
-    try {
-      if (options.sealed) {
-        await this.#repairLock.place(cuts, async () => {
-          if (segment.life !== life) throw changedMeanwhile();
-          // This comes first, because the entries are committed as soon as they can be read.
-          await this.#repairTopics(repaired);
-          await rebuild.place();
-        });
-        this.#reclaim.lookAgain();
-      } else {
-        const isLast = (): boolean => segment === this.#segments.active;
-        await inTurn(() => this.#repairLock.place(isLast() && cuts, () => this.#putLast(rebuild)));
-      }
-      await this.#startAfterRepair();
-    } catch (error) {
-      await rebuild.drop();
-      throw error;
-    }
-  }
-
-  /** A start reads the committed topics from the segments, and skips their damaged entries. */
-  async #repairTopics(repaired: readonly Entry[]): Promise<void> {
-    if (!this.#committed.awaitsEntries) return;
-    const past = await topicsBefore(this.#segments, this.#committed.index, repaired);
-    if (past !== undefined) this.#committed.repaired(past);
-  }
-
-  async #putLast(rebuild: Rebuild): Promise<void> {
-    const { active } = this.#segments;
-    const refused = await this.#appender.exclusively(async () => {
-      if (rebuild.cut !== undefined) await this.#lowerMark(active, rebuild.cut);
-      const result = await rebuild.place().catch(refusalOf);
-      if ("refusal" in result) return result;
-      active.shrink(result.endPosition, result.cursor);
-      this.#tail.clear();
-      await this.#appender.restart(await this.#options.disk.open(active.path("log"), "write"));
-      // Entries about topics may have been among the repaired ones.
-      await this.#topicsAsOf(this.commitIndex);
-      return undefined;
-    });
-    if (refused !== undefined) throw refused.refusal;
-  }
-
-  /** The entry that moved the log start may have been among the repaired ones. */
-  async #startAfterRepair(): Promise<void> {
-    const { cuts } = this.#repairLock;
-    const start = await this.#logStartAsOf(this.commitIndex);
-    if (cuts !== this.#repairLock.cuts) return;
-    if (start.offset > this.#start.offset) this.#start = start;
-  }
-
-  /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
-  planRetention(nowMs: number, commitIndex: number = this.commitIndex): LogStart | undefined {
-    const { logStart, topicBytes = 0 } = this.control;
-    const { all } = this.#segments;
-    const agesMs = this.#ages.of(all, nowMs, logStart.retentionMs);
-    const facts = factsOf(all, topicBytes);
-    return planRetention(facts, logStart, { agesMs, commitIndex, topicFront: this.#topicFront });
-  }
-
-  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
-  olderThan(limitMs: number, nowMs: number): TimeRange {
-    return this.#ages.olderThan(this.lastAppendedAt, nowMs, limitMs);
-  }
-
-  /** The first index that a topic needs. */
-  get #topicFront(): number {
-    const hasTopics = this.control.featureLevel >= TOPICS_LEVEL;
-    return hasTopics ? this.#topicRetention.front : Number.MAX_SAFE_INTEGER;
-  }
-
-  /**
-   * The records of topics to remove by their settings. Also finds out which segments topics still
-   * need, for the next `planRetention`.
-   */
-  async planTopicRemovals(nowMs: number): Promise<Removal[]> {
-    await this.#topicRetention.findFront();
-    return this.#topicRetention.planRemovals({
-      term: this.lastTerm,
-      agesMs: (limitMs) => this.#ages.of(this.#segments.all, nowMs, limitMs),
-      olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
-    });
-  }
-
-  /**
-   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
-   * of `planTopicRemovals` are committed.
-   */
-  planBatchRemovals(nowMs: number, mayContinue: () => boolean = () => true): Promise<Removal[]> {
-    const olderThan = (limitMs: number): TimeRange => this.olderThan(limitMs, nowMs);
-    return this.#batchRetention.planRemovals({ olderThan, mayContinue });
-  }
-
-  /**
-   * The lowest offset of `default` by its retention time, within the segment of the present one, so
-   * that a pass deletes no more than `planRetention` allows. Undefined if it stays.
-   */
-  async planExpiry(
-    nowMs: number,
-    commitIndex: number = this.commitIndex,
-  ): Promise<number | undefined> {
-    const { retentionMs } = this.control.logStart;
-    if (retentionMs === 0) return undefined;
-    const old = this.olderThan(retentionMs, nowMs);
-    const limitOffset = this.#segments.forOffset(this.lowestOffset)?.end.offset ?? 0;
-    return expiredEnd(this, old, { retentionMs, limitOffset, commitIndex });
-  }
-
-  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
-  planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
-    return planTotalCut(this.#segments.all, this.#committed, this, rule);
-  }
-
-  /** Finds out which segments topics still need, for the next `logStartAt`. */
-  findTopicFront(): Promise<void> {
-    return this.#topicRetention.findFront();
-  }
-
-  /** The removal of all records of a partition below an offset. */
-  removalBefore(partition: Partition, offset: number): Promise<Removal> {
-    return this.#topicRetention.removalBefore(partition, offset);
-  }
-
-  /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
-  logStartAt(offset: number): LogStart {
-    const segment = this.#segments.forOffset(offset) ?? this.#segments.first;
-    const { logStart } = this.control;
-    const needed = Math.min(segment.firstIndex, this.#topicFront);
-    // Another leader may have had other segment boundaries, and its log start may be higher.
-    return { ...logStart, index: Math.max(needed, logStart.index), offset };
-  }
-
-  /**
-   * Applies a committed, durable log start: hides the records below it and deletes segments that
-   * are completely below it, at most a tenth of all per call. Resolves with the number of segments
-   * left to delete, which includes those under a hold.
-   */
-  async startAt(start: LogStart): Promise<number> {
-    this.#start = start.offset >= this.#start.offset ? start : this.#start;
-    const isBelow = ({ end }: Segment): boolean => end.index <= this.#start.index;
-    await this.#reclaim.release(isBelow);
-    const all = this.#segments.sealed;
-    const below = all.filter(isBelow).length;
-    // Deletion is final, so the entry that caused it must be durable first.
-    if (below > 0 && !this.#options.fsync) await durably(this.#appender.file.sync());
-    // A segment that is held, moved or under repair is deleted in a later pass.
-    const held = below > 0 ? this.#hold.firstHeld() : 0;
-    const isUsed = (each: Segment): boolean =>
-      each === this.#repaired || this.tiering.isMoving(each);
-    const busy = all.findIndex((each) => isUsed(each) || (each.end.index > held && !each.isCold));
-    const free = busy < 0 ? below : Math.min(below, busy);
-    const gone = this.#segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));
-    for (const segment of gone) await this.#removeSegment(segment);
-    return below - gone.length;
-  }
-
-  /** Removes all entries from `fromIndex`. None of them may be committed. */
-  async truncateBack(fromIndex: number): Promise<void> {
-    assert(fromIndex > this.commitIndex, "committed entries are never truncated");
-    assert(fromIndex >= this.firstIndex, "a truncation starts inside the log");
-    await this.#appender.exclusively(() =>
-      this.#repairLock.cut(async () => {
-        if (fromIndex <= this.lastIndex) await this.#cut(fromIndex);
-      }),
-    );
-  }
-
-  /**
-   * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
-   * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
-   */
-  async saveDeletions(): Promise<void> {
-    await writeDeletions(this.#options, closingSide(this.#options, this.#segments.active, this));
-  }
-
-  /** The log start and the topics before a truncation whose deletions were not repeated yet. */
-  formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
-    return readDeletions(this.#options);
-  }
-
-  /** Call this when the deletions are repeated and durable, and before anything else is appended. */
-  forgetDeletions(): Promise<void> {
-    return removeDeletions(this.#options);
-  }
-
-  /** Replaces the whole log by a prefix marker; the log continues after it. */
-  async reset(marker: PrefixMarker): Promise<void> {
-    await this.#appender.exclusively(() => this.#repairLock.cut(() => this.#replaceAll(marker)));
-  }
-
-  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
-  async resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
-    assert(this.lastIndex === 0, "only an empty log gets cold segments");
-    const { salt } = this.#segments.active.head;
-    const cold = await stageCold(this.#options, packs, { installIndex: marker.firstIndex, salt });
-    const replace = (): Promise<void> => this.#replaceAll(marker, cold);
-    await this.#appender.exclusively(() => this.#repairLock.cut(replace));
-    this.setCommitIndex(this.lastIndex);
-  }
-
-  async #replaceAll(marker: PrefixMarker, cold: readonly ColdRow[] = []): Promise<void> {
-    const { disk } = this.#options;
-    const segments = await installMarker(this.#options, this.#stateFile, marker, cold);
-    for (const old of this.#segments.replaceAll(segments)) await old.forgetFiles();
-    const segment = this.#segments.active;
-    this.tiering.reset();
-    this.#segments.markIndexesUsed(segment);
-    this.#tail.clear();
-    this.#emptiedTo = 0;
-    // Deleted records stay deleted, unless offsets start at 0 again.
-    const isRaised = marker.logStart.offset > this.#start.offset;
-    if (isRaised || marker.nextOffset === 0) this.#start = marker.logStart;
-    this.#topicRetention.forgetFront();
-    await this.#appender.restart(await disk.open(segment.path("log"), "write"));
-    this.#committed.restore(this.topics.encode(), this.lastIndex);
-  }
-
-  /** Reads all frames on the disk and returns the damaged ranges by file. */
-  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    return this.#scrub.verify(signal);
+    const skipped = this.committedTopics.commit(index);
+    if (skipped !== undefined) this.#start.raiseTo(skipped);
   }
 
   /**
@@ -715,11 +349,11 @@ export class Log implements AsyncDisposable {
   }
 
   async #writeClosingState(): Promise<void> {
-    if (this.#stateFile.mark?.clean === true || this.#awaitsRepair) return;
+    if (this.#stateFile.mark?.clean === true || this.#appended.awaitsRepair) return;
     const { active } = this.#segments;
     try {
       await active.writeIndexes(this.control.featureLevel);
-      await writeClosingSide(this.#options, active, this);
+      await writeClosingSide(this.#options, active, this.#appender);
       await durably(this.#stateFile.saveMark({ ...this.#appender.mark, clean: true }));
     } catch (error) {
       // Without this state, the next start reads the last segment. No data is lost.
@@ -728,73 +362,190 @@ export class Log implements AsyncDisposable {
     }
   }
 
-  async #cut(fromIndex: number): Promise<void> {
-    const { disk, directory } = this.#options;
-    // Done first, because it is the only step that needs disk space.
-    await forgetFront(this.#options, this.#segments.first);
-    const segment = this.#segments.forIndex(fromIndex) as Segment;
-    const { position, before } = await segment.placeBefore(fromIndex);
-    if (!this.#options.fsync) await durably(this.#appender.file.sync());
-    await this.#lowerMark(segment, before, position, true);
-    const gone = this.#segments.takeAfter(segment).reverse();
-    for (const later of gone) await this.#removeSegment(later);
-    const file =
-      gone.length === 0 ? this.#appender.file : await disk.open(segment.path("log"), "write");
-    await segment.loadIndexes(this.control.featureLevel);
-    // Before the file shrinks: a scan that expected the former length would report damage.
-    segment.shrink(position, before);
-    await file.truncate(position);
-    await durably(file.sync());
-    await segment.removeIndexes();
-    await durably(disk.syncDirectory(directory));
-    // Before the next append: at a start, everything after an unfinished truncation is deleted.
-    await this.#lowerMark(segment, before, position);
-    this.#tail.cut(fromIndex);
-    await this.#appender.restart(file);
-    const { logStart } = this.control;
-    // The log start that applied when the log was opened may be among the truncated entries.
-    if (logStart.offset < this.#start.offset) this.#start = logStart;
+  // Callers are being moved to the parts.
+  get recovery(): Log["repairs"]["recovery"] {
+    return this.repairs.recovery;
   }
-
-  /**
-   * Lowers the synced mark before a truncation, because a mark above the end of the log means
-   * damage.
-   */
-  #lowerMark(segment: Segment, end: Cursor, segmentBytes = 0, cutting = false): Promise<void> {
-    const mark = syncedMarkAt(end, segment.firstIndex, segmentBytes);
-    return durably(this.#stateFile.lowerMark({ ...mark, cutting }));
+  get committedEntries(): Log["entries"]["committed"] {
+    return this.entries.committed;
   }
-
-  /**
-   * Makes each deletion durable before the next one. Otherwise a power failure could leave a gap.
-   */
-  #removeSegment(segment: Segment): Promise<void> {
-    const { disk, directory } = this.#options;
-    return segment.remove(() => durably(disk.syncDirectory(directory)));
+  get firstIndex(): Log["entries"]["firstIndex"] {
+    return this.entries.firstIndex;
   }
-
-  /** The state at the end of the active segment, after a truncation. */
-  async #replay(): Promise<Control> {
-    const { active } = this.#segments;
-    const control = await replay(active, this.#options.state);
-    if (control === undefined) {
-      throw new ProglogError("DATA_LOSS", `${active.path("side")} is damaged`);
-    }
-    if (this.#awaitsRepair) throw needsRestart(active);
-    this.#topicRetention.forgetFront();
-    const last = active.end.index - 1;
-    // In a log without replicas, everything counts as committed, and can be truncated.
-    if (this.#committed.index > last) {
-      this.#committed.restore(this.topics.encode(), last);
-    } else {
-      this.#committed.cut(last + 1);
-      if (this.#committed.awaitsEntries)
-        this.#committed.completeFrom(this.#wholeTopics, last, control);
-    }
-    return control;
+  get lowestOffset(): Log["records"]["lowestOffset"] {
+    return this.records.lowestOffset;
   }
-
-  #retried<T>(offset: number, read: () => Promise<T>): Promise<T> {
-    return readTwice(offset, () => this.lowestOffset, read);
+  get syncedIndex(): Log["entries"]["syncedIndex"] {
+    return this.entries.syncedIndex;
+  }
+  get syncedOffset(): Log["entries"]["syncedOffset"] {
+    return this.entries.syncedOffset;
+  }
+  get sizeBytes(): Log["entries"]["sizeBytes"] {
+    return this.entries.sizeBytes;
+  }
+  get segmentCount(): Log["entries"]["segmentCount"] {
+    return this.entries.segmentCount;
+  }
+  get isTruncating(): Log["truncation"]["isRunning"] {
+    return this.truncation.isRunning;
+  }
+  partition(
+    ...args: Parameters<Log["records"]["partition"]>
+  ): ReturnType<Log["records"]["partition"]> {
+    return this.records.partition(...args);
+  }
+  conflictWith(
+    ...args: Parameters<Log["topics"]["conflictWith"]>
+  ): ReturnType<Log["topics"]["conflictWith"]> {
+    return this.isTruncating ? undefined : this.topics.conflictWith(...args);
+  }
+  admission(...args: Parameters<Log["space"]["admission"]>): ReturnType<Log["space"]["admission"]> {
+    return this.space.admission(...args);
+  }
+  readCached(
+    ...args: Parameters<Log["records"]["readCached"]>
+  ): ReturnType<Log["records"]["readCached"]> {
+    return this.records.readCached(...args);
+  }
+  readBatches(
+    ...args: Parameters<Log["records"]["readBatches"]>
+  ): ReturnType<Log["records"]["readBatches"]> {
+    return this.records.readBatches(...args);
+  }
+  entryAt(...args: Parameters<Log["records"]["entryAt"]>): ReturnType<Log["records"]["entryAt"]> {
+    return this.records.entryAt(...args);
+  }
+  readEntries(...args: Parameters<Log["entries"]["read"]>): ReturnType<Log["entries"]["read"]> {
+    return this.entries.read(...args);
+  }
+  offsetAtTime(
+    ...args: Parameters<Log["records"]["offsetAtTime"]>
+  ): ReturnType<Log["records"]["offsetAtTime"]> {
+    return this.records.offsetAtTime(...args);
+  }
+  termAt(...args: Parameters<Log["entries"]["termAt"]>): ReturnType<Log["entries"]["termAt"]> {
+    return this.entries.termAt(...args);
+  }
+  termRuns(
+    ...args: Parameters<Log["entries"]["termRuns"]>
+  ): ReturnType<Log["entries"]["termRuns"]> {
+    return this.entries.termRuns(...args);
+  }
+  lastConfiguration(
+    ...args: Parameters<Log["entries"]["lastConfiguration"]>
+  ): ReturnType<Log["entries"]["lastConfiguration"]> {
+    return this.entries.lastConfiguration(...args);
+  }
+  startReclaiming(
+    ...args: Parameters<Log["retention"]["reclaim"]["start"]>
+  ): ReturnType<Log["retention"]["reclaim"]["start"]> {
+    return this.retention.reclaim.start(...args);
+  }
+  reclaim(
+    ...args: Parameters<Log["retention"]["reclaim"]["run"]>
+  ): ReturnType<Log["retention"]["reclaim"]["run"]> {
+    return this.retention.reclaim.run(...args);
+  }
+  get reclaimStatus(): Log["retention"]["reclaimStatus"] {
+    return this.retention.reclaimStatus;
+  }
+  prefixMarker(
+    ...args: Parameters<Log["entries"]["prefixMarker"]>
+  ): ReturnType<Log["entries"]["prefixMarker"]> {
+    return this.entries.prefixMarker(...args);
+  }
+  get damage(): Log["repairs"]["damage"] {
+    return this.repairs.damage;
+  }
+  get tailDamage(): Log["repairs"]["tailDamage"] {
+    return this.repairs.tailDamage;
+  }
+  get hiddenDamage(): Log["repairs"]["hiddenDamage"] {
+    return this.repairs.hiddenDamage;
+  }
+  repair(...args: Parameters<Log["repairs"]["run"]>): ReturnType<Log["repairs"]["run"]> {
+    return this.repairs.run(...args);
+  }
+  planRetention(
+    ...args: Parameters<Log["retention"]["planLogStart"]>
+  ): ReturnType<Log["retention"]["planLogStart"]> {
+    return this.retention.planLogStart(...args);
+  }
+  olderThan(
+    ...args: Parameters<Log["retention"]["olderThan"]>
+  ): ReturnType<Log["retention"]["olderThan"]> {
+    return this.retention.olderThan(...args);
+  }
+  planTopicRemovals(
+    ...args: Parameters<Log["retention"]["planTopicRemovals"]>
+  ): ReturnType<Log["retention"]["planTopicRemovals"]> {
+    return this.retention.planTopicRemovals(...args);
+  }
+  planBatchRemovals(
+    ...args: Parameters<Log["retention"]["planBatchRemovals"]>
+  ): ReturnType<Log["retention"]["planBatchRemovals"]> {
+    return this.retention.planBatchRemovals(...args);
+  }
+  planExpiry(
+    ...args: Parameters<Log["retention"]["planExpiry"]>
+  ): ReturnType<Log["retention"]["planExpiry"]> {
+    return this.retention.planExpiry(...args);
+  }
+  planTotalCut(
+    ...args: Parameters<Log["retention"]["planTotalCut"]>
+  ): ReturnType<Log["retention"]["planTotalCut"]> {
+    return this.retention.planTotalCut(...args);
+  }
+  findTopicFront(
+    ...args: Parameters<Log["retention"]["topics"]["findFirstNeededIndex"]>
+  ): ReturnType<Log["retention"]["topics"]["findFirstNeededIndex"]> {
+    return this.retention.topics.findFirstNeededIndex(...args);
+  }
+  removalBefore(
+    ...args: Parameters<Log["retention"]["topics"]["removalBefore"]>
+  ): ReturnType<Log["retention"]["topics"]["removalBefore"]> {
+    return this.retention.topics.removalBefore(...args);
+  }
+  logStartAt(
+    ...args: Parameters<Log["retention"]["logStartAt"]>
+  ): ReturnType<Log["retention"]["logStartAt"]> {
+    return this.retention.logStartAt(...args);
+  }
+  startAt(
+    ...args: Parameters<Log["retention"]["startAt"]>
+  ): ReturnType<Log["retention"]["startAt"]> {
+    return this.retention.startAt(...args);
+  }
+  truncateBack(
+    ...args: Parameters<Log["truncation"]["removeFrom"]>
+  ): ReturnType<Log["truncation"]["removeFrom"]> {
+    return this.truncation.removeFrom(...args);
+  }
+  saveDeletions(
+    ...args: Parameters<Log["truncation"]["saveDeletions"]>
+  ): ReturnType<Log["truncation"]["saveDeletions"]> {
+    return this.truncation.saveDeletions(...args);
+  }
+  formerState(
+    ...args: Parameters<Log["truncation"]["formerState"]>
+  ): ReturnType<Log["truncation"]["formerState"]> {
+    return this.truncation.formerState(...args);
+  }
+  forgetDeletions(
+    ...args: Parameters<Log["truncation"]["forgetDeletions"]>
+  ): ReturnType<Log["truncation"]["forgetDeletions"]> {
+    return this.truncation.forgetDeletions(...args);
+  }
+  reset(...args: Parameters<Log["truncation"]["reset"]>): ReturnType<Log["truncation"]["reset"]> {
+    return this.truncation.reset(...args);
+  }
+  resetCold(
+    ...args: Parameters<Log["truncation"]["resetCold"]>
+  ): ReturnType<Log["truncation"]["resetCold"]> {
+    return this.truncation.resetCold(...args);
+  }
+  verify(...args: Parameters<Log["repairs"]["verify"]>): ReturnType<Log["repairs"]["verify"]> {
+    return this.repairs.verify(...args);
   }
 }

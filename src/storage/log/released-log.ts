@@ -16,14 +16,17 @@ import type { Removal } from "./format/topic-entry.ts";
 import { Log } from "./log.ts";
 import type { LogOptions } from "./options.ts";
 import type { CommittedPartition } from "./read/committed-partition.ts";
+import type { ConfigurationAt } from "./read/log-entries.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
-import type { ConfigurationAt } from "./recovery/history.ts";
 import type { RecoveryReport } from "./recovery/recovery.ts";
-import type { EntrySource, InTurn } from "./recovery/repair.ts";
+import type { EntrySource } from "./recovery/rebuild.ts";
 import type { TermRun } from "./segment/indexes.ts";
 import type { DamagedRange } from "./segment/scan.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
 import type { Partition, TopicTable } from "./topics/topic-table.ts";
+
+/** Runs work on the active segment after all earlier work there, while nothing is appended. */
+export type InTurn = (work: () => Promise<void>) => Promise<void>;
 
 type ReleasedTiering = Pick<
   Tiering,
@@ -86,8 +89,8 @@ export class ReleasedLog implements AsyncDisposable {
 
   private constructor(log: Log) {
     this.#log = log;
-    this.recovery = log.recovery;
-    this.committedEntries = log.committedEntries;
+    this.recovery = log.repairs.recovery;
+    this.committedEntries = log.entries.committed;
     this.tiering = log.tiering;
   }
 
@@ -101,7 +104,7 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** The first index in the log. */
   get firstIndex(): number {
-    return this.#log.firstIndex;
+    return this.#log.entries.firstIndex;
   }
 
   /** The last appended index, durable or not; `firstIndex − 1` for an empty log. */
@@ -124,17 +127,17 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** The first readable offset. */
   get lowestOffset(): number {
-    return this.#log.lowestOffset;
+    return this.#log.records.lowestOffset;
   }
 
   /** The last index that `sync` has confirmed. */
   get syncedIndex(): number {
-    return this.#log.syncedIndex;
+    return this.#log.entries.syncedIndex;
   }
 
   /** The offset after the last record that `sync` has confirmed. */
   get syncedOffset(): number {
-    return this.#log.syncedOffset;
+    return this.#log.entries.syncedOffset;
   }
 
   /** The last commit index set by `setCommitIndex`, or after a start, the last one stored. */
@@ -152,11 +155,11 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** The size of all segments, also of cold ones. */
   get sizeBytes(): number {
-    return this.#log.sizeBytes;
+    return this.#log.entries.sizeBytes;
   }
 
   get segmentCount(): number {
-    return this.#log.segmentCount;
+    return this.#log.entries.segmentCount;
   }
 
   get failure(): ProglogError | undefined {
@@ -192,7 +195,7 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** Whether entries are being truncated. `topics` and the state above the log are incomplete then. */
   get isTruncating(): boolean {
-    return this.#log.isTruncating;
+    return this.#log.truncation.isRunning;
   }
 
   /** The topics after the last appended entry, committed or not. Decisions depend on them. */
@@ -207,7 +210,7 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** The committed records of a partition. */
   partition(partition: Partition): CommittedPartition {
-    return this.#log.partition(partition);
+    return this.#log.records.partition(partition);
   }
 
   /**
@@ -215,7 +218,8 @@ export class ReleasedLog implements AsyncDisposable {
    * it does. `default` is checked by the entry's own offset.
    */
   conflictWith(entry: Entry): string | undefined {
-    return this.#log.conflictWith(entry);
+    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
+    return this.isTruncating ? undefined : this.topics.conflictWith(entry);
   }
 
   /** The free space when it was last read, and the space that is reserved. */
@@ -225,12 +229,12 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** The error for new data while space is short (`RESOURCE_EXHAUSTED`); undefined otherwise. */
   admission(): ProglogError | undefined {
-    return this.#log.admission();
+    return this.#log.space.admission();
   }
 
   /** Returns batches from memory, or undefined if a disk read is needed. */
   readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
-    return this.#log.readCached(offset, options);
+    return this.#log.records.readCached(offset, options);
   }
 
   /**
@@ -239,29 +243,29 @@ export class ReleasedLog implements AsyncDisposable {
    * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
    */
   readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
-    return this.#log.readBatches(offset, options);
+    return this.#log.records.readBatches(offset, options);
   }
 
   /** The entry with the record at `offset`; undefined after the end of the log. */
   entryAt(offset: number): Promise<Entry | undefined> {
-    return this.#log.entryAt(offset);
+    return this.#log.records.entryAt(offset);
   }
 
   /** Written entries from `fromIndex`. Waits for those of cold segments. */
   readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return this.#log.readEntries(fromIndex, options);
+    return this.#log.entries.read(fromIndex, options);
   }
 
   /**
    * The first offset of the first batch appended at or after a time; undefined if there is none.
    */
   offsetAtTime(timestampMs: number): Promise<number | undefined> {
-    return this.#log.offsetAtTime(timestampMs);
+    return this.#log.records.offsetAtTime(timestampMs);
   }
 
   /** The term of an entry; undefined if it is not in the log. */
   termAt(index: number): Promise<number | undefined> {
-    return this.#log.termAt(index);
+    return this.#log.entries.termAt(index);
   }
 
   /**
@@ -269,12 +273,12 @@ export class ReleasedLog implements AsyncDisposable {
    * one.
    */
   termRuns(): Promise<TermRun[]> {
-    return this.#log.termRuns();
+    return this.#log.entries.termRuns();
   }
 
   /** The last configuration set by an entry in (`afterIndex`, `upToIndex`]. */
   lastConfiguration(afterIndex: number, upToIndex: number): Promise<ConfigurationAt | undefined> {
-    return this.#log.lastConfiguration(afterIndex, upToIndex);
+    return this.#log.entries.lastConfiguration(afterIndex, upToIndex);
   }
 
   /**
@@ -287,7 +291,7 @@ export class ReleasedLog implements AsyncDisposable {
 
   /** Call this when the committed topics are known. */
   startReclaiming(): void {
-    this.#log.startReclaiming();
+    this.#log.retention.reclaim.start();
   }
 
   /**
@@ -295,34 +299,34 @@ export class ReleasedLog implements AsyncDisposable {
    * after `startReclaiming`.
    */
   reclaim(): Promise<void> {
-    return this.#log.reclaim();
+    return this.#log.retention.reclaim.run();
   }
 
   /** The removed records that are still on the disk, and the space that rewriting has given back. */
   get reclaimStatus(): ReclaimStatus {
-    return this.#log.reclaimStatus;
+    return this.#log.retention.reclaimStatus;
   }
 
   /** The state before the first entry; undefined if its file is damaged. */
   prefixMarker(): Promise<PrefixMarker | undefined> {
-    return this.#log.prefixMarker();
+    return this.#log.entries.prefixMarker();
   }
 
   /** Known damage that is not repaired yet, oldest first. */
   get damage(): readonly DamagedRange[] {
-    return this.#log.damage;
+    return this.#log.repairs.damage;
   }
 
   /** Damage in the active segment. The side state lacks the lost entries. */
   get tailDamage(): readonly DamagedRange[] {
-    return this.#log.tailDamage;
+    return this.#log.repairs.tailDamage;
   }
 
   /**
    * Damage before the log start. Only new servers are affected, because they copy whole segments.
    */
   get hiddenDamage(): readonly DamagedRange[] {
-    return this.#log.hiddenDamage;
+    return this.#log.repairs.hiddenDamage;
   }
 
   /**
@@ -335,17 +339,17 @@ export class ReleasedLog implements AsyncDisposable {
    * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
    */
   repair(source: EntrySource, keepIndex: number, inTurn?: InTurn): Promise<boolean> {
-    return this.#log.repair(source, keepIndex, inTurn);
+    return this.#log.repairs.run(source, keepIndex, inTurn);
   }
 
   /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
   planRetention(nowMs: number, commitIndex?: number): LogStart | undefined {
-    return this.#log.planRetention(nowMs, commitIndex);
+    return this.#log.retention.planLogStart(nowMs, commitIndex);
   }
 
   /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
   olderThan(limitMs: number, nowMs: number): TimeRange {
-    return this.#log.olderThan(limitMs, nowMs);
+    return this.#log.retention.olderThan(limitMs, nowMs);
   }
 
   /**
@@ -353,7 +357,7 @@ export class ReleasedLog implements AsyncDisposable {
    * need, for the next `planRetention`.
    */
   planTopicRemovals(nowMs: number): Promise<Removal[]> {
-    return this.#log.planTopicRemovals(nowMs);
+    return this.#log.retention.planTopicRemovals(nowMs);
   }
 
   /**
@@ -361,7 +365,7 @@ export class ReleasedLog implements AsyncDisposable {
    * of `planTopicRemovals` are committed.
    */
   planBatchRemovals(nowMs: number, mayContinue?: () => boolean): Promise<Removal[]> {
-    return this.#log.planBatchRemovals(nowMs, mayContinue);
+    return this.#log.retention.planBatchRemovals(nowMs, mayContinue);
   }
 
   /**
@@ -369,27 +373,27 @@ export class ReleasedLog implements AsyncDisposable {
    * that a pass deletes no more than `planRetention` allows. Undefined if it stays.
    */
   planExpiry(nowMs: number, commitIndex?: number): Promise<number | undefined> {
-    return this.#log.planExpiry(nowMs, commitIndex);
+    return this.#log.retention.planExpiry(nowMs, commitIndex);
   }
 
   /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
-    return this.#log.planTotalCut(rule);
+    return this.#log.retention.planTotalCut(rule);
   }
 
   /** Finds out which segments topics still need, for the next `logStartAt`. */
   findTopicFront(): Promise<void> {
-    return this.#log.findTopicFront();
+    return this.#log.retention.topics.findFirstNeededIndex();
   }
 
   /** The removal of all records of a partition below an offset. */
   removalBefore(partition: Partition, offset: number): Promise<Removal> {
-    return this.#log.removalBefore(partition, offset);
+    return this.#log.retention.topics.removalBefore(partition, offset);
   }
 
   /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
   logStartAt(offset: number): LogStart {
-    return this.#log.logStartAt(offset);
+    return this.#log.retention.logStartAt(offset);
   }
 
   /**
@@ -398,12 +402,12 @@ export class ReleasedLog implements AsyncDisposable {
    * left to delete, which includes those under a hold.
    */
   startAt(start: LogStart): Promise<number> {
-    return this.#log.startAt(start);
+    return this.#log.retention.startAt(start);
   }
 
   /** Removes all entries from `fromIndex`. None of them may be committed. */
   truncateBack(fromIndex: number): Promise<void> {
-    return this.#log.truncateBack(fromIndex);
+    return this.#log.truncation.removeFrom(fromIndex);
   }
 
   /**
@@ -411,32 +415,32 @@ export class ReleasedLog implements AsyncDisposable {
    * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
   saveDeletions(): Promise<void> {
-    return this.#log.saveDeletions();
+    return this.#log.truncation.saveDeletions();
   }
 
   /** The log start and the topics before a truncation whose deletions were not repeated yet. */
   formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
-    return this.#log.formerState();
+    return this.#log.truncation.formerState();
   }
 
   /** Call this when the deletions are repeated and durable, and before anything else is appended. */
   forgetDeletions(): Promise<void> {
-    return this.#log.forgetDeletions();
+    return this.#log.truncation.forgetDeletions();
   }
 
   /** Replaces the whole log by a prefix marker; the log continues after it. */
   reset(marker: PrefixMarker): Promise<void> {
-    return this.#log.reset(marker);
+    return this.#log.truncation.reset(marker);
   }
 
   /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
   resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
-    return this.#log.resetCold(packs, marker);
+    return this.#log.truncation.resetCold(packs, marker);
   }
 
   /** Reads all frames on the disk and returns the damaged ranges by file. */
   verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    return this.#log.verify(signal);
+    return this.#log.repairs.verify(signal);
   }
 
   /**

@@ -22,7 +22,10 @@ const READ_BYTES_MAX = 256 * 1024;
 /** Errors of reads after which the rest of a range can still be looked at. */
 const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
 
-export interface ErasedSegmentsDeps extends LogParts {
+export interface ErasedSegmentsDeps extends Pick<
+  LogParts,
+  "appender" | "committed" | "reader" | "segments"
+> {
   readonly batchFinder: BatchFinder;
 }
 
@@ -59,7 +62,7 @@ export class ErasedSegments {
 
   /** Searches for these ranges of `pending`. Those without content are no longer pending afterwards. */
   async find(pending: readonly KnownErasure[], signal: AbortSignal): Promise<FoundErased> {
-    const { segments, log } = this.#deps;
+    const { segments, appender } = this.#deps;
     // After a repair during the search, its results go to a set that is no longer used.
     const clean = this.#clean;
     // A leader can commit entries before it has written them.
@@ -70,7 +73,7 @@ export class ErasedSegments {
     const originals = new ErasedOriginals(this.#deps, ranges);
     await originals.search(signal);
     const mayBeCopied = ({ topicId }: KnownErasure): boolean =>
-      topicId !== DEFAULT_TOPIC_ID && log.control.featureLevel >= COMPACTION_LEVEL;
+      topicId !== DEFAULT_TOPIC_ID && appender.control.featureLevel >= COMPACTION_LEVEL;
     const copied = new Erasures(sought.filter(mayBeCopied));
     const copies = await new ErasedCopies(this.#deps, copied, this.#withoutCopies).search(signal);
     if (signal.aborted) return { segments: [], isComplete: false };
@@ -206,14 +209,14 @@ function afterError({ code, details }: ProglogError, { from, to }: OffsetRange):
  * looks at each topic in a segment's index that is no topic of clients now.
  */
 class ErasedCopies {
-  readonly #deps: LogParts;
+  readonly #deps: ErasedSegmentsDeps;
   readonly #ranges: Erasures;
   /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
   readonly #withoutCopies: WeakMap<Segment, number>;
   /** The origins of the topics that were seen; undefined for one that is no copy. */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
-  constructor(deps: LogParts, ranges: Erasures, withoutCopies: WeakMap<Segment, number>) {
+  constructor(deps: ErasedSegmentsDeps, ranges: Erasures, withoutCopies: WeakMap<Segment, number>) {
     this.#deps = deps;
     this.#ranges = ranges;
     this.#withoutCopies = withoutCopies;

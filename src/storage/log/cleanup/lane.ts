@@ -2,8 +2,8 @@ import { BackgroundLoop, errorText, hasCode, isError } from "#base";
 import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import { changedMeanwhile } from "../recovery/repair.ts";
-import type { RepairLock } from "../recovery/repair.ts";
+import { changedMeanwhile } from "../recovery/repair-lock.ts";
+import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 
 export interface LaneDeps {

@@ -2,6 +2,7 @@ import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
 import { Lane } from "./lane.ts";
@@ -21,10 +22,8 @@ const COMMIT_LOOK_MS = 100;
 
 export interface ReclaimDeps extends RewriterDeps, LaneDeps {
   readonly erased: ErasedSegments;
-  /** Whether the active segment must not end before its repair. */
-  readonly awaitsRepair: () => boolean;
-  /** Ends the active segment, so that it can be rewritten. */
-  readonly endSegment: () => Promise<void>;
+  /** The active segment must not end before its repair. */
+  readonly appended: Pick<AppendedState, "awaitsRepair">;
 }
 
 /**
@@ -106,10 +105,10 @@ export class Reclaim {
 
   /** Rewrites the segments that are worth it. Resolves with the pause until the next pass. */
   async #free(): Promise<number> {
-    const { log, options, hold } = this.#deps;
+    const { appender, options, hold } = this.#deps;
     const { clock } = options;
     const lane = this.#freeing;
-    if (log.control.featureLevel < TOPICS_LEVEL) return limits.reclaimPauseMs;
+    if (appender.control.featureLevel < TOPICS_LEVEL) return limits.reclaimPauseMs;
     const begunAtMs = clock.monotonic();
     const found = await this.#removed.find(lane.signal);
     const searchMs = clock.monotonic() - begunAtMs;
@@ -162,11 +161,11 @@ export class Reclaim {
 
   /** Returns whether the segment was rewritten. */
   async #freeIn(removed: RemovedSegment, rate: WriteRate): Promise<boolean> {
-    const { log, hold, options } = this.#deps;
+    const { appender, hold, options } = this.#deps;
     const { segment, life } = removed;
     // The rewrites before this one have taken time.
     const { index: end } = segment.end;
-    if (segment.life !== life || end <= log.control.logStart.index || end > hold.firstHeld())
+    if (segment.life !== life || end <= appender.control.logStart.index || end > hold.firstHeld())
       return false;
     this.#retryAtMs.set(segment, options.clock.monotonic() + limits.reclaimPauseMs);
     const job = { lane: this.#freeing, rate, bytes: keptBytesOf(removed), isErasing: false };
@@ -205,9 +204,9 @@ export class Reclaim {
   }
 
   async #eraseIn(found: readonly Segment[]): Promise<void> {
-    const { segments, options, awaitsRepair, endSegment } = this.#deps;
+    const { segments, options, appended, appender } = this.#deps;
     const lane = this.#erasing;
-    if (found.includes(segments.active) && !awaitsRepair()) await endSegment();
+    if (found.includes(segments.active) && !appended.awaitsRepair) await appender.endSegment();
     const backlogBytes = found.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     const rate = new WriteRate(options.clock, backlogBytes);
     let reason: string | undefined;

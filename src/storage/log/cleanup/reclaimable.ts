@@ -16,8 +16,8 @@ export interface Removed {
 }
 
 /** What a rewrite may drop. Uncommitted removals and deletions may be truncated. */
-export function removedFor({ committed, log }: LogParts): Removed {
-  return { topics: committed.table, lowestOffset: log.lowestOffset };
+export function removedFor({ committed, start }: Pick<LogParts, "committed" | "start">): Removed {
+  return { topics: committed.table, lowestOffset: start.lowestOffset };
 }
 
 export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {

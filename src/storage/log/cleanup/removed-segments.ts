@@ -34,6 +34,8 @@ interface Look {
   readonly isDivided: boolean;
 }
 
+type RemovedSegmentsDeps = Pick<LogParts, "appender" | "committed" | "segments" | "start">;
+
 /** Where the kept records of a partition began when they were last seen. */
 interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "removedBytes"> {
   /** The first index of the first segment with such records. */
@@ -46,7 +48,7 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
  * partition. After one, only the segments from its former front to its new one are looked at again.
  */
 export class RemovedSegments {
-  readonly #deps: LogParts;
+  readonly #deps: RemovedSegmentsDeps;
   #looks = new WeakMap<Segment, Look>();
   readonly #fronts = new Map<string, Front>();
   /** Former fronts of partitions whose new one is not found yet. */
@@ -58,7 +60,7 @@ export class RemovedSegments {
   /** The removed bytes that a file had when it was rewritten, or could not be. */
   readonly #settled = new WeakMap<Segment, { readonly life: number; readonly bytes: number }>();
 
-  constructor(deps: LogParts) {
+  constructor(deps: RemovedSegmentsDeps) {
     this.#deps = deps;
   }
 
@@ -69,7 +71,7 @@ export class RemovedSegments {
 
   /** The local, committed segments with removed records, oldest first. One search runs at a time. */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
-    const { log, segments, committed } = this.#deps;
+    const { appender, segments, committed } = this.#deps;
     await this.#findMoved();
     const found: RemovedSegment[] = [];
     const all = [...segments.all];
@@ -83,7 +85,7 @@ export class RemovedSegments {
       const next = all[at + 1];
       if (next === undefined || next.firstIndex > committed.index + 1) break;
       // It will be deleted as a whole.
-      if (next.firstIndex <= log.control.logStart.index) continue;
+      if (next.firstIndex <= appender.control.logStart.index) continue;
       let look = segment.isCold ? undefined : this.#looks.get(segment);
       const isCurrent =
         look?.life === segment.life &&
@@ -139,7 +141,7 @@ export class RemovedSegments {
 
   #defaultShare({ head, end }: Segment): number {
     if (end.offset === head.nextOffset) return 1;
-    return shareBelow(this.#deps.log.lowestOffset, head.nextOffset, end.offset);
+    return shareBelow(this.#deps.start.lowestOffset, head.nextOffset, end.offset);
   }
 
   async #look(segment: Segment, before: TopicRows, next: Segment, after: TopicRows): Promise<Look> {

@@ -17,7 +17,11 @@ function segments(count: number, fillMs: (k: number) => number = () => 60_000): 
   }));
 }
 const start = { index: 1, offset: 0, retentionBytes: 0, retentionMs: 0 };
-const now = { agesMs: Array<number>(50).fill(99_000), commitIndex: 1_000, topicFront: Infinity };
+const now = {
+  agesMs: Array<number>(50).fill(99_000),
+  commitIndex: 1_000,
+  firstNeededIndex: Infinity,
+};
 
 test("without a rule nothing is deleted, and the active segment is never deleted", () => {
   assert.equal(planRetention(segments(50), start, now), undefined);
@@ -52,7 +56,7 @@ test("a pass deletes more if a tenth would be slower than the appends, then or n
 test("segments without a readable record are all deleted in one pass", () => {
   assert.equal(planRetention(segments(50), { ...start, offset: 400 }, now)?.index, 401);
   const ofTopics = segments(50).map(({ end }) => ({ sizeBytes: 0, end: { ...end, offset: 0 } }));
-  assert.equal(planRetention(ofTopics, start, { ...now, topicFront: 301 })?.index, 301);
+  assert.equal(planRetention(ofTopics, start, { ...now, firstNeededIndex: 301 })?.index, 301);
 });
 
 test("uncommitted entries are not deleted", () => {

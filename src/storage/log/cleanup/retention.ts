@@ -13,7 +13,7 @@ export interface SegmentFacts extends Pick<Segment, "end"> {
  * the front, as long as at least `retentionBytes` remain, or if they are older than `retentionMs`.
  * One pass deletes at most `passCountMax` of them, and nothing above `commitIndex`.
  *
- * Records of topics keep their segments: the index does not pass `topicFront`, while the lowest
+ * Records of topics keep their segments: the index does not pass `firstNeededIndex`, while the lowest
  * offset of `default` does.
  */
 export function planRetention(
@@ -24,7 +24,7 @@ export function planRetention(
     readonly agesMs: readonly number[];
     readonly commitIndex: number;
     /** The first index that a topic needs. */
-    readonly topicFront: number;
+    readonly firstNeededIndex: number;
   },
 ): LogStart | undefined {
   const isLeft = ({ end }: SegmentFacts): boolean => end.offset > start.offset;
@@ -35,7 +35,7 @@ export function planRetention(
   let next: LogStart | undefined;
   for (const [at, segment] of droppable.entries()) {
     if (segment.end.index - 1 > now.commitIndex) break;
-    const index = Math.max(start.index, Math.min(segment.end.index, now.topicFront));
+    const index = Math.max(start.index, Math.min(segment.end.index, now.firstNeededIndex));
     // Without a record of `default` that can be read, nothing is lost by a wrong setting.
     if (isLeft(segment) && segment.end.offset > (segments[at - 1]?.end.offset ?? 0)) {
       droppedMax ||= passCountMax(segments, at);

@@ -1,8 +1,8 @@
 import type { SpaceGuard } from "../free-space.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
-import { changedMeanwhile } from "../recovery/repair.ts";
-import type { RepairLock } from "../recovery/repair.ts";
+import { changedMeanwhile } from "../recovery/repair-lock.ts";
+import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { Pace } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Lane } from "./lane.ts";
@@ -11,7 +11,7 @@ import type { WriteRate } from "./pace.ts";
 import { isRemovedIn, removedFor } from "./reclaimable.ts";
 import { rewrite } from "./rewrite.ts";
 
-export interface RewriterDeps extends LogParts {
+export interface RewriterDeps extends Omit<LogParts, "reader"> {
   readonly options: ResolvedLogOptions;
   readonly repairLock: RepairLock;
   readonly space: SpaceGuard;
@@ -98,7 +98,7 @@ export class Rewriter {
   }
 
   async #rewrite(segment: Segment, pace: Pace, isErasing: boolean): Promise<boolean> {
-    const { options, repairLock, log, segments, space, hold, sync } = this.#deps;
+    const { options, repairLock, appender, segments, space, hold, sync } = this.#deps;
     const { cuts } = repairLock;
     const { life, sizeBytes } = segment;
     const removed = removedFor(this.#deps);
@@ -114,10 +114,10 @@ export class Rewriter {
       if (checked.sizeBytes >= sizeBytes && !isErasing) return false;
       // The removals are final only when they are durable.
       if (!options.fsync) await sync();
-      await repairLock.place(cuts, async () => {
+      await repairLock.change(cuts, async () => {
         if (segment.life !== life || !segments.sealed.includes(segment)) throw changedMeanwhile();
-        await segment.replaceFile(checked, () => file.putInPlace());
-        await segment.writeIndexes(log.control.featureLevel);
+        await segment.replaceFile(checked, () => file.install());
+        await segment.writeIndexes(appender.control.featureLevel);
       });
     } finally {
       await file.drop();

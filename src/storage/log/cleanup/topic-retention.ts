@@ -20,7 +20,7 @@ export const REMOVALS_MAX = 10_000;
 export class TopicRetention {
   readonly #segments: SegmentList;
   readonly #committed: CommittedTopics;
-  #front = 0;
+  #firstNeededIndex = 0;
   /** A partition or a copy with records in the first segment that is needed. */
   #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
   #looks = 0;
@@ -38,30 +38,30 @@ export class TopicRetention {
   }
 
   /**
-   * The first index that topics need, as far as `findFront` has found out. Entries that are not
+   * The first index that topics need, as far as `findFirstNeededIndex` has found out. Entries that are not
    * committed yet may contain records of topics that the committed state does not show.
    */
-  get front(): number {
+  get firstNeededIndex(): number {
     const { table, index } = this.#committed;
-    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#front);
+    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#firstNeededIndex);
   }
 
   /**
    * Call this after a truncation or a replacement of the log: new entries can be before the index
    * that was found.
    */
-  forgetFront(): void {
-    this.#front = 0;
+  forgetFirstNeededIndex(): void {
+    this.#firstNeededIndex = 0;
     this.#holder = undefined;
   }
 
   /** Looks for the first segment with a record of a topic, within `retentionReadBytesMax`. The next call continues. */
-  async findFront(): Promise<void> {
+  async findFirstNeededIndex(): Promise<void> {
     const { table } = this.#committed;
     const holder = this.#holder;
     const holds = holder && table.partition(holder.partition);
     if (table.size === 0 || (holds && holds.ownLowestOffset === holder.ownLowestOffset)) return;
-    const all = this.#segments.all.filter(({ end }) => end.index > this.#front);
+    const all = this.#segments.all.filter(({ end }) => end.index > this.#firstNeededIndex);
     let leftBytes = limits.retentionReadBytesMax;
     for (const [at, segment] of all.entries()) {
       const next = all[at + 1];
@@ -74,10 +74,10 @@ export class TopicRetention {
       if (!this.#segments.all.includes(next)) return;
       if (partition !== undefined) {
         this.#holder = { partition, ownLowestOffset: partition.ownLowestOffset };
-        this.#front = Math.max(this.#front, segment.firstIndex);
+        this.#firstNeededIndex = Math.max(this.#firstNeededIndex, segment.firstIndex);
         return;
       }
-      this.#front = next.firstIndex;
+      this.#firstNeededIndex = next.firstIndex;
     }
   }
 

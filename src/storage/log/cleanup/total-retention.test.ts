@@ -50,7 +50,7 @@ function fakeLog(count: number, { isCold = false, hasDamage = false, fillMs = 60
   const space = { freeBytes: Infinity };
   const log = {
     control: { topicBytes: count * batchBytes },
-    lowestOffset: 0,
+    start: { lowestOffset: 0 },
     topics: table,
     space,
   };

@@ -7,8 +7,9 @@
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
 import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
+import type { Control } from "../format/control-entries.ts";
 import * as limits from "../limits.ts";
-import type { LogParts } from "../parts.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
@@ -30,7 +31,9 @@ export type SizedSegment = Pick<
   "head" | "end" | "sizeBytes" | "isCold" | "damage" | "topicsBefore"
 >;
 
-export interface SizedLog extends Pick<LogParts["log"], "control" | "lowestOffset"> {
+export interface SizedLog {
+  readonly control: Control;
+  readonly start: Pick<VisibleStart, "lowestOffset">;
   /** With uncommitted entries. */
   readonly topics: Pick<TopicTable, "encode">;
   readonly space: { readonly freeBytes: number };
@@ -136,7 +139,7 @@ export class TotalSize {
 
   /** What the heads of the segments say, which are in memory. */
   #sums(from: number, to: number) {
-    const { lowestOffset } = this.#log;
+    const { lowestOffset } = this.#log.start;
     const sums = {
       fileBytes: 0,
       formerBytes: 0,

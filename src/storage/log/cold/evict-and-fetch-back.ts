@@ -19,7 +19,8 @@ import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
-import { changedMeanwhile, lossesIn, type RepairLock } from "../recovery/repair.ts";
+import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
+import { lossesIn } from "../segment/damage.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { damagedFile, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
@@ -32,7 +33,10 @@ import { writeNewest } from "./newest-file.ts";
 import { behindArchive } from "./reads.ts";
 import type { ColdSource } from "./source.ts";
 
-export interface MovesDeps extends Pick<LogParts, "log" | "segments" | "committed" | "reader"> {
+export interface MovesDeps extends Pick<
+  LogParts,
+  "appender" | "segments" | "committed" | "reader"
+> {
   readonly options: ResolvedLogOptions;
   readonly repairLock: RepairLock;
   readonly fetcher: Fetcher;
@@ -70,7 +74,7 @@ export class Moves {
   /** Brings `cold.list` up to date. */
   saveList(): Promise<void> {
     const { repairLock } = this.#deps;
-    return repairLock.place(repairLock.cuts, () => this.#writeList([]));
+    return repairLock.change(repairLock.cuts, () => this.#writeList([]));
   }
 
   /**
@@ -135,7 +139,7 @@ export class Moves {
    * first pack, then replaces it.
    */
   async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
-    const { options, segments, log } = this.#deps;
+    const { options, segments, appender } = this.#deps;
     const { disk, directory } = options;
     const install = this.#installerFor(cold);
     const start =
@@ -143,7 +147,10 @@ export class Moves {
     const isShorter = start !== undefined;
     // The shorter segment must have an entry, and may lack only entries before this log's start.
     // Otherwise the archive has applied a retention that this replica has not seen yet.
-    if (isShorter && start.firstIndex > Math.min(log.control.logStart.index, cold.end.index - 1))
+    if (
+      isShorter &&
+      start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
+    )
       throw behindArchive();
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
@@ -157,9 +164,9 @@ export class Moves {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
         }
-        await segment.replaceFile(checked, () => file.putInPlace());
+        await segment.replaceFile(checked, () => file.install());
         if (side !== undefined) await this.#replaceFirst(cold, segment);
-        await segment.writeIndexes(log.control.featureLevel);
+        await segment.writeIndexes(appender.control.featureLevel);
         await segment.removeColdFiles();
         await this.#writeList([]);
       });
@@ -174,13 +181,13 @@ export class Moves {
     file: Replacement,
     checkRoom: FetchBackOptions["checkRoom"],
   ): Promise<void> {
-    const { fetcher, committed, log, withoutRemoved } = this.#deps;
+    const { fetcher, committed, appender, withoutRemoved } = this.#deps;
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
       // The pack lacks records that entries up to `needs` have removed. A log without those entries
       // still offers the records, and its own file would have a hole that looks like damage.
-      if (needs > log.syncedIndex) throw behindArchive(needs);
+      if (needs > appender.syncedIndex) throw behindArchive(needs);
       // This segment stands for lost packs, so its size was unknown when the download began.
       if (cold?.indexBytes === 0) await checkRoom();
       for (const entry of entries.map(withoutRemoved))
@@ -219,7 +226,7 @@ export class Moves {
     const { life } = segment;
     if (!segments.sealed.includes(segment)) throw changedMeanwhile();
     return (work) =>
-      repairLock.place(cuts, () =>
+      repairLock.change(cuts, () =>
         segment.life === life ? work() : Promise.reject(changedMeanwhile()),
       );
   }

@@ -25,7 +25,7 @@ export interface OtherReplicas {
 }
 
 interface LostSegmentsDeps {
-  readonly log: { readonly control: { readonly logStart: LogStart } };
+  readonly appender: { readonly control: { readonly logStart: LogStart } };
   readonly segments: SegmentList;
   readonly fetcher: Fetcher;
   readonly clock: Clock;
@@ -168,11 +168,11 @@ export class LostSegments {
 
   /** Each cold segment with lost entries from the log start on, and the range that has all of them. */
   #find(): Map<Segment, IndexRange> {
-    const { segments, fetcher, log } = this.#deps;
+    const { segments, fetcher, appender } = this.#deps;
     const withoutIndexes = segments.all
       .filter(({ cold }) => cold?.indexBytes === 0)
       .map(({ firstIndex, end }) => ({ from: firstIndex, to: end.index }));
-    const startIndex = Math.max(segments.first.firstIndex, log.control.logStart.index);
+    const startIndex = Math.max(segments.first.firstIndex, appender.control.logStart.index);
     const found = new Map<Segment, IndexRange>();
     for (const { from, to } of [...withoutIndexes, ...(this.#missing ?? []), ...fetcher.lost]) {
       for (let next = Math.max(from, startIndex); next < to;) {

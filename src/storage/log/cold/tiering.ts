@@ -106,7 +106,8 @@ import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { lossesIn, type RepairLock } from "../recovery/repair.ts";
+import type { RepairLock } from "../recovery/repair-lock.ts";
+import { lossesIn } from "../segment/damage.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
@@ -116,7 +117,10 @@ import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
 
-export interface TieringDeps extends Pick<LogParts, "log" | "segments" | "committed" | "reader"> {
+export interface TieringDeps extends Pick<
+  LogParts,
+  "appender" | "start" | "segments" | "committed" | "reader"
+> {
   readonly options: ResolvedLogOptions;
   readonly repairLock: RepairLock;
   /** Like `reader`, it cannot read cold segments. */
@@ -171,31 +175,31 @@ export class Tiering {
 
   constructor(deps: TieringDeps) {
     this.#deps = deps;
-    const { log, segments, committed, reader, finder, repairLock, options } = deps;
+    const { appender, segments, committed, reader, finder, repairLock, options } = deps;
     const emptied = (entry: Entry): Entry => {
-      if (log.control.featureLevel < TOPICS_LEVEL) return entry;
+      if (appender.control.featureLevel < TOPICS_LEVEL) return entry;
       return withoutRemoved(
         entry,
-        isRemovedIn({ topics: committed.table, lowestOffset: log.lowestOffset }),
+        isRemovedIn({ topics: committed.table, lowestOffset: deps.start.lowestOffset }),
       );
     };
     const fetcher = (this.#fetcher = new Fetcher(options, emptied));
     this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
     const { clock, observer } = options;
-    this.#lost = new LostSegments({ log, segments, fetcher, clock, observer });
+    this.#lost = new LostSegments({ appender, segments, fetcher, clock, observer });
     const reads = new ColdReads({
       segments,
       committed,
       fetcher,
       clock,
-      logStartIndex: () => log.control.logStart.index,
+      logStartIndex: () => appender.control.logStart.index,
       spansOf: (segment, id) => readNewest(options.disk, segment, id),
       fetchBack: () => this.#moveNow("fetch").catch((error: unknown) => this.#report(error)),
     });
     this.reader = reader.withCold(reads);
     this.finder = finder.withCold(reads);
     this.#moves = new Moves({
-      log,
+      appender,
       segments,
       committed,
       reader,
@@ -248,7 +252,7 @@ export class Tiering {
 
   get status(): TieringStatus {
     const sizes = { localBytes: 0, indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0 };
-    const startIndex = this.#deps.log.control.logStart.index;
+    const startIndex = this.#deps.appender.control.logStart.index;
     for (const segment of this.#deps.segments.all) {
       const { cold, sizeBytes } = segment;
       sizes.localBytes += cold?.keptBytes ?? sizeBytes;
@@ -342,13 +346,13 @@ export class Tiering {
   }
 
   async #evictOne(source: ColdSource): Promise<boolean> {
-    const { segments, committed, log, reclaim, options } = this.#deps;
+    const { segments, committed, appender, reclaim, options } = this.#deps;
     const { localBytes, indexBytes, coldSegments } = this.status;
     const fits = this.#localBytes === 0 || localBytes + indexBytes <= this.#localBytes;
     if (fits || coldSegments >= limits.coldSegmentsMax) return false;
     const isEvictable = (each: Segment): boolean =>
       !each.isCold &&
-      each.end.index <= Math.min(committed.index, log.commitIndex) &&
+      each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
     // The last closed segment stays too. If the `.side` file of the active one is damaged, recovery
@@ -492,13 +496,13 @@ export class Tiering {
   }
 
   #mayFetch(segment: Segment): boolean {
-    const { segments, log } = this.#deps;
+    const { segments, appender } = this.#deps;
     const { end } = segment;
     // After a join, an empty active segment follows a cold one. The fetched file can be larger than
     // the active one's `.side` file says. Recovery would conclude that the earlier segment has
     // continued to grow after an interrupted roll, and would delete the active one.
     const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
-    return end.index > log.control.logStart.index && isFollowed && this.#mayMove(segment);
+    return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
   }
 
   #mayMove(segment: Segment): boolean {

@@ -30,7 +30,7 @@ export class CommittedEntries {
 
   /** The last committed entry on this disk. The other servers may have committed later ones. */
   get lastIndex(): number {
-    const { commitIndex, syncedIndex } = this.#deps.log;
+    const { commitIndex, syncedIndex } = this.#deps.appender;
     return Math.min(commitIndex, syncedIndex);
   }
 

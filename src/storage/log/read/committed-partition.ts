@@ -13,7 +13,7 @@ import { isUntracked } from "./transaction-filter.ts";
 /** How often one read begins again because of a switch. Only a replica that catches up has so many. */
 const ROUTES_MAX = 8;
 
-/** The records of one partition. `Log` has the same methods for `default`. */
+/** The records of one partition. `LogRecords` has the same methods for `default`. */
 export interface PartitionReads {
   /** The first readable offset. */
   readonly lowestOffset: number;

@@ -60,10 +60,10 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
 }
 
 /** What `Partitions` needs of a `Log`. */
-interface Source extends PartitionReads {
-  readonly syncedOffset: number;
+interface Source {
+  readonly entries: { readonly syncedOffset: number };
   readonly committedTopics: CommittedTopics;
-  partition(partition: Partition): PartitionRecords;
+  readonly records: PartitionReads & { partition(partition: Partition): PartitionRecords };
 }
 
 /** The committed records of all partitions of a log. */
@@ -72,14 +72,14 @@ export class Partitions {
   readonly #log: Source;
 
   /** `defaultEnd` is the high watermark of `default`. Without replicas, durable means committed. */
-  constructor(log: Source, defaultEnd: () => number = () => log.syncedOffset) {
+  constructor(log: Source, defaultEnd: () => number = () => log.entries.syncedOffset) {
     this.#log = log;
-    this.default = new DefaultRecords(log, defaultEnd);
+    this.default = new DefaultRecords(log.records, defaultEnd);
   }
 
   /** `id` is a result of `partitionNamed`. */
   recordsOf(id: PartitionId): PartitionRecords {
-    return id instanceof Partition ? this.#log.partition(id) : this.default;
+    return id instanceof Partition ? this.#log.records.partition(id) : this.default;
   }
 
   /** As `RecordCounts.count`; 0 for an unknown partition. */

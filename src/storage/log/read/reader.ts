@@ -207,17 +207,6 @@ export class Reader {
     return low < this.#segments.active.end.offset ? low : undefined;
   }
 
-  /** The term of an entry in the log, or of the entry before the first one. */
-  async termAt(index: number): Promise<number | undefined> {
-    const segment = this.#segments.forIndex(index);
-    if (segment === undefined) {
-      const { first } = this.#segments;
-      return index === first.firstIndex - 1 ? first.head.previousTerm : undefined;
-    }
-    if (index >= segment.end.index) return undefined;
-    return (await segment.indexes()).offsets.rowForIndex(index)?.term;
-  }
-
   async #searchFrom(start: Segment | undefined, search: Search): Promise<void> {
     let segment = start ?? this.#segments.first;
     for (;;) {

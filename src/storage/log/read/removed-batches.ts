@@ -18,12 +18,14 @@ export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "
   readonly isCopy: boolean;
 }
 
+type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "start">;
+
 /**
  * The deleted and compacted batches of some topics, those of their copies, and optionally those of deleted
  * topics, in no order. Damaged batches are left out. A batch can have records that are not removed.
  */
 export async function* removedBatches(
-  deps: LogParts,
+  deps: RemovedBatchesDeps,
   topicIds: readonly number[],
   withDeleted: boolean,
 ): AsyncGenerator<StoredBatch, void> {
@@ -59,9 +61,9 @@ export async function* removedBatches(
   }
 }
 
-async function* removedOfDefault(deps: LogParts): AsyncGenerator<StoredBatch, void> {
-  const { log, segments, reader } = deps;
-  const limitOffset = log.lowestOffset;
+async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<StoredBatch, void> {
+  const { start, segments, reader } = deps;
+  const limitOffset = start.lowestOffset;
   for (let offset = 0; ;) {
     const { first } = segments;
     offset = Math.max(offset, first.start.offset);

@@ -1,11 +1,10 @@
-import { decodeConfiguration, ENTRY_TYPE } from "#base";
-import type { Configuration, Entry } from "#base";
+import { ENTRY_TYPE } from "#base";
+import type { Entry } from "#base";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
 import { withPayload } from "../format/entry.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import type { LogStart } from "../format/log-start.ts";
-import type { TermRun } from "../segment/indexes.ts";
 import type { DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -35,43 +34,6 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
   return control;
 }
 
-export interface ConfigurationAt {
-  readonly index: number;
-  readonly configuration: Configuration;
-}
-
-/**
- * The last configuration set by an entry in (`afterIndex`, `upToIndex`]. Reads backwards and stops
- * early, because the `.side` file of a segment has the configuration before it.
- */
-export async function lastConfiguration(
-  segments: SegmentList,
-  afterIndex: number,
-  upToIndex: number,
-): Promise<ConfigurationAt | undefined> {
-  // A cold segment is committed, so `upToIndex` is its last entry, and the next segment has the state there.
-  const lastIndex = upToIndex + (segments.forIndex(upToIndex)?.isCold === true ? 1 : 0);
-  for (const segment of [...segments.all].reverse()) {
-    if (segment.firstIndex > lastIndex) continue;
-    let found: ConfigurationAt | undefined;
-    await segment.scan({
-      onEntry: ({ index, type, payload }) => {
-        if (index > upToIndex) return true;
-        if (type !== ENTRY_TYPE.configuration || index <= afterIndex) return undefined;
-        found = { index, configuration: decodeConfiguration(payload) };
-        return undefined;
-      },
-    });
-    if (found !== undefined) return found;
-    const side = await segment.readSide();
-    if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
-    if (side.configurationIndex <= upToIndex) {
-      return { index: side.configurationIndex, configuration: side.configuration };
-    }
-  }
-  return undefined;
-}
-
 /**
  * The log start that is in effect after the entry `upToIndex`. Reads at most one segment, because
  * its `.side` file has the state before it. Undefined if it cannot be read.
@@ -90,26 +52,6 @@ export async function lastLogStart(
     },
   });
   return start;
-}
-
-/**
- * The terms of a whole log, oldest first, starting with the term of the entry before the first one.
- * Segment heads show most changes; only segments with a change inside need their index, so the cost
- * does not depend on the length of the log.
- */
-export async function termRunsOf(segments: SegmentList): Promise<TermRun[]> {
-  const { head } = segments.first;
-  const runs: TermRun[] = [{ fromIndex: head.firstIndex - 1, term: head.previousTerm }];
-  let term = head.previousTerm;
-  for (const segment of [...segments.all]) {
-    if (segment.end.term === term) continue;
-    for (const run of segment.cold?.termRuns ?? (await segment.indexes()).offsets.termRuns()) {
-      if (run.term !== term) runs.push(run);
-      term = run.term;
-    }
-    if (!segment.isCold) segments.markIndexesUsed(segment);
-  }
-  return runs;
 }
 
 /**

@@ -1,271 +1,258 @@
-import { hasCode, isSoleVoter, ProglogError } from "#base";
-import type { Configuration, Entry } from "#base";
-import type { Disk, DiskFile } from "../disk/disk.ts";
-import { FENCE_BYTES, frameOf, writeFence } from "../format/entry.ts";
-import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import { Replacement } from "../segment/replacement.ts";
-import type { CheckedFile } from "../segment/replacement.ts";
-import { continues, cursorAfter } from "../segment/scan.ts";
-import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
-import { damagedFile } from "../segment/segment-files.ts";
+/**
+ * The repair of a log on its disk. Entries that were durable can be damaged later, by a bad sector for
+ * example. A repair writes a second file for the segment, with the intact bytes of the first and the lost
+ * entries from another copy of the log, and renames it over the first. `cluster/replica` decides when
+ * to repair and which copy to ask.
+ *
+ * ## States of a segment
+ *
+ * ```text
+ *  intact ──► damaged, unknown ──► damaged, known ──► copying ──► checked ──► installed (intact)
+ *                    ▲        a scan     ▲       `run`   │   fsync,   │    rename,
+ *                    │        finds it   └── any error ──┴── scan ────┘    fsync of the directory
+ *                    └── a restart, from any state before "installed"
+ * ```
+ *
+ * A scan is a read, the scrub, `verify`, or a start. What is known is only in memory (`Segment.damage`).
+ *
+ * A sealed segment is repaired beside appends. The active one is copied beside them too, but is
+ * checked and installed while nothing is appended: the copy must have the last entry, and the appender
+ * must continue in the new file.
+ *
+ * ## Invariants
+ *
+ * - **A repair loses no intact entry up to `keepIndex`.** The old file is only read. The new one gets its
+ *   name after an fsync, and after a scan that has found no damage and the expected last entry.
+ * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at
+ *   the offset where the intact entries continue (`Rebuild`). That they are the same entries follows from
+ *   Raft: the source returns only committed ones, and all replicas have the same at an index.
+ * - **An outdated copy is never installed.** It would bring truncated entries back, or undo a rewrite.
+ *   `RepairLock` refuses it after a truncation. For a sealed segment, `Segment.life` shows whether the file
+ *   was replaced meanwhile. The active segment is not rewritten, so it is enough that it is still active.
+ * - **The segment is not deleted during its repair.** Retention skips it (`isRepairing`). Otherwise the
+ *   rename could create a file for a segment that the log no longer has.
+ * - **A state without the lost entries is not stored** while other replicas have them: see
+ *   `AppendedState.awaitsRepair`. So a replay of the repaired active segment gives the right state.
+ * - **The topics include the repaired entries.** A start that skips damaged entries computes wrong topics,
+ *   and `CommittedTopics.lacksEntries` says so. A repair reads them again (`CommittedState`).
+ *
+ * ## A worked failure
+ *
+ * The active segment of a follower has the entries 101 to 140, and the commit index is 130. The power
+ * fails, and the 4,096 bytes with the entries 117 and 118 are destroyed. Entry 118 deleted a topic.
+ *
+ * 1. The start scans the segment. A later fence says that 117 and 118 were durable, so they are damage
+ *    and not an incomplete write. They are skipped: the topic still exists, and `lacksEntries` is true.
+ * 2. The replica is marked as damaged, and calls `run` with a `keepIndex` of 130.
+ * 3. `Rebuild` copies the entries 101 to 116 to `….log.repair.tmp`, and gets 117 and 118 from the leader.
+ *    They take 3,968 bytes, so two fences of 64 bytes fill the gap. It then copies 119 to 140.
+ * 4. The power fails again. The next start deletes the `.tmp` file, and repeats steps 1 to 3.
+ * 5. While nothing is appended, the copy is fsynced, scanned and renamed, and the directory is fsynced.
+ * 6. The appender opens the new file, and the state is replayed from the `.side` file. The committed topics
+ *    are read again up to entry 130. The topic is deleted, and `lacksEntries` is false.
+ *
+ * If entry 135 were damaged too, the copy would end with 134. Entries above `keepIndex` may be
+ * uncommitted, so no source would return them. The leader sends its own entries from 135 on.
+ *
+ * ## After a crash
+ *
+ * No file records that a repair is running, and a start never continues one.
+ *
+ * | last step before the crash              | what the next start finds                                        |
+ * | --------------------------------------- | ---------------------------------------------------------------- |
+ * | the copy is written, partly or wholly   | The damaged file. It deletes the copy, like every `.tmp` file.   |
+ * | the synced mark is lowered (only if the | The same. The mark is only a lower bound of what was durable,    |
+ * | copy of the active segment ends early)  | and requests no truncation.                                      |
+ * | the index files are deleted             | The same. Indexes are rebuilt by a scan when they are needed.    |
+ * | the copy is renamed                     | The repaired file; after a power failure, perhaps the damaged one. |
+ * | the directory is fsynced                | The repaired file. All later steps change only memory.           |
+ *
+ * If the damaged file is there, its damage must be found again. A start scans the active segment unless
+ * the log was closed cleanly. Damage in a sealed one waits for the next scan that meets it.
+ */
+import { hasCode } from "#base";
+import type { Entry } from "#base";
+import type { Appender } from "../appender.ts";
+import type { Reclaim } from "../cleanup/reclaim.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
+import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
+import type { TailCache } from "../read/tail-cache.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
+import { lossesBefore, lossesIn } from "../segment/damage.ts";
+import type { DamagedRange } from "../segment/scan.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { CommittedState } from "./committed-state.ts";
+import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
+import type { RecoveryReport } from "./recovery.ts";
+import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
 
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
-export type InTurn = (work: () => Promise<void>) => Promise<void>;
-
-/** Whether other replicas have the log, so that its lost entries come back. */
-export function isShared(configuration: Configuration, { replicaId }: ResolvedLogOptions): boolean {
-  return !isSoleVoter(configuration, replicaId || (configuration.voters[0]?.replicaId ?? 0));
-}
+export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 
 /** For callers that do not append during a repair. */
-export const atOnce: InTurn = (work) => work();
+const atOnce: Exclusively = (work) => work();
 
-/**
- * Separates two operations on the files of sealed segments: replacing a segment by its repaired
- * copy, and truncating the end of the log. A copy started before a truncation would restore
- * truncated entries, or replace the file that the writer has open; later entries would then be
- * written to a deleted file.
- */
-export class RepairLock {
-  /** Incremented when a truncation begins and when it ends. */
-  #cuts = 0;
-  #isCutting = false;
-  #placing: Promise<unknown> = Promise.resolve();
+export interface LogRepairDeps {
+  readonly disk: Disk;
+  readonly recovery: RecoveryReport;
+  readonly stateFile: Pick<StateFile, "lowerMark">;
+  readonly segments: SegmentList;
+  readonly tail: Pick<TailCache, "clear">;
+  readonly start: VisibleStart;
+  readonly committed: Pick<CommittedTopics, "awaitsEntries">;
+  readonly committedState: CommittedState;
+  readonly appender: Pick<Appender, "commitIndex" | "exclusively" | "restart">;
+  readonly repairLock: RepairLock;
+  readonly reclaim: Pick<Reclaim, "lookAgain" | "release">;
+}
 
-  /** Changes with every truncation. */
-  get cuts(): number {
-    return this.#cuts;
+/** `log.repairs`: the known damage of a log, and its repair. */
+export class LogRepair {
+  /** What opening the log has found. */
+  readonly recovery: RecoveryReport;
+  readonly #deps: LogRepairDeps;
+  #repairing: Segment | undefined;
+
+  constructor(deps: LogRepairDeps) {
+    this.recovery = deps.recovery;
+    this.#deps = deps;
   }
 
-  /** Whether a truncation is running, or has run since `cuts` was read. */
-  hasCutSince(cuts: number): boolean {
-    return cuts !== this.#cuts || this.#isCutting;
+  /** Known damage that is not repaired yet, oldest first. */
+  get damage(): readonly DamagedRange[] {
+    const { segments, start } = this.#deps;
+    const { all, active } = segments;
+    return all.flatMap((each) => lossesIn(each, each === active ? 0 : start.index));
   }
 
-  /** Truncates after the current replacement is done. Replacements prepared before are refused. */
-  async cut(work: () => Promise<void>): Promise<void> {
-    this.#cuts++;
-    this.#isCutting = true;
-    await this.#placing;
-    try {
-      await work();
-    } finally {
-      this.#isCutting = false;
-      this.#cuts++;
+  /** Damage in the active segment. If a start or a replay has skipped it, the side state lacks its entries. */
+  get tailDamage(): readonly DamagedRange[] {
+    return lossesIn(this.#deps.segments.active);
+  }
+
+  /** Damage before the log start. No reader meets it, but a new server does: it copies whole segments. */
+  get hiddenDamage(): readonly DamagedRange[] {
+    const { segments, start } = this.#deps;
+    return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
+  }
+
+  /** Whether the segment must not be deleted now. */
+  isRepairing(segment: Segment): boolean {
+    return segment === this.#repairing;
+  }
+
+  /** Reads all frames on the disk at full speed. Notes the damaged ranges, and returns them by file. */
+  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    const damaged = new Map<string, readonly DamagedRange[]>();
+    for (const segment of [...this.#deps.segments.all]) {
+      if (segment.isCold) continue;
+      const { life } = segment;
+      const { damage } = await segment.scan({ signal });
+      if (life === segment.life) segment.noteDamage(damage);
+      if (damage.length > 0) damaged.set(segment.path("log"), damage);
     }
+    return damaged;
   }
 
   /**
-   * Changes the files of a segment, one at a time. Throws `UNAVAILABLE` if the log was truncated
-   * since `cuts` was read, or if `cuts` is false because a new segment is active.
+   * Repairs the oldest damaged segment with entries from `source`, segments with hidden damage last.
+   * Returns false if there is no damage. In the active segment, everything from the first damaged
+   * entry above `keepIndex` is truncated. Only one call may run at a time.
+   *
+   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
+   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
    */
-  async place(cuts: number | false, work: () => Promise<void>): Promise<void> {
-    const placed = this.#placing.then(() => {
-      if (cuts !== false && !this.hasCutSince(cuts)) return work();
-      throw changedMeanwhile();
-    });
-    this.#placing = placed.catch(() => undefined);
-    await placed;
-  }
-}
-
-/** The error if a segment was changed while its new file was written. */
-export function changedMeanwhile(): ProglogError {
-  const message = "the end of the log, or this segment, was changed while its copy was written";
-  return new ProglogError("UNAVAILABLE", message);
-}
-
-/**
- * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has
- * none.
- */
-export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
-
-export interface RebuildOptions {
-  readonly sealed: boolean;
-  readonly source: EntrySource;
-  readonly keepIndex: number;
-  /** The received entries are added to this list. */
-  readonly kept?: Entry[] | undefined;
-}
-
-interface Gap {
-  readonly range: DamagedRange;
-  readonly before: Cursor;
-}
-
-/**
- * Rebuilds a damaged segment in a second file. Intact data is copied, and lost entries come from
- * another replica.
- *
- * The lost range consisted of entries and fences, so the same entries and as many fences fill it
- * exactly, and a sealed segment keeps its length. It gets another one if the other replica no longer
- * has removed records.
- */
-export class Rebuild {
-  readonly #segment: Segment;
-  readonly #sealed: boolean;
-  readonly #file: Replacement;
-  /** The position up to which the old file was copied. */
-  #taken = 0;
-  #cut: Cursor | undefined;
-  /** Set if nothing can be appended to the segment. */
-  #checked: CheckedFile | undefined;
-
-  private constructor(segment: Segment, sealed: boolean, file: Replacement) {
-    this.#segment = segment;
-    this.#sealed = sealed;
-    this.#file = file;
+  async run(
+    source: EntrySource,
+    keepIndex: number,
+    exclusively: Exclusively = atOnce,
+  ): Promise<boolean> {
+    const { segments, reclaim } = this.#deps;
+    const [first = this.hiddenDamage[0]] = this.damage;
+    const segment = first && segments.all.find(({ damage }) => damage.includes(first));
+    if (segment === undefined) return false;
+    await reclaim.release((each) => each === segment);
+    this.#repairing = segment;
+    const sealed = segment !== segments.active;
+    // A sealed segment cannot end early, because the next one continues it.
+    const options = { sealed, source, keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex };
+    await this.#repair(segment, options, exclusively).finally(() => (this.#repairing = undefined));
+    return true;
   }
 
-  /**
-   * Fills all damaged ranges of the segment. Throws `DATA_LOSS` if the received entries do not fit,
-   * and errors of the source. After the first damaged entry above `keepIndex`, everything is
-   * dropped.
-   */
-  static async prepare(disk: Disk, segment: Segment, options: RebuildOptions): Promise<Rebuild> {
-    const gaps = await findGaps(segment);
-    const file = await Replacement.open(disk, segment, "repair");
-    const rebuild = new Rebuild(segment, options.sealed, file);
+  async #repair(
+    segment: Segment,
+    options: RebuildOptions,
+    exclusively: Exclusively,
+  ): Promise<void> {
+    const { disk, segments, repairLock, committed, committedState, reclaim } = this.#deps;
+    const { cuts } = repairLock;
+    const { life } = segment;
+    const repaired: Entry[] = [];
+    const kept = committed.awaitsEntries ? repaired : undefined;
+    const rebuild = await Rebuild.prepare(disk, segment, { ...options, kept });
     try {
-      for (const gap of gaps) {
-        if (rebuild.#cut !== undefined) break;
-        await rebuild.#copyTo(gap.range.position);
-        await rebuild.#fill(gap, options);
+      if (options.sealed) {
+        await repairLock.change(cuts, async () => {
+          if (segment.life !== life) throw changedMeanwhile();
+          // The topics come first. The replica can commit these entries as soon as it can read them,
+          // and readers must then find them in the topics.
+          await committedState.completeTopics(repaired);
+          await rebuild.install();
+        });
+        // The source may still have had records that are removed or erased.
+        reclaim.lookAgain();
+      } else {
+        const isActive = (): boolean => segment === segments.active;
+        const install = (): Promise<void> => this.#installActive(rebuild);
+        await exclusively(() => repairLock.change(isActive() && cuts, install));
       }
-      if (options.sealed) rebuild.#checked = await rebuild.#complete();
-      // Entries written meanwhile are copied in `place`, when nothing is appended.
-      else if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
-      return rebuild;
+      await this.#raiseStart();
     } catch (error) {
       await rebuild.drop();
       throw error;
     }
   }
 
-  /** The new end of the segment if it had to be truncated. */
-  get cut(): Cursor | undefined {
-    return this.#cut;
-  }
-
-  /** Copies what was appended since, and replaces the old file. Durable when it resolves. */
-  async place(): Promise<ScanResult> {
-    const checked = this.#checked ?? (await this.#complete());
-    await this.#segment.replaceFile(checked, () => this.#file.putInPlace());
-    return checked.result;
-  }
-
-  async #complete(): Promise<CheckedFile> {
-    const { sizeBytes, end } = this.#segment;
-    if (this.#cut === undefined) await this.#copyTo(sizeBytes);
-    // A fence at the end shows that a sealed segment with another length is complete.
-    if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
-    const checked = await this.#file.check(this.#cut ?? end);
-    if (checked === undefined) throw lost(this.#segment, "the copy is incomplete");
-    return checked;
-  }
-
-  /** Deletes the new file, unless it has replaced the old one. */
-  drop(): Promise<void> {
-    return this.#file.drop();
-  }
-
-  async #copyTo(position: number): Promise<void> {
-    await this.#segment.withFile(async (old) => {
-      while (this.#taken < position) {
-        const bytes = new Uint8Array(Math.min(limits.scanChunkBytes, position - this.#taken));
-        const read = await old.read(bytes, this.#taken);
-        if (read === 0) throw lost(this.#segment, "the file became shorter");
-        await this.#file.write(bytes.subarray(0, read));
-        this.#taken += read;
+  async #installActive(rebuild: Rebuild): Promise<void> {
+    const { disk, segments, stateFile, tail, appender, committedState } = this.#deps;
+    const { active } = segments;
+    const refused = await appender.exclusively(async () => {
+      // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
+      if (rebuild.cut !== undefined) {
+        const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);
+        await durably(stateFile.lowerMark({ ...mark, cutting: false }));
       }
+      const result = await rebuild.install().catch(refusalOf);
+      if ("refusal" in result) return result;
+      active.shrink(result.endPosition, result.cursor);
+      tail.clear();
+      await appender.restart(await disk.open(active.path("log"), "write"));
+      // Entries about topics may have been among the repaired ones.
+      await committedState.restoreTopics(appender.commitIndex);
+      return undefined;
     });
+    if (refused !== undefined) throw refused.refusal;
   }
 
-  async #fill({ range, before }: Gap, { source, keepIndex, kept }: RebuildOptions): Promise<void> {
-    const start = this.#file.writtenBytes;
-    const last = Math.min(range.toIndex, keepIndex);
-    let cursor: Cursor = before;
-    while (cursor.index <= last) {
-      const entries = await source(cursor.index, last);
-      if (entries.length === 0)
-        throw lost(this.#segment, "no other server has the missing entries");
-      for (const entry of entries) {
-        if (!continues(entry, cursor))
-          throw lost(this.#segment, "the received entries do not continue the log");
-        await this.#file.write(frameOf(entry));
-        kept?.push(entry);
-        cursor = cursorAfter(entry);
-      }
-    }
-    const whole = last === range.toIndex;
-    if (whole && cursor.offset !== range.toOffset) {
-      throw lost(this.#segment, "the received entries do not end where the next ones start");
-    }
-    if (!whole) this.#cut = cursor;
-    // Fences fill the rest up to the next intact frame; a single one if the length changes.
-    const room = range.endPosition - range.position - (this.#file.writtenBytes - start);
-    const fits = whole && room >= 0 && room % FENCE_BYTES === 0;
-    await this.#file.writeFences(cursor, fits ? room / FENCE_BYTES : 1);
-    this.#taken = range.endPosition;
+  /** The entry that moved the log start may have been among the repaired ones. */
+  async #raiseStart(): Promise<void> {
+    const { repairLock, committedState, appender, start } = this.#deps;
+    const { cuts } = repairLock;
+    const logStart = await committedState.logStartAsOf(appender.commitIndex);
+    // After a truncation, what was read can belong to a log that was replaced.
+    if (logStart !== undefined && cuts === repairLock.cuts) start.raiseTo(logStart);
   }
-}
-
-async function findGaps(segment: Segment): Promise<Gap[]> {
-  const gaps: Gap[] = [];
-  let cursor = segment.start;
-  await segment.scan({
-    onEntry: (entry) => (cursor = cursorAfter(entry)),
-    onDamage: (range) => {
-      const { fromIndex: index, fromOffset: offset } = range;
-      gaps.push({ range, before: { ...cursor, index, offset } });
-    },
-  });
-  return gaps;
-}
-
-/** A failed copy, for example on a full disk, leaves the log unchanged. A failed fsync is final. */
-export function refusalOf(error: unknown): { readonly refusal: unknown } {
-  if (hasCode(error, "STORAGE_FAILED")) throw error;
-  return { refusal: error };
-}
-
-/** Only a start makes a replica wait for its repair. It would lead or append with a wrong state. */
-export function needsRestart(segment: Segment): ProglogError {
-  const what = "is damaged: restart the server, so that the others repair it";
-  return damagedFile(segment.path("log"), what);
-}
-
-function lost(segment: Segment, why: string): ProglogError {
-  return damagedFile(segment.path("log"), `could not be repaired: ${why}`);
 }
 
 /**
- * The damage in a segment that must be repaired. Damaged fences contain no data. Entries before the
- * log start, `fromIndex`, are not needed, and other replicas may have deleted them. In the active
- * segment all entries are needed, because the log's state is computed from them.
+ * Turns an error into a result, because `Appender.exclusively` stops the log after an error. That is right
+ * for a failed fsync of the directory. A failed copy, for example on a full disk, leaves the log unchanged.
  */
-export function lossesIn({ damage }: Segment, fromIndex = 0): readonly DamagedRange[] {
-  return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex >= fromIndex);
-}
-
-/** The damage before the log start `index`. It affects only servers that copy the whole segment. */
-export function lossesBefore({ damage }: Segment, index: number): readonly DamagedRange[] {
-  return damage.filter(({ fence, toIndex }) => fence === undefined && toIndex < index);
-}
-
-/** Rewrites damaged fences in place; the caller fsyncs. Other damage is unchanged. */
-export async function rewriteFences(
-  file: DiskFile,
-  damage: readonly DamagedRange[],
-  salt: Uint8Array,
-): Promise<void> {
-  for (const { fence, position } of damage) {
-    if (fence === undefined) continue;
-    const bytes = new Uint8Array(FENCE_BYTES);
-    writeFence(bytes, 0, fence, salt);
-    await file.write(bytes, position);
-  }
+function refusalOf(error: unknown): { readonly refusal: unknown } {
+  if (hasCode(error, "STORAGE_FAILED")) throw error;
+  return { refusal: error };
 }

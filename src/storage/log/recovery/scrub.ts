@@ -2,11 +2,11 @@ import { BackgroundLoop, errorText } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { rewriteFences } from "../segment/damage.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import { changedMeanwhile, rewriteFences } from "./repair.ts";
-import type { RepairLock } from "./repair.ts";
+import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
 
 interface Progress {
   readonly segment: Segment;
@@ -75,19 +75,6 @@ export class Scrub {
     return this.#at === undefined;
   }
 
-  /** Checks all segments on the disk at full speed, and returns the damaged ranges by file. */
-  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    const damaged = new Map<string, readonly DamagedRange[]>();
-    for (const segment of [...this.#segments.all]) {
-      if (segment.isCold) continue;
-      const { life } = segment;
-      const { damage } = await segment.scan({ signal });
-      if (life === segment.life) segment.noteDamage(damage);
-      if (damage.length > 0) damaged.set(segment.path("log"), damage);
-    }
-    return damaged;
-  }
-
   #report(at: Progress, range: DamagedRange): void {
     if (range.fence === undefined) at.damage.push(range);
     this.#options.observer.count("log_scrub_damaged_ranges_total");
@@ -101,7 +88,7 @@ export class Scrub {
 
   async #mendFences({ segment, life }: Progress, damage: readonly DamagedRange[]): Promise<void> {
     const { disk, observer } = this.#options;
-    await this.#repairLock.place(this.#repairLock.cuts, async () => {
+    await this.#repairLock.change(this.#repairLock.cuts, async () => {
       if (segment.life !== life) throw changedMeanwhile();
       const file = await disk.open(segment.path("log"), "write");
       try {

@@ -1,3 +1,4 @@
+/** The steps of `LogTruncation` on the files, and how a start completes them after a crash. */
 import { join } from "node:path";
 import { assert } from "#base";
 import { linkTo, removeCold } from "../cold/files.ts";
@@ -10,10 +11,8 @@ import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-f
 import type { ResolvedLogOptions } from "../options.ts";
 import {
   COLD_FILE,
-  DELETIONS_FILE,
   INSTALL_FILE,
   listFiles,
-  readReplaceable,
   readWhole,
   removeSegmentFiles,
   segmentPath,
@@ -56,7 +55,7 @@ export async function finishCut(
  * it. The truncation may remove the log start entry that explains why the earlier segments are
  * missing.
  */
-export async function forgetFront(
+export async function forgetPredecessor(
   { disk, directory }: ResolvedLogOptions,
   first: Segment,
 ): Promise<void> {
@@ -70,7 +69,7 @@ export async function forgetFront(
  * Writes a `.side` file that a truncation needs. If the disk is full, nothing has changed, and the
  * error is `RESOURCE_EXHAUSTED`.
  */
-async function writeBeforeCut(
+export async function writeBeforeCut(
   disk: Disk,
   directory: string,
   path: string,
@@ -152,22 +151,4 @@ async function readMarker(options: ResolvedLogOptions, first: number): Promise<S
   const pending = await readWhole(disk, join(directory, INSTALL_FILE));
   const bytes = pending ?? (await readWhole(disk, segmentPath(directory, first, "side")));
   return bytes && decodeSide(bytes);
-}
-
-/** The state that an embedded log has saved before a truncation. */
-export async function readDeletions({
-  disk,
-  directory,
-}: ResolvedLogOptions): Promise<Side | undefined> {
-  const bytes = await readReplaceable(disk, join(directory, DELETIONS_FILE));
-  return bytes && decodeSide(bytes);
-}
-
-export function writeDeletions({ disk, directory }: ResolvedLogOptions, side: Side): Promise<void> {
-  return writeBeforeCut(disk, directory, join(directory, DELETIONS_FILE), side);
-}
-
-export async function removeDeletions({ disk, directory }: ResolvedLogOptions): Promise<void> {
-  await unlinkIfThere(disk, join(directory, DELETIONS_FILE));
-  await durably(disk.syncDirectory(directory));
 }

@@ -14,7 +14,7 @@ import type { SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { replay } from "../recovery/history.ts";
 import { skipLostTopics } from "../recovery/lost-topics.ts";
-import { isShared, lossesIn, rewriteFences } from "../recovery/repair.ts";
+import { isShared, lossesIn, rewriteFences } from "./damage.ts";
 import { Indexes } from "./indexes.ts";
 import { PartsIndex } from "./parts-index.ts";
 import type { DamagedRange, ScanResult } from "./scan.ts";

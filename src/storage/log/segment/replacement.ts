@@ -116,7 +116,7 @@ export class Replacement {
   }
 
   /** Renames the file to that of the segment. See `Segment.replaceFile`. */
-  async putInPlace(): Promise<void> {
+  async install(): Promise<void> {
     await this.#close();
     await this.#segment.removeIndexes();
     await this.#disk.rename(this.#path, this.#segment.path("log"));

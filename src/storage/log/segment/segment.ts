@@ -159,13 +159,13 @@ export class Segment {
   }
 
   /**
-   * Replaces the file by a checked one, which `putInPlace` renames. Readers with positions wait
+   * Replaces the file by a checked one, which `install` renames. Readers with positions wait
    * meanwhile; others finish on the old file. Durable when it resolves.
    */
-  replaceFile({ sizeBytes, indexes }: NewFile, putInPlace: () => Promise<void>): Promise<void> {
+  replaceFile({ sizeBytes, indexes }: NewFile, install: () => Promise<void>): Promise<void> {
     const replace = async (): Promise<void> => {
       const change = async (): Promise<void> => {
-        await putInPlace();
+        await install();
         const forgotten = this.#files.forget(this.path("log"));
         this.#life++;
         this.#sizeBytes = sizeBytes;
@@ -182,16 +182,16 @@ export class Segment {
     return this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
   }
 
-  /** Replaces the `.kept` file by calling `placeKept`, and then deletes the `.log` file if it is still there. */
+  /** Replaces the `.kept` file by calling `installKept`, and then deletes the `.log` file if it is still there. */
   async makeCold(
     row: ColdRow,
     kept: KeptFile | undefined,
-    placeKept: () => Promise<void>,
+    installKept: () => Promise<void>,
   ): Promise<void> {
     const { isCold: wasCold } = this;
     const sync = (): Promise<void> => durably(this.#disk.syncDirectory(this.directory));
     const replace = async (): Promise<void> => {
-      await placeKept();
+      await installKept();
       await this.#files.forget(this.path("kept"));
       if (!wasCold) {
         if (kept !== undefined) await sync();
@@ -287,7 +287,7 @@ export class Segment {
    * The position of an entry's frame, and the state before it. Damaged ranges have a position only
    * for their first entry; for the others, and for missing entries, throws `DATA_LOSS`.
    */
-  async placeBefore(
+  async positionBefore(
     index: number,
   ): Promise<{ readonly position: number; readonly before: Cursor }> {
     let position: number | undefined;

@@ -1,0 +1,78 @@
+import type { Entry } from "#base";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { withoutErased } from "../topics/erasures.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import type { BatchFinder } from "./batch-finder.ts";
+import { CommittedPartition, type PartitionReads } from "./committed-partition.ts";
+import { type ReadBatchesOptions, type Reader, readTwice } from "./reader.ts";
+import type { TailCache } from "./tail-cache.ts";
+import type { VisibleStart } from "./visible-start.ts";
+
+export interface LogRecordsDeps {
+  readonly start: VisibleStart;
+  readonly committed: CommittedTopics;
+  readonly tail: TailCache;
+  /** These two also read cold segments. */
+  readonly reader: Reader;
+  readonly finder: BatchFinder;
+}
+
+/** `log.records`: the records of `default` by offset, and through `partition` those of the other topics. */
+export class LogRecords implements PartitionReads {
+  readonly #start: VisibleStart;
+  readonly #committed: CommittedTopics;
+  readonly #tail: TailCache;
+  readonly #reader: Reader;
+  readonly #finder: BatchFinder;
+
+  constructor(deps: LogRecordsDeps) {
+    this.#start = deps.start;
+    this.#committed = deps.committed;
+    this.#tail = deps.tail;
+    this.#reader = deps.reader;
+    this.#finder = deps.finder;
+  }
+
+  /** The committed records of a partition. */
+  partition(partition: Partition): CommittedPartition {
+    return new CommittedPartition(partition, this.#committed, this.#tail, this.#finder);
+  }
+
+  /** The first readable offset. */
+  get lowestOffset(): number {
+    return this.#start.lowestOffset;
+  }
+
+  /** Returns batches from memory, or undefined if a disk read is needed. */
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    return this.#tail.read(offset, options.limitOffset, options.maxBytes);
+  }
+
+  /**
+   * Returns whole batches with records in `[offset, limitOffset)`; the first may start before
+   * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
+   * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
+   */
+  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
+    return withoutErased(DEFAULT_PARTITION, batches, this.#committed.table.erasures);
+  }
+
+  /** The entry with the record at `offset`; undefined after the end of the log. */
+  async entryAt(offset: number): Promise<Entry | undefined> {
+    return this.#retried(offset, () => this.#reader.entryAt(offset));
+  }
+
+  /**
+   * The first offset of the first batch appended at or after a time; undefined if there is none.
+   */
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    const found = await this.#reader.offsetAtTime(timestampMs, this.lowestOffset);
+    return found === undefined ? undefined : Math.max(found, this.lowestOffset);
+  }
+
+  #retried<T>(offset: number, read: () => Promise<T>): Promise<T> {
+    return readTwice(offset, () => this.lowestOffset, read);
+  }
+}

@@ -1,0 +1,160 @@
+import { join } from "node:path";
+import { assert } from "#base";
+import type { Appender } from "../appender.ts";
+import type { TopicRetention } from "../cleanup/topic-retention.ts";
+import { stageCold } from "../cold/files.ts";
+import type { ColdPacks } from "../cold/source.ts";
+import type { Tiering } from "../cold/tiering.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { ColdRow } from "../format/cold-list.ts";
+import { decodeSide, type PrefixMarker } from "../format/side-file.ts";
+import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { TailCache } from "../read/tail-cache.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
+import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "../segment/segment-files.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { closingSide, type Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+import type { RepairLock } from "./repair-lock.ts";
+import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation.ts";
+
+export interface LogTruncationDeps {
+  readonly options: ResolvedLogOptions;
+  readonly stateFile: StateFile;
+  readonly segments: SegmentList;
+  readonly tail: TailCache;
+  readonly start: VisibleStart;
+  readonly appendedTopics: TopicTable;
+  readonly committed: CommittedTopics;
+  readonly appender: Appender;
+  readonly repairLock: RepairLock;
+  readonly topicRetention: Pick<TopicRetention, "forgetFirstNeededIndex">;
+  readonly tiering: Pick<Tiering, "reset">;
+}
+
+/**
+ * `log.truncation`: removes the newest entries, or replaces all of them. Both change several files, so they
+ * first store their intent in `raft.state`. After a crash, the next start completes them (`truncation.ts`).
+ */
+export class LogTruncation {
+  readonly #deps: LogTruncationDeps;
+
+  constructor(deps: LogTruncationDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Whether entries are being truncated, also because the disk was full. The appended topics and the
+   * state above the log are incomplete then.
+   */
+  get isRunning(): boolean {
+    return this.#deps.appender.isTruncating;
+  }
+
+  /** Removes all entries from `fromIndex`. None of them may be committed. */
+  async removeFrom(fromIndex: number): Promise<void> {
+    const { appender, segments } = this.#deps;
+    assert(fromIndex > appender.commitIndex, "committed entries are never truncated");
+    assert(fromIndex >= segments.first.firstIndex, "a truncation starts inside the log");
+    await this.#exclusively(async () => {
+      if (fromIndex <= appender.lastIndex) await this.#cut(fromIndex);
+    });
+  }
+
+  /** Replaces the whole log by a prefix marker; the log continues after it. */
+  async reset(marker: PrefixMarker): Promise<void> {
+    await this.#exclusively(() => this.#replaceAll(marker));
+  }
+
+  /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
+  async resetCold(packs: ColdPacks, marker: PrefixMarker): Promise<void> {
+    const { options, segments, appender } = this.#deps;
+    assert(appender.lastIndex === 0, "only an empty log gets cold segments");
+    const { salt } = segments.active.head;
+    const cold = await stageCold(options, packs, { installIndex: marker.firstIndex, salt });
+    await this.#exclusively(() => this.#replaceAll(marker, cold));
+    // An archive has only committed entries.
+    appender.setCommitIndex(appender.lastIndex);
+  }
+
+  /**
+   * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
+   * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
+   */
+  async saveDeletions(): Promise<void> {
+    const { options, segments, appender } = this.#deps;
+    const side = closingSide(options, segments.active, appender);
+    await writeBeforeCut(options.disk, options.directory, this.#deletionsPath, side);
+  }
+
+  /** The log start and the topics before a truncation whose deletions were not repeated yet. */
+  async formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
+    const bytes = await readReplaceable(this.#deps.options.disk, this.#deletionsPath);
+    return bytes && decodeSide(bytes);
+  }
+
+  /** Call this when the deletions are repeated and durable, and before anything else is appended. */
+  async forgetDeletions(): Promise<void> {
+    const { disk, directory } = this.#deps.options;
+    await unlinkIfThere(disk, this.#deletionsPath);
+    await durably(disk.syncDirectory(directory));
+  }
+
+  get #deletionsPath(): string {
+    return join(this.#deps.options.directory, DELETIONS_FILE);
+  }
+
+  /** Runs while nothing is appended, and no file of a segment is replaced. */
+  #exclusively(work: () => Promise<void>): Promise<void> {
+    const { appender, repairLock } = this.#deps;
+    return appender.exclusively(() => repairLock.cut(work));
+  }
+
+  async #cut(fromIndex: number): Promise<void> {
+    const { options, stateFile, segments, appender, tail, start } = this.#deps;
+    const { disk, directory } = options;
+    const syncDirectory = (): Promise<void> => durably(disk.syncDirectory(directory));
+    // Done first, because it is the only step that needs disk space.
+    await forgetPredecessor(options, segments.first);
+    const segment = segments.forIndex(fromIndex) as Segment;
+    const { position, before } = await segment.positionBefore(fromIndex);
+    // The mark says that all entries before it are durable.
+    if (!options.fsync) await durably(appender.file.sync());
+    // A start takes a mark above the end of the log for damage, so the mark is lowered before a file changes.
+    const mark = syncedMarkAt(before, segment.firstIndex, position);
+    await durably(stateFile.lowerMark({ ...mark, cutting: true }));
+    // Newest first, each durably. Otherwise a power failure could leave a gap.
+    const gone = segments.takeAfter(segment).reverse();
+    for (const later of gone) await later.remove(syncDirectory);
+    const file = gone.length === 0 ? appender.file : await disk.open(segment.path("log"), "write");
+    await segment.loadIndexes(appender.control.featureLevel);
+    // Before the file shrinks: a scan that expected the former length would report damage.
+    segment.shrink(position, before);
+    await file.truncate(position);
+    await durably(file.sync());
+    await segment.removeIndexes();
+    await syncDirectory();
+    // Before the next append: at a start, everything after an unfinished truncation is deleted.
+    await durably(stateFile.lowerMark({ ...mark, cutting: false }));
+    tail.cut(fromIndex);
+    await appender.restart(file);
+    start.lowerTo(appender.control.logStart);
+  }
+
+  async #replaceAll(marker: PrefixMarker, cold: readonly ColdRow[] = []): Promise<void> {
+    const { options, stateFile, segments, appender, tail, start, tiering } = this.#deps;
+    const { topicRetention, committed, appendedTopics } = this.#deps;
+    const installed = await installMarker(options, stateFile, marker, cold);
+    for (const old of segments.replaceAll(installed)) await old.forgetFiles();
+    const { active } = segments;
+    tiering.reset();
+    segments.markIndexesUsed(active);
+    tail.clear();
+    start.reset(marker);
+    topicRetention.forgetFirstNeededIndex();
+    await appender.restart(await options.disk.open(active.path("log"), "write"));
+    committed.restore(appendedTopics.encode(), appender.lastIndex);
+  }
+}
