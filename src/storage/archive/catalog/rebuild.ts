@@ -40,7 +40,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   if (objects.length === 0 && listed.length === 0) throw noArchive(store);
   const damaged = new Set<string>();
   const unlessDamaged: UnlessDamaged = async (key, read) => {
-    // The first download may have been spoilt on its way, and a sweep deletes what is left out.
+    // A sweep can delete what is left out. So a pack is read twice before it counts as damaged: the
+    // first download may have been spoilt on its way.
     const found =
       (await retry(read).catch(undefinedIfDamaged)) ??
       (await retry(read).catch(undefinedIfDamaged));
@@ -56,7 +57,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
     !damaged.has(keyOf(row)) && !withdrawn.some((range) => overlaps(row, range));
   let packs: Row[];
   let erasures: readonly KnownErasure[];
-  // Each repetition has fewer packs. An older copy can replace a damaged one.
+  // Reading the erasures can show more damage. The packs are then chosen again, because an older copy
+  // can replace a damaged one. Each repetition has fewer candidates, so this ends.
   do {
     const rows = found.flatMap((row) => (row !== undefined && counts(row) ? row : []));
     packs = choosePacks(rows, listed, tails);
@@ -68,7 +70,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   }
   const names = [...objects.flatMap(({ key }) => nameInKey(key) ?? []), ...listed];
   const lastEpoch = names.reduce((last, { epoch }) => Math.max(last, epoch), 0);
-  // Without a damaged last pack, the archive must not look like a shorter one that is complete.
+  // If the last pack is damaged and left out, the archive would look like a shorter one that is
+  // complete. A goal beyond its end marks it as unfinished.
   const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
   const archiveId = await retry(() => readOnlyCopyId(ports));
   const isOnlyCopy = archiveId !== undefined;
@@ -96,7 +99,11 @@ async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[
   return found.sort(byKey);
 }
 
-/** A claim continues at the archive's end, so what earlier writers stored behind it did not count. */
+/**
+ * The index from which the objects of an epoch did not count. A new writer continues at the
+ * archive's end, so that end was the first index of a later tail. What an earlier writer has stored
+ * beyond it arrived too late.
+ */
 function endFor(epoch: number, listed: readonly ListedTail[]): number {
   const later = listed.filter((object) => object.epoch > epoch);
   return later.reduce((end, { firstIndex }) => Math.min(end, firstIndex), Infinity);
@@ -130,6 +137,7 @@ function choosePacks(
     else if (isNewer(row, last)) packs[packs.length - 1] = row;
   }
   // Packs are uploaded in parallel, so the last one can exist although the one before it failed.
+  // Listing it would make a gap, and would replace the tail that has the entries of that gap.
   const [before, last] = packs.slice(-2);
   if (before !== undefined && last !== undefined && before.after.index < last.before.index) {
     const chain = chainOf({ packsEnd: before.after.index, tails }, listed);

@@ -2,6 +2,10 @@
  * Which indexes of an archive can be restored exactly. The entries up to an index are not always a
  * point in time: a later removal may have emptied their batches, and retention or a gap may have
  * taken entries that its log start still needs.
+ *
+ * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is
+ * packed. The pack then *needs* 150. A restore to index 100 would lack records that the log had at
+ * that time, so it is rejected. From 150 on they are removed anyway, and a restore is exact.
  */
 import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
 import { decodeLogStart } from "#storage/log";
@@ -79,7 +83,10 @@ export class Chain {
     return index >= exactFrom(link, logStart);
   }
 
-  /** The last link whose end is exact. A link with any exact entry is exact at its end. */
+  /**
+   * The last link whose end is exact. Within a link, the index and the log start only grow, so a
+   * link with any exact entry is exact at its end.
+   */
   get lastExact(): Link | undefined {
     return this.links.findLast((link) => this.isExact(link, link.lastIndex, link.logStartAfter));
   }
@@ -178,7 +185,11 @@ function linkAfter(former: Link | undefined, row: Row): Link {
   };
 }
 
-/** The index from which a restore with this log start is exact. Earlier objects do not count. */
+/**
+ * The index from which a restore with this log start is exact; infinite if a gap has entries that
+ * it needs. Objects that end before the log start do not count, because their records are deleted
+ * at the target.
+ */
 function exactFrom({ runStart, waiting }: Link, logStart: number): number {
   if (logStart < runStart) return Number.POSITIVE_INFINITY;
   return waiting.find(({ after }) => after.index > logStart)?.needs ?? 0;

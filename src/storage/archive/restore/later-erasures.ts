@@ -38,7 +38,8 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     const reason = `${message}. The restore continues, but consumers may get erased records as empty ones`;
     observer?.log("warn", "archive.failed", { task: "restore", code, reason });
   };
-  // New records get the offsets after the target again, and must not be erased.
+  // Each range is cut at the end of the restored partition. New records get the offsets after that
+  // again, and the erasure was not meant for them.
   const erasures = erasureTable(await erasuresAfter(options, warn)).all.flatMap((erasure) => {
     const records = erasure.topicId === DEFAULT_TOPIC_ID ? log : log.topics.partition(erasure);
     const to = Math.min(erasure.to, records?.nextOffset ?? 0);

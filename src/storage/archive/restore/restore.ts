@@ -31,8 +31,9 @@ export interface RestoreOptions extends ReadOptions {
   /** A new log, opened with the state of a server. After an error, it has only a part: delete it. */
   readonly log: Log;
   /**
-   * Whether the log may continue the archive; default: true. It then keeps the removed records of the
-   * tail, as its server did, because the next pack must have them for earlier targets.
+   * Whether the log may continue the archive; default: true. It then keeps the removed records of
+   * the tail, as its server did. Its next pack replaces that tail, and without those records the
+   * targets before their removal would no longer be exact.
    */
   readonly continuesArchive?: boolean | undefined;
   /** Makes cold segments of all packs but the last. Only for the owner of an archive that is an only copy. */
@@ -201,7 +202,10 @@ class Restore {
     await log.reclaim();
   }
 
-  /** After objects were replaced, their successors must be exact for the target too. */
+  /**
+   * The object with this entry. The writer may have replaced the planned one by a pack without
+   * records that were removed after the target. The restore would then not be exact, so it fails.
+   */
   #chooseObject(index: number): Link {
     const { plan, store } = this.#options;
     const { view, chain } = this.#reading;
@@ -255,7 +259,9 @@ class Restore {
       if (erasing === undefined) continue;
       entries[at] = await erasing.catch((error: unknown) => {
         if (!(error instanceof ProglogError)) throw error;
-        // The batch cannot be rewritten. A log that knows the erasure hides its records all the same.
+        // The batch cannot be rewritten. It may stay as it is if its erasures are before the
+        // target, because the restored log has those and hides the records. For a later one, this
+        // fails again.
         return entryWithoutErased(entry, this.#laterErasures) ?? entry;
       });
     }
@@ -279,7 +285,8 @@ class Restore {
     if (this.#isTruncated) await this.#throwDiskFull();
     const { lastIndex } = log;
     this.#unsyncedBytes = 0;
-    // The log keeps entries of topics in memory until they are committed.
+    // The log keeps entries of topics in memory until they are committed, so each sync commits
+    // them.
     this.#syncing = log.sync().then(() => log.setCommitIndex(lastIndex));
     this.#syncing.catch(() => undefined);
   }

@@ -99,8 +99,10 @@ export class DirectoryStore implements ObjectStore {
         }
         await syncDirectory(this.#root);
         const files = await this.#filesOf(key);
-        // Either another writer has already built on this version, or the number was free only
-        // because its file had been replaced and deleted since the comparison.
+        // There is a higher number. Either another writer has already built on this version, or the
+        // number was free only because its file had been replaced and deleted since the comparison.
+        // The swap has succeeded in the first case and failed in the second, so its outcome is
+        // reported as unknown.
         if (files[0]?.number !== number) {
           const message = `another process replaced ${key} in ${this.location} at the same time`;
           throw new ProglogError("UNAVAILABLE", message);
