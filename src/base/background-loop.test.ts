@@ -35,10 +35,11 @@ class Rig {
 
   async pass(ms: number): Promise<void> {
     await nextTurn();
-    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; await nextTurn()) {
+    for (let passedMs = 0; passedMs < ms; passedMs++) {
       this.#nowMs += 1;
       for (const timer of [...this.timers])
         if (timer.atMs <= this.#nowMs && this.timers.delete(timer)) timer.callback();
+      await nextTurn();
     }
   }
 
@@ -65,6 +66,24 @@ test("waits for the first delay, and then for the pause that each step returns",
   rig.loop.start(2);
   await rig.pass(2);
   assert.deepEqual(rig.begun, [15, 33, 33, 35]);
+});
+
+test("a timer begins its step at once, unless a caller's step is running", async () => {
+  const rig = new Rig();
+  const fire = (): void => [...rig.timers].forEach(({ callback }) => callback());
+  await rig.loop.run(() => undefined);
+  rig.loop.start(5);
+  fire();
+  assert.equal(rig.begun.length, 1);
+  await rig.endStep(5);
+  const work = new Deferred<void>();
+  void rig.loop.run(() => work.promise);
+  fire();
+  await nextTurn();
+  assert.equal(rig.begun.length, 1);
+  work.resolve();
+  await nextTurn();
+  assert.equal(rig.begun.length, 2);
 });
 
 test("a start changes no plan, but is not lost in a step that leaves the loop idle", async () => {

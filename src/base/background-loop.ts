@@ -1,5 +1,6 @@
 import { onAbort } from "./abort.ts";
 import type { Clock } from "./clock.ts";
+import { Deferred } from "./waiting.ts";
 
 export interface BackgroundLoopOptions {
   /** Names the job, such as `log.scrub`. */
@@ -20,8 +21,9 @@ export interface BackgroundLoopOptions {
 }
 
 /**
- * Repeats the step of one background job, such as retention or the scrub. Every step of every job begins in `run`, and
- * a step that limits its rate waits in `pause`. So a rule about what may run beside appends belongs in these two.
+ * Repeats the step of one background job, such as retention or the scrub. Every step of every job begins in
+ * `#runAfter`, and a step that limits its rate waits in `pause`. So a rule about what may run beside appends belongs in
+ * these two.
  *
  *     idle ── start ──► waiting ── the timer, or wake ──► stepping
  *      ▲                   ▲                                 │
@@ -42,8 +44,8 @@ export class BackgroundLoop {
   /** Each ends a running pause. */
   readonly #pauses = new Set<() => void>();
   #end!: { readonly resolve: () => void; readonly reject: (error: unknown) => void };
-  /** Resolves after the step that was queued last. Never rejects. */
-  #last: Promise<unknown> = Promise.resolve();
+  /** Resolves after the step that was queued last. Undefined if no step is running or queued. */
+  #last: Promise<void> | undefined;
   #cancelTimer: (() => void) | undefined;
   #isStepping = false;
   /** What `wake` and `start` have asked for during the present step. */
@@ -77,21 +79,17 @@ export class BackgroundLoop {
     if (this.#isStepping) this.#startAfterMs = Math.min(this.#startAfterMs, afterMs);
     else if (afterMs <= 0) this.wake();
     else if (afterMs !== Infinity)
-      this.#cancelTimer = this.#options.clock.after(afterMs, () => this.wake());
+      this.#cancelTimer = this.#options.clock.after(afterMs, () => this.#begin(this.#last));
   }
 
   /**
-   * Begins a step without a pause, also in an idle loop. A running step may have missed the reason for the call, so
-   * one more follows it, however many calls there were.
+   * Begins a step without a pause, also in an idle loop, but never within this call. A running step may have missed the
+   * reason for the call, so one more follows it, however many calls there were.
    */
   wake(): void {
     if (this.signal.aborted) return;
-    this.#isWoken = true;
-    if (this.#isStepping) return;
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-    this.#isStepping = true;
-    void this.run(() => this.#step());
+    if (this.#isStepping) this.#isWoken = true;
+    else this.#begin(Promise.resolve(this.#last));
   }
 
   /**
@@ -99,9 +97,7 @@ export class BackgroundLoop {
    * result or its error, and the plan of the loop stays as it is. This also works after `stop`.
    */
   run<T>(step: () => T | Promise<T>): Promise<T> {
-    const done = this.#last.then(step);
-    this.#last = done.then(ignore, ignore);
-    return done;
+    return this.#runAfter(Promise.resolve(this.#last), step);
   }
 
   /** Waits within a step. Ends early at `stop`, at `endPauses`, or if the signal is aborted. Never rejects. */
@@ -132,13 +128,33 @@ export class BackgroundLoop {
     this.#stop.abort();
     this.#cancelTimer?.();
     this.endPauses();
-    void this.#last.then(this.#end.resolve);
+    void Promise.resolve(this.#last).then(this.#end.resolve);
   }
 
   /** Stops, and waits for the running step and for those that callers have queued. */
   close(): Promise<void> {
     this.stop();
     return this.ended;
+  }
+
+  #begin(before: Promise<void> | undefined): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#isStepping = true;
+    void this.#runAfter(before, () => this.#step());
+  }
+
+  /** Without `before`, the step begins within this call. A timer needs that, to keep its order with other timers. */
+  async #runAfter<T>(before: Promise<void> | undefined, step: () => T | Promise<T>): Promise<T> {
+    const ended = new Deferred<void>();
+    this.#last = ended.promise;
+    if (before !== undefined) await before;
+    try {
+      return await step();
+    } finally {
+      if (this.#last === ended.promise) this.#last = undefined;
+      ended.resolve();
+    }
   }
 
   async #step(): Promise<void> {
@@ -160,8 +176,4 @@ export class BackgroundLoop {
     if (this.#isWoken) this.wake();
     else this.start(pauseMs === Infinity ? this.#startAfterMs : pauseMs);
   }
-}
-
-function ignore(): void {
-  // The caller of `run` has the outcome.
 }
