@@ -7,7 +7,7 @@
  *     marking.ts, copying.ts  functions of batches, without clock or disk
  *     round.ts, pace.ts       reading, appending and waiting
  */
-import { compactionOf } from "#base";
+import { BackgroundLoop, compactionOf } from "#base";
 import type { PartitionId } from "#storage/log";
 import { Allowance } from "./allowance.ts";
 import { CompactedTopics } from "./compacted-topics.ts";
@@ -15,6 +15,7 @@ import { Compactor } from "./compactor.ts";
 import type { CompactorDeps, ReplicaParts } from "./dependencies.ts";
 import { limitsOf } from "./options.ts";
 import type { CompactionOptions } from "./options.ts";
+import { Pace } from "./pace.ts";
 
 /** The rounds of compaction on a replica. Without options, there are none. */
 export class Compaction {
@@ -25,8 +26,7 @@ export class Compaction {
   readonly #compactor: Compactor;
   /** The partitions that get a round at the next look, by `keyOf`. */
   readonly #relocations = new Set<string>();
-  #looking: Promise<void> = Promise.resolve();
-  #cancelTimer: (() => void) | undefined;
+  readonly #loop: BackgroundLoop;
 
   constructor(parts: ReplicaParts, options: CompactionOptions | undefined) {
     const { codecs, memory } = options ?? {};
@@ -35,6 +35,9 @@ export class Compaction {
     this.#allowance = new Allowance(options?.extraBytesPerHour ?? 0, parts.log.committedTopics);
     this.#compactor = new Compactor(this.#deps, this.#topics, this.#allowance);
     this.#isOn = options !== undefined;
+    const step = (): Promise<number> => this.#look().then(() => this.#deps.limits.intervalMs);
+    const { clock, schedule } = parts;
+    this.#loop = new BackgroundLoop({ name: "replica.compaction", clock, schedule, step });
   }
 
   start(): void {
@@ -51,12 +54,12 @@ export class Compaction {
         "these topics have cleanup.policy=compact, and keep all records: `proglog topic list` marks them, and `proglog topic set NAME --compact` enables compaction";
       observer.log("warn", "compaction.not-enabled", { topics, reason });
     }
-    this.#lookLater();
+    this.#loop.start(this.#deps.limits.intervalMs);
   }
 
   /** Looks for due rounds now, after any that are running. Resolves when they have ended. */
   look(): Promise<void> {
-    return (this.#looking = this.#looking.then(() => this.#look()));
+    return this.#loop.run(() => this.#look());
   }
 
   /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
@@ -103,24 +106,17 @@ export class Compaction {
   /** Ends the running round. Resolves after its last read, and after the answer to its last proposal. */
   close(): Promise<void> {
     this.#isOn = false;
-    this.#cancelTimer?.();
     this.#compactor.close();
-    return this.#looking;
-  }
-
-  #lookLater(): void {
-    if (!this.#isOn) return;
-    const { clock, limits } = this.#deps;
-    this.#cancelTimer = clock.after(limits.intervalMs, () => {
-      void this.look().then(() => this.#lookLater());
-    });
+    return this.#loop.close();
   }
 
   async #look(): Promise<void> {
     const relocations = new Set(this.#relocations);
     this.#relocations.clear();
     if (!this.#isOn || !this.#deps.appends.isLeading) return;
-    await this.#compactor.look((id) => relocations.size > 0 && relocations.has(keyOf(id)));
+    const relocates = (id: PartitionId): boolean =>
+      relocations.size > 0 && relocations.has(keyOf(id));
+    await this.#compactor.look(relocates, new Pace(this.#deps, this.#loop));
   }
 }
 

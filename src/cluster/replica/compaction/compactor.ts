@@ -8,7 +8,7 @@ import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
 import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
 import type { Cause, Skipped, Waiting } from "./due.ts";
-import { Pace } from "./pace.ts";
+import type { Pace } from "./pace.ts";
 import { Round } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
 
@@ -65,7 +65,6 @@ export class Compactor {
   >();
   /** The index of the last erasure of each topic, during one look. */
   #erasedAt = new Map<number, number>();
-  #pace: Pace | undefined;
   #round: Round | undefined;
   #isClosed = false;
 
@@ -105,12 +104,10 @@ export class Compactor {
   close(): void {
     this.#isClosed = true;
     this.#round?.close();
-    this.#pace?.stop();
   }
 
   /** Runs one round for each partition that is due, in the order in which they became due. */
-  async look(relocates: (id: PartitionId) => boolean): Promise<void> {
-    const pace = (this.#pace = new Pace(this.#deps));
+  async look(relocates: (id: PartitionId) => boolean, pace: Pace): Promise<void> {
     await this.#cancelLeftover();
     this.#lateNow = new Set();
     const due = await this.#findDue(relocates, pace);

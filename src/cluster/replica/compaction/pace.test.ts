@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Clock } from "#base";
+import { BackgroundLoop, type Clock } from "#base";
 import { TopicTable } from "#storage/log";
 import { Pace } from "./pace.ts";
 
@@ -18,7 +18,13 @@ function paced(bytesPerSecond = 0) {
     },
   };
   const limits = { stepBytes: 100, loopShare: 0.2, bytesPerSecond };
-  return { state, pace: new Pace({ clock, schedule: queueMicrotask, log: state, limits }) };
+  const loop = new BackgroundLoop({
+    name: "test",
+    clock,
+    schedule: queueMicrotask,
+    step: () => Infinity,
+  });
+  return { state, pace: new Pace({ clock, log: state, limits }, loop) };
 }
 
 test("work rests for four times its duration while clients append, and not otherwise", async () => {

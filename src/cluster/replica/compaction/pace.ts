@@ -1,4 +1,5 @@
-import { sleep, withFetches } from "#base";
+import { withFetches } from "#base";
+import type { BackgroundLoop } from "#base";
 import * as limits from "../limits.ts";
 import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import type { CompactionLimits } from "./options.ts";
@@ -12,7 +13,7 @@ const CREDIT_MS_MAX = 20;
 /** The size of a read in steps, with and without clients. */
 const READ_STEPS = { busy: 4, idle: 16 } as const;
 
-export interface PaceDeps extends Pick<ReplicaPorts, "clock" | "schedule"> {
+export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
   readonly log: Pick<ReplicaLog, "nextOffset" | "topics">;
   readonly limits: Pick<CompactionLimits, "stepBytes" | "loopShare" | "bytesPerSecond">;
 }
@@ -23,6 +24,8 @@ export interface PaceDeps extends Pick<ReplicaPorts, "clock" | "schedule"> {
  */
 export class Pace {
   readonly #deps: PaceDeps;
+  /** Its stop ends the present wait, and all later ones. */
+  readonly #loop: BackgroundLoop;
   #workBytes = 0;
   #workMs = 0;
   /** The rest that is owed. */
@@ -31,10 +34,10 @@ export class Pace {
   #busyUntil = -Infinity;
   /** When the bytes that were copied are paid for. */
   #copiedUntil = -Infinity;
-  readonly #stopped = new AbortController();
 
-  constructor(deps: PaceDeps) {
+  constructor(deps: PaceDeps, loop: BackgroundLoop) {
     this.#deps = deps;
+    this.#loop = loop;
     this.#appendedRecords = this.#countAppended();
   }
 
@@ -76,13 +79,13 @@ export class Pace {
 
   /** Ends a step. */
   async pause(): Promise<void> {
-    const { limits: given, schedule } = this.#deps;
+    const { limits: given } = this.#deps;
     const workMs = this.#workMs + this.#workBytes / UNMEASURED_BYTES_PER_MS;
     this.#workMs = 0;
     this.#workBytes = 0;
     this.#restMs = this.isBusy ? this.#restMs + workMs * (1 / given.loopShare - 1) : 0;
     if (this.#restMs >= SLEEP_MS_MIN) await this.#sleep(this.#restMs);
-    else await new Promise<void>((resolve) => schedule(resolve));
+    else await this.#loop.pause(0);
   }
 
   /** Waits until the rate allows these bytes of the copy. */
@@ -97,19 +100,13 @@ export class Pace {
 
   /** Runs a read, and waits for the cold records that it needs. */
   fetching<T>(read: () => Promise<T>): Promise<T> {
-    return withFetches(read, "", this.#stopped.signal);
-  }
-
-  /** Ends the present wait, and all later ones. */
-  stop(): void {
-    this.#stopped.abort();
+    return withFetches(read, "", this.#loop.signal);
   }
 
   async #sleep(ms: number): Promise<void> {
-    if (this.#stopped.signal.aborted) return;
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
-    await sleep(clock, Math.ceil(ms), this.#stopped.signal);
+    await this.#loop.pause(Math.ceil(ms));
     this.#restMs = Math.max(0, this.#restMs - (clock.monotonic() - startedAt));
   }
 
