@@ -1,4 +1,4 @@
-import { ENTRY_TYPE } from "#base";
+import { BackgroundLoop, ENTRY_TYPE } from "#base";
 import {
   emptiedTopics,
   encodeLogStart,
@@ -15,34 +15,23 @@ import type { EmbeddedWriter } from "./writer.ts";
 export class EmbeddedRetention {
   readonly #writer: EmbeddedWriter;
   readonly #rule: Pick<LogStart, "retentionBytes" | "retentionMs">;
-  #cancel: (() => void) | undefined;
+  readonly #loop: BackgroundLoop;
 
   /** The rule is that of `default`. */
   constructor(writer: EmbeddedWriter, rule: Pick<LogStart, "retentionBytes" | "retentionMs">) {
     this.#writer = writer;
     this.#rule = rule;
+    const step = (): Promise<number> => this.#step();
+    this.#loop = new BackgroundLoop({ name: "embedded.retention", clock: writer.clock, step });
   }
 
   /** Plans the next pass, unless there is no rule and no topic. */
   schedule(): void {
-    const { log, clock, isClosed } = this.#writer;
-    // During a truncation, the table of topics can be empty for a moment.
-    const isNeeded = this.#hasRule || log.topics.size > 0 || log.isTruncating;
-    if (isClosed || !isNeeded || this.#cancel !== undefined) return;
-    this.#cancel = clock.after(baseLimits.retentionIntervalMs, () => {
-      void this.#writer
-        .inTurn(() => this.#pass())
-        // A failure of the log is reported by the next append.
-        .catch(() => undefined)
-        .finally(() => {
-          this.#cancel = undefined;
-          this.schedule();
-        });
-    });
+    if (this.#isNeeded) this.#loop.start(baseLimits.retentionIntervalMs);
   }
 
   stop(): void {
-    this.#cancel?.();
+    this.#loop.stop();
   }
 
   /** Stores a new start of the log, and deletes the segments before it. Call it in turn. */
@@ -67,6 +56,18 @@ export class EmbeddedRetention {
 
   get #hasRule(): boolean {
     return this.#rule.retentionBytes > 0 || this.#rule.retentionMs > 0;
+  }
+
+  get #isNeeded(): boolean {
+    const { log, isClosed } = this.#writer;
+    // During a truncation, the table of topics can be empty for a moment.
+    return !isClosed && (this.#hasRule || log.topics.size > 0 || log.isTruncating);
+  }
+
+  async #step(): Promise<number> {
+    // A failure of the log is reported by the next append.
+    await this.#writer.inTurn(() => this.#pass()).catch(() => undefined);
+    return this.#isNeeded ? baseLimits.retentionIntervalMs : Infinity;
   }
 
   async #pass(): Promise<void> {
