@@ -1,4 +1,4 @@
-import { membersOf, ProglogError, systemClock } from "#base";
+import { BackgroundLoop, membersOf, ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import type { Replica } from "#cluster/replica";
 import * as limits from "../limits.ts";
@@ -29,28 +29,21 @@ export interface AutopilotDeps extends AutopilotOptions {
  */
 export class Autopilot {
   readonly #deps: AutopilotDeps;
-  readonly #clock: Clock;
-  #cancelTimer: (() => void) | undefined;
-  #running: Promise<void> | undefined;
-  #isClosed = false;
+  readonly #loop: BackgroundLoop;
 
   constructor(deps: AutopilotDeps) {
     this.#deps = deps;
-    this.#clock = deps.clock ?? systemClock;
-    if (deps.removeAfterMs !== 0) this.#wait();
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#cancelTimer?.();
-    await this.#running;
-  }
-
-  #wait(): void {
-    if (this.#isClosed) return;
-    this.#cancelTimer = this.#clock.after(limits.autopilotIntervalMs, () => {
-      this.#running = this.#check().finally(() => this.#wait());
+    const step = (): Promise<number> => this.#check().then(() => limits.autopilotIntervalMs);
+    this.#loop = new BackgroundLoop({
+      name: "cluster.autopilot",
+      clock: deps.clock ?? systemClock,
+      step,
     });
+    if (deps.removeAfterMs !== 0) this.#loop.start(limits.autopilotIntervalMs);
+  }
+
+  close(): Promise<void> {
+    return this.#loop.close();
   }
 
   async #check(): Promise<void> {
