@@ -1,4 +1,4 @@
-import { membersOf, ProglogError, systemClock } from "#base";
+import { BackgroundLoop, membersOf, ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { candidates, nextStep } from "#cluster/membership";
 import type { ReconcileStep } from "#cluster/membership";
@@ -23,19 +23,21 @@ export interface ReconcilerDeps {
  */
 export class Reconciler {
   readonly #deps: ReconcilerDeps;
-  readonly #clock: Clock;
+  readonly #loop: BackgroundLoop;
   /** Servers that have accepted our connection and had no cluster then. */
   readonly #new = new Set<number>();
   readonly #unsubscribe: readonly (() => void)[];
-  #running: Promise<void> | undefined;
-  #cancelTimer: (() => void) | undefined;
-  #isClosed = false;
   /** Why a server was not added, by its replica id. Logged again only if the reason changes. */
   readonly #rejections = new Map<number, string>();
 
   constructor(deps: ReconcilerDeps) {
     this.#deps = deps;
-    this.#clock = deps.clock ?? systemClock;
+    const step = (): Promise<number> => this.#step();
+    this.#loop = new BackgroundLoop({
+      name: "cluster.reconciler",
+      clock: deps.clock ?? systemClock,
+      step,
+    });
     const look = (): void => this.look();
     this.#unsubscribe = [deps.membership.subscribe(look), deps.replica.onChange(look)];
     this.look();
@@ -53,21 +55,15 @@ export class Reconciler {
 
   /** Checks soon whether a server can be added or promoted. */
   look(): void {
-    if (this.#isClosed || this.#running !== undefined || !this.#deps.replica.isLeading) return;
-    this.#cancelTimer?.();
-    this.#running = this.#run().finally(() => {
-      this.#running = undefined;
-      // Check again as long as there are servers that are not voters.
-      if (this.#isClosed || !this.#deps.replica.isLeading || !this.#hasNonVoters()) return;
-      this.#cancelTimer = this.#clock.after(limits.reconcileIntervalMs, () => this.look());
-    });
+    if (!this.#deps.replica.isLeading) return;
+    // What a step does can lead back here. If that woke the loop, a rejected server could be tried without a pause.
+    if (this.#loop.isStepping) this.#loop.start(limits.reconcileIntervalMs);
+    else this.#loop.wake();
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#cancelTimer?.();
+  close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    await this.#running;
+    return this.#loop.close();
   }
 
   get #seen(): readonly ConfigurationMember[] {
@@ -81,13 +77,19 @@ export class Reconciler {
     return [...membersOf(configuration), ...this.#seen].some((member) => !isVoter(member));
   }
 
-  async #run(): Promise<void> {
-    // Leave the event handler that called this.
-    await Promise.resolve();
+  /** Repeats as long as there are servers that are not voters. */
+  async #step(): Promise<number> {
+    await this.#reconcile();
+    const isDone =
+      this.#loop.signal.aborted || !this.#deps.replica.isLeading || !this.#hasNonVoters();
+    return isDone ? Infinity : limits.reconcileIntervalMs;
+  }
+
+  async #reconcile(): Promise<void> {
     const refused = new Set<number>();
     for (;;) {
       const { replica, links } = this.#deps;
-      if (this.#isClosed || !replica.isLeading) return;
+      if (this.#loop.signal.aborted || !replica.isLeading) return;
       const { configuration } = replica.status;
       const seen = this.#seen;
       this.#forgetRejections([...membersOf(configuration), ...seen]);
