@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { before, describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { silentObserver } from "#base";
 import type { Clock } from "#base";
@@ -26,9 +27,10 @@ class HandClock implements Clock {
   };
 
   /** Advances the clock by a day. */
-  pass(): void {
+  async pass(): Promise<void> {
     this.ms += DAY_MS;
     this.due?.();
+    await nextTurn();
   }
 }
 
@@ -49,9 +51,10 @@ class Files implements Current<TlsMaterial> {
     };
   }
 
-  replace(value: TlsMaterial): void {
+  async replace(value: TlsMaterial): Promise<void> {
     this.value = value;
     this.listener?.(value);
+    await nextTurn();
   }
 }
 
@@ -98,7 +101,7 @@ describe("the expiry of certificates", () => {
 
   const METRIC = "tls_certificate_not_after_timestamp_seconds server_tls";
 
-  test("is a metric from the start, also for the authority, and follows the files", () => {
+  test("is a metric from the start, also for the authority, and follows the files", async () => {
     const { files, gauges, lines } = watch(material(300, 300, 31));
     assert.deepEqual(
       [...gauges],
@@ -107,32 +110,32 @@ describe("the expiry of certificates", () => {
         [`${METRIC} authority`, 31],
       ],
     );
-    files.replace(material(31));
+    await files.replace(material(31));
     assert.deepEqual([...gauges], [[`${METRIC} certificate`, 31]]);
     assert.deepEqual(lines, []);
   });
 
-  test("is logged once a day when it is near, until the certificate is replaced", () => {
+  test("is logged once a day when it is near, until the certificate is replaced", async () => {
     const { clock, files, lines, watched } = watch(material(31, 300));
-    clock.pass();
+    await clock.pass();
     assert.deepEqual(lines, []);
-    clock.pass();
-    clock.pass();
+    await clock.pass();
+    await clock.pass();
     const said = [
       "warn server_tls.ends-soon certificate 29",
       "warn server_tls.ends-soon certificate 28",
     ];
     assert.deepEqual(lines, said);
-    files.replace(material(300, 300));
-    clock.pass();
+    await files.replace(material(300, 300));
+    await clock.pass();
     assert.deepEqual(lines, said);
-    files.replace(material(29, 300));
-    for (let days = 0; days < 26; days++) clock.pass();
+    await files.replace(material(29, 300));
+    for (let days = 0; days < 26; days++) await clock.pass();
     assert.equal(lines[lines.length - 1], "error server_tls.ends-soon certificate -1");
     const told = lines.length;
     watched.close();
-    clock.pass();
-    files.replace(material(29, 29));
+    await clock.pass();
+    await files.replace(material(29, 29));
     assert.equal(lines.length, told);
   });
 });

@@ -1,4 +1,4 @@
-import { silentObserver, systemClock } from "#base";
+import { BackgroundLoop, silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
@@ -22,35 +22,37 @@ export class ExpiryWatch implements Disposable {
   readonly #clock: Clock;
   readonly #observer: Observer;
   readonly #unsubscribe: () => void;
-  #cancel: (() => void) | undefined;
+  readonly #loop: BackgroundLoop;
 
   constructor(role: TlsRole, files: Current<TlsMaterial>, options: ExpiryOptions) {
     this.#name = `${role}_tls`;
     this.#files = files;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
-    this.#unsubscribe = files.onChange(() => this.#check());
-    this.#check();
+    const step = (): number => this.#check();
+    this.#loop = new BackgroundLoop({ name: `${this.#name}.expiry`, clock: this.#clock, step });
+    this.#unsubscribe = files.onChange(() => this.#loop.wake());
+    this.#loop.start(this.#check());
   }
 
   close(): void {
     this.#unsubscribe();
-    this.#cancel?.();
+    this.#loop.stop();
   }
 
   [Symbol.dispose](): void {
     this.close();
   }
 
-  #check(): void {
-    this.#cancel?.();
+  /** Returns the time until the next check. */
+  #check(): number {
     for (const kind of ["certificate", "authority"]) {
       this.#observer.gauge(METRIC, undefined, { files: this.#name, kind });
     }
     const { certificate, authorities } = this.#files.value;
     this.#report("certificate", [certificate]);
     if (authorities.length > 0) this.#report("authority", authorities);
-    this.#cancel = this.#clock.after(DAY_MS, () => this.#check());
+    return DAY_MS;
   }
 
   #report(kind: string, certificates: readonly { readonly validTo: string }[]): void {

@@ -1,5 +1,5 @@
 import { readFile, stat } from "node:fs/promises";
-import { isShortage, ProglogError, silentObserver, systemClock } from "#base";
+import { BackgroundLoop, isShortage, ProglogError, silentObserver, systemClock } from "#base";
 import type { Clock, Observer } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -33,23 +33,23 @@ export interface Current<T> {
 export class Reloaded<T> implements Current<T>, Disposable {
   readonly #options: ReloadedOptions<T>;
   readonly #observer: Observer;
-  readonly #clock: Clock;
+  readonly #loop: BackgroundLoop;
   readonly #listeners = new Set<(value: T) => void>();
   #value: T;
   #version = 1;
   /** The signature of the files when they were last read, successfully or not. */
   #seen: string;
   #changed: string | undefined;
-  #cancel: (() => void) | undefined;
-  #closed = false;
 
   private constructor(options: ReloadedOptions<T>, value: T, seen: string) {
     this.#options = options;
     this.#observer = options.observer ?? silentObserver;
-    this.#clock = options.clock ?? systemClock;
     this.#value = value;
     this.#seen = seen;
-    this.#wait();
+    const { name, clock = systemClock } = options;
+    const step = (): Promise<number> => this.check().then(() => limits.fileCheckIntervalMs);
+    this.#loop = new BackgroundLoop({ name: `${name}.reload`, clock, step });
+    this.#loop.start(limits.fileCheckIntervalMs);
   }
 
   /** Rejects with `CONFIGURATION` if the files are invalid at the start. */
@@ -91,8 +91,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
   }
 
   close(): void {
-    this.#closed = true;
-    this.#cancel?.();
+    this.#loop.stop();
     this.#listeners.clear();
   }
 
@@ -106,7 +105,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
     try {
       value = await readAndLoad(this.#options);
     } catch (caught) {
-      if (this.#closed) return;
+      if (this.#loop.signal.aborted) return;
       if (isShortage(caught)) {
         // The files may be valid: the next check reads them again.
         this.#changed = signature;
@@ -119,7 +118,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
       this.#observer.log("error", `${name}.refused`, { reason, kept: "the previous files" });
       return;
     }
-    if (this.#closed) return;
+    if (this.#loop.signal.aborted) return;
     this.#seen = signature;
     this.#value = value;
     this.#version += 1;
@@ -127,13 +126,6 @@ export class Reloaded<T> implements Current<T>, Disposable {
     this.#observer.gauge(`${name}_reload_failed`, 0);
     this.#observer.log("info", `${name}.reloaded`, { files: paths.join(" ") });
     for (const listener of this.#listeners) listener(value);
-  }
-
-  #wait(): void {
-    if (this.#closed) return;
-    this.#cancel = this.#clock.after(limits.fileCheckIntervalMs, () => {
-      void this.check().then(() => this.#wait());
-    });
   }
 }
 

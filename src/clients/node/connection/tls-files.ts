@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { isShortage, misconfigured, ProglogError } from "#base";
+import { BackgroundLoop, isShortage, misconfigured, ProglogError, systemClock } from "#base";
 import * as limits from "../limits.ts";
 import type { ClientTls, TlsMaterial } from "./credentials.ts";
 
@@ -16,8 +16,7 @@ export class TlsFiles implements Disposable {
   #seen: string | undefined;
   #inUse: string;
   #changed: string | undefined;
-  #timer: NodeJS.Timeout | undefined;
-  #isClosed = false;
+  readonly #loop: BackgroundLoop;
 
   /** `material` is what was read before. If `onChange` throws, the old material stays in use. */
   constructor(tls: ClientTls, material: TlsMaterial, onChange: (material: TlsMaterial) => void) {
@@ -25,7 +24,9 @@ export class TlsFiles implements Disposable {
     this.#inUse = contentOf(material);
     this.#onChange = onChange;
     this.#paths = [tls.caFile, tls.certFile, tls.keyFile].filter((path) => path !== undefined);
-    if (this.#paths.length > 0) this.#wait();
+    const step = (): Promise<number> => this.#look().then(() => limits.clientFileCheckIntervalMs);
+    this.#loop = new BackgroundLoop({ name: "client_tls.reload", clock: systemClock, step });
+    if (this.#paths.length > 0) this.#loop.start(limits.clientFileCheckIntervalMs);
   }
 
   /** Reads the files. Throws `CONFIGURATION`. */
@@ -46,20 +47,11 @@ export class TlsFiles implements Disposable {
   }
 
   close(): void {
-    this.#isClosed = true;
-    clearTimeout(this.#timer);
+    this.#loop.stop();
   }
 
   [Symbol.dispose](): void {
     this.close();
-  }
-
-  #wait(): void {
-    if (this.#isClosed) return;
-    this.#timer = setTimeout(() => {
-      void this.#look().then(() => this.#wait());
-    }, limits.clientFileCheckIntervalMs);
-    this.#timer.unref();
   }
 
   async #look(): Promise<void> {
@@ -71,7 +63,7 @@ export class TlsFiles implements Disposable {
     if (!isSettled || signature === this.#seen) return;
     try {
       const material = await this.#readAll();
-      if (this.#isClosed) return;
+      if (this.#loop.signal.aborted) return;
       const content = contentOf(material);
       if (content !== this.#inUse) this.#onChange(material);
       this.#inUse = content;
