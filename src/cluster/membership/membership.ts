@@ -1,12 +1,12 @@
 import {
   assert,
+  BackgroundLoop,
   Deferred,
   formatAddress,
   labelsBy,
   misconfigured,
   ProglogError,
   silentObserver,
-  sleep,
   systemClock,
   systemRandom,
 } from "#base";
@@ -194,19 +194,18 @@ export class Membership implements AsyncDisposable {
    */
   keepJoined(addresses: readonly string[]): Promise<void> {
     addresses.forEach(parseSeed);
-    return this.#keepJoined(addresses);
-  }
-
-  async #keepJoined(addresses: readonly string[]): Promise<void> {
+    if (addresses.length + this.remembered.length === 0) return Promise.resolve();
     const { signal } = this.#ended;
-    if (addresses.length + this.remembered.length === 0) return;
-    while (!signal.aborted) {
+    const step = async (): Promise<number> => {
       if (this.#isAlone()) await this.#joiner.untilJoined(addresses, signal, this.remembered);
       else if (this.#gossip.status().phase === "alive") {
         await this.#joiner.meet(addresses, this.#others());
       }
-      await sleep(this.#clock, limits.rejoinCheckMs, signal);
-    }
+      return limits.rejoinCheckMs;
+    };
+    const loop = new BackgroundLoop({ name: "gossip.rejoin", clock: this.#clock, signal, step });
+    loop.wake();
+    return loop.ended;
   }
 
   /** Tries each address once. Rejects with `UNAVAILABLE` if none answered. */
