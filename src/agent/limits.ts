@@ -44,7 +44,7 @@ export const forwardedCommandsWaitingMax = 1_024;
 export const ownRemovalToldMsMax = 3_000;
 /** The time that the leader waits for a server to confirm its departure before removing it. */
 export const appendDrainAskedMsMax = 3_000;
-/** The time after which a server accepts appends again if its removal did not take place. */
+/** The time after which a server accepts appends again if its removal did not happen. */
 export const appendDrainMsMax = 10_000;
 
 /** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
@@ -63,7 +63,7 @@ export const forwardedWorkPieceBytes: number = 1024 * 1024;
 export const forwardedWorkPiecesMax = 2;
 /** The answers that the leader keeps for one follower. Only large records reach this. */
 export const forwardedWorkKeptBytesMax: number = 50 * 1024 * 1024;
-/** Further calls that wait for their turn. */
+/** Further calls that wait for a slot. */
 export const forwardedWorkWaitingMax = 40_000;
 /** Polls that wait on a follower. */
 export const heldPollsMax = 20_000;

@@ -55,7 +55,7 @@ export class LossGuard {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
     const [lostLocation, former = ""] = stored.split("\n");
-    // If an operator has emptied the place, the server that took it over begins it anew.
+    // If an operator has emptied the archive, the server that took it over begins it anew.
     const mustExist = lostLocation === location;
     let loss: ProglogError | undefined;
     const failure = await failureWithin(clock, limits.archiveAdmissionMsMax, async (late) => {

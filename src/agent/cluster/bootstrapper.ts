@@ -54,7 +54,7 @@ export class Bootstrapper {
   readonly #ended = new AbortController();
   #state: BootstrapState = IDLE;
   /** Changes run one after the other, because each depends on the durable state before it. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #lock: Promise<unknown> = Promise.resolve();
   #running: Promise<void> | undefined;
   #adopting: Promise<void> | undefined;
   #waitsBecause = "";
@@ -85,7 +85,7 @@ export class Bootstrapper {
    * promises meanwhile. Resolves to false if there is a promise, and `work` did not run.
    */
   whenFree(work: () => Promise<void>): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       if (this.#state.kind !== "idle") return false;
       await work();
       return true;
@@ -106,7 +106,7 @@ export class Bootstrapper {
   async close(): Promise<void> {
     this.#ended.abort();
     await this.#running;
-    await this.#turn;
+    await this.#lock;
     await this.#adopting?.catch(() => undefined);
   }
 
@@ -259,17 +259,17 @@ export class Bootstrapper {
 
   /** Applies `next` to the state. The result is durable when this resolves. */
   #change(next: (state: BootstrapState) => BootstrapState): Promise<BootstrapState> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       const state = next(this.#state);
       if (state !== this.#state) await this.#save(state);
       return this.#state;
     });
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const turn = this.#turn.then(work);
-    this.#turn = turn.catch(() => undefined);
-    return turn;
+  #exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lock.then(work);
+    this.#lock = result.catch(() => undefined);
+    return result;
   }
 
   async #save(state: BootstrapState): Promise<void> {

@@ -28,7 +28,7 @@ export function defaultDataDir(): string {
 }
 
 /**
- * Logs a warning if a reboot may delete the data, if data in the former place is not used, or if the name of the
+ * Logs a warning if a reboot may delete the data, if data in the former directory is not used, or if the name of the
  * directory has quotes, spaces or `~`, which version 0.1.0 did not remove from the setting.
  */
 export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {

@@ -60,7 +60,7 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when it is the turn of the call, and throws if it should not be sent any more. A call that
+   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that
    * was sent is not cancelled with its client, because only its answer names the leases to give back.
    */
   async send(
@@ -68,7 +68,7 @@ export class WorkSender {
     subject: string,
     leaderNow: () => WorkLeader,
   ): Promise<WorkResponse> {
-    return this.#inTurn(encodeWorkRequest(request), subject, async (payload) => {
+    return this.#inSlot(encodeWorkRequest(request), subject, async (payload) => {
       const leader = leaderNow();
       const reply = await this.#call(leader, "work", payload);
       if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
@@ -82,12 +82,12 @@ export class WorkSender {
     leaderNow: () => WorkLeader,
   ): Promise<ScheduleResult[]> {
     const message = encodeScheduleRequest(request, request.changes.map(encodeChange));
-    return this.#inTurn(message, subject, async (payload) =>
+    return this.#inSlot(message, subject, async (payload) =>
       decodeScheduleResponse(await this.#call(leaderNow(), "schedule", payload)),
     );
   }
 
-  #inTurn<T>(
+  #inSlot<T>(
     message: Buffer,
     subject: string,
     exchange: (payload: Buffer) => Promise<T>,

@@ -69,7 +69,9 @@ export class Consumers implements ConsumerControl, WorkControl {
     options.observer.gauge("delayed_records", 0);
     options.observer.gauge("delay_overdue_seconds", 0);
     this.#state = new LeaderState({
-      ...options,
+      topics: options.topics,
+      onLeaderChange: options.onLeaderChange,
+      clock: options.clock,
       notLeader,
       load: (session) => this.#load(session),
       onFailure: (caught, session) => this.#recoveryFrom(failureOf(caught), session),

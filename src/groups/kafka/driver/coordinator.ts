@@ -131,7 +131,9 @@ export class Coordinator {
       letAppend: (append) => this.#letAppend(append),
     });
     this.#state = new LeaderState({
-      ...options,
+      topics: options.topics,
+      onLeaderChange: options.onLeaderChange,
+      clock: options.clock,
       notLeader: notCoordinating,
       load: (session) => this.#load(session),
       onFailure: (caught) => {
@@ -149,7 +151,7 @@ export class Coordinator {
     return this.#log?.table;
   }
 
-  /** Calls back whenever this server has become the leader. There is one listener. */
+  /** Calls back whenever this server has become the leader. The one listener is Kafka's server, which needs this object. */
   onElected(listener: () => void): void {
     this.#onElected = listener;
   }

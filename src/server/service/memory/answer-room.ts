@@ -29,7 +29,7 @@ export class AnswerRoom {
 
   constructor(account: Account) {
     this.#account = account;
-    account.onSent = () => this.#admitWaiting(1);
+    account.onSent(() => this.#admitWaiting(1));
   }
 
   /**

@@ -155,8 +155,7 @@ export class Account {
   #isClosed = false;
   /** The value of `Meter.changes` when an answer was last sent. */
   movedAt: number;
-  /** Called when answers were sent, which may have freed memory for others. */
-  onSent: (() => void) | undefined;
+  #onSent: (() => void) | undefined;
 
   constructor(meter: Meter, onCut: () => void, subject: string) {
     this.#subject = subject;
@@ -226,7 +225,15 @@ export class Account {
     this.hold(bytes);
     if (bytes >= 0) return;
     this.movedAt = this.meter.changes;
-    this.onSent?.();
+    this.#onSent?.();
+  }
+
+  /**
+   * Calls back when answers were sent, which may have freed memory for others. The one listener lets the connection's
+   * answers wait for that, and needs this account to decide.
+   */
+  onSent(listener: () => void): void {
+    this.#onSent = listener;
   }
 
   close(): void {
