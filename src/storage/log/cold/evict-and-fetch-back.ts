@@ -8,11 +8,13 @@ import {
   isInternalTopic,
   type ProglogError,
   sourceIdOfDelayed,
+  TOPICS_LEVEL,
   withFetches,
 } from "#base";
 import type { Entry } from "#base";
 import { EntryWriter } from "../cleanup/rewrite.ts";
 import { durably } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { encodeParts } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -21,22 +23,27 @@ import type { LogParts } from "../parts.ts";
 import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
 import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { Indexes } from "../segment/indexes.ts";
+import { PartsFile } from "../segment/parts-index.ts";
 import { Replacement } from "../segment/replacement.ts";
-import { damagedFile, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
+import {
+  damagedFile,
+  INDEX_FILES,
+  readReplaceable,
+  unlinkIfThere,
+  writeSide,
+} from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import type { Fetcher } from "./fetcher.ts";
-import { linkTo, secureIndexes, writeColdList } from "./files.ts";
 import { isInternal, KeptFile, originOf, writeKept } from "./kept-file.ts";
+import { linkTo, type LogDirectory, unlessUnreadable, writeColdList } from "./list-file.ts";
 import { writeNewest } from "./newest-file.ts";
 import { behindArchive } from "./reads.ts";
 import type { ColdSource } from "./source.ts";
 
-export interface MovesDeps extends Pick<
-  LogParts,
-  "appender" | "segments" | "committed" | "reader"
-> {
+interface MovesDeps extends Pick<LogParts, "appender" | "segments" | "committed" | "reader"> {
   readonly options: ResolvedLogOptions;
   readonly repairLock: RepairLock;
   readonly fetcher: Fetcher;
@@ -312,6 +319,45 @@ export class Moves {
       }
     }
   }
+}
+
+/**
+ * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild
+ * them, so they may be torn or never synced. After the eviction, no read finds its entries without
+ * them. Undefined if they must be rebuilt. `featureLevel` is that of the segment's last entry.
+ */
+async function secureIndexes(
+  { disk }: LogDirectory,
+  segment: Segment,
+  featureLevel: number,
+): Promise<Pick<ColdRow, "indexBytes" | "termRuns"> | undefined> {
+  const { head, sizeBytes } = segment;
+  const index = await readReplaceable(disk, segment.path("index"));
+  const time = await readReplaceable(disk, segment.path("time"));
+  const indexes = Indexes.decode({ index, time }, head.previousTerm, sizeBytes);
+  if (indexes === undefined) return undefined;
+  let indexBytes = 0;
+  for (const extension of [...INDEX_FILES, "side"] as const) {
+    if (extension === "parts" && featureLevel < TOPICS_LEVEL) continue;
+    const file = await disk.open(segment.path(extension), "write").catch(() => undefined);
+    if (file === undefined) return undefined;
+    try {
+      const isWhole =
+        extension !== "parts" || (await hasAllParts(file, sizeBytes).catch(unlessUnreadable));
+      if (isWhole !== true) return undefined;
+      if (extension !== "side") await durably(file.sync());
+      indexBytes += await file.size();
+    } finally {
+      await file.close();
+    }
+  }
+  return { indexBytes, termRuns: indexes.offsets.termRuns() };
+}
+
+async function hasAllParts(file: DiskFile, segmentBytes: number): Promise<boolean> {
+  const parts = await PartsFile.open(file, segmentBytes);
+  if ((await parts?.allRows(file)) === undefined) return false;
+  return (await parts?.aborted(file))?.lastLostIndex === 0;
 }
 
 function intact<T>(segment: Segment, fromSide: T | undefined): T {

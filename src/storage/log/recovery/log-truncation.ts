@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { assert } from "#base";
 import type { Appender } from "../appender.ts";
 import type { TopicRetention } from "../cleanup/topic-retention.ts";
-import { stageCold } from "../cold/files.ts";
+import { stageCold } from "../cold/join-segments.ts";
 import type { ColdPacks } from "../cold/source.ts";
 import type { Tiering } from "../cold/tiering.ts";
 import { durably } from "../disk/disk-errors.ts";

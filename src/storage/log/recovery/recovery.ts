@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { NO_MEMBERS, ProglogError } from "#base";
 import type { Observer } from "#base";
-import { findCold } from "../cold/files.ts";
+import { findCold } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";

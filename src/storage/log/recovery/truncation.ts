@@ -1,7 +1,7 @@
 /** The steps of `LogTruncation` on the files, and how a start completes them after a crash. */
 import { join } from "node:path";
 import { assert } from "#base";
-import { linkTo, removeCold } from "../cold/files.ts";
+import { linkTo, removeCold } from "../cold/list-file.ts";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";

@@ -1,0 +1,101 @@
+/** Writes the cold segments with which the log of a joining or restored server begins. */
+import { assert, concatBytes, ProglogError } from "#base";
+import { directoryError, isDiskError, isDiskFull } from "../disk/disk-errors.ts";
+import type { ColdRow } from "../format/cold-list.ts";
+import { encodeSide, markerAt, SIDE_HEAD_BYTES } from "../format/side-file.ts";
+import { Indexes } from "../segment/indexes.ts";
+import { PartsIndex } from "../segment/parts-index.ts";
+import { INDEX_FILES, segmentPath, writeWhole } from "../segment/segment-files.ts";
+import { headOnly } from "../segment/segment.ts";
+import { linkTo, type LogDirectory, writeColdList } from "./list-file.ts";
+import type { ColdPack, ColdPacks, LostPack } from "./source.ts";
+
+interface Stage {
+  /** The first index after the marker. */
+  readonly installIndex: number;
+  /**
+   * That of the empty log. A pack that begins at index 1 overwrites the `.side` file of that log, which
+   * must still open if the join is interrupted.
+   */
+  readonly salt: Uint8Array;
+}
+
+/**
+ * Writes the `.side` file and the indexes of a cold segment for each pack, and then the list. A
+ * start ignores and deletes them until the installation of the marker `installIndex` has begun, so
+ * a join takes effect for all packs or for none.
+ */
+export async function stageCold(
+  where: LogDirectory,
+  packs: ColdPacks,
+  stage: Stage,
+): Promise<ColdRow[]> {
+  try {
+    return await writeCold(where, packs, stage);
+  } catch (cause) {
+    if (!isDiskFull(cause))
+      throw isDiskError(cause) ? directoryError(where.directory, cause) : cause;
+    const message = `the disk of ${where.directory} has no room for the indexes of the archive's packs: use a larger disk`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
+  }
+}
+
+async function writeCold(
+  where: LogDirectory,
+  packs: ColdPacks,
+  { installIndex, salt }: Stage,
+): Promise<ColdRow[]> {
+  const rows: ColdRow[] = [];
+  for await (const pack of packs) {
+    const isLost = "next" in pack;
+    const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
+    const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
+    assert(indexes !== undefined, "the archive has checked the indexes");
+    const head = { ...side, salt, ...linkTo(rows.at(-1)) };
+    // A file without its body counts as damaged, so no reader or follower gets an invented state.
+    const sideBytes = pack.side === undefined ? SIDE_HEAD_BYTES : undefined;
+    const files = { side: encodeSide(head).subarray(0, sideBytes), index, time, parts };
+    let indexBytes = 0;
+    for (const extension of [...INDEX_FILES, "side"] as const) {
+      const path = segmentPath(where.directory, side.firstIndex, extension);
+      await writeWhole(where.disk, path, files[extension]);
+      indexBytes += files[extension].length;
+    }
+    const termRuns = indexes.offsets.termRuns();
+    // Only the entries show whether the segment has batches of internal topics. With `keptBytes` 1,
+    // it seems to have lost its `.kept` file, and `Tiering` builds that from the archive.
+    const sizes = isLost ? { indexBytes: 0, keptBytes: 0 } : { indexBytes, keptBytes: 1 };
+    rows.push({ head: headOnly(head), sizeBytes, ...sizes, termRuns });
+  }
+  await writeColdList(where, { installIndex, rows });
+  return rows;
+}
+
+/**
+ * Stands for lost packs: indexes without batches, which say that any entry may have aborted a
+ * transaction.
+ *
+ * The terms of the entries are unknown too, and all get that of the last one. Raft sees no false
+ * match from this. If a follower has an entry of that term at one of these indexes, it has it from
+ * the leader that wrote the last one, so its log is the same up to there.
+ */
+async function standInFor({ start, side, next, sizeBytes }: LostPack): Promise<ColdPack> {
+  const { offsets, times } = new Indexes(start.term);
+  offsets.add({
+    index: start.index,
+    baseOffset: start.offset,
+    position: 0,
+    term: next.previousTerm,
+  });
+  const parts = new PartsIndex();
+  parts.aborted.noteDamage([{ fromIndex: start.index, toIndex: next.firstIndex - 1, position: 0 }]);
+  const pieces: Uint8Array[] = [];
+  await parts.write({ write: (piece) => Promise.resolve(void pieces.push(piece)) }, sizeBytes);
+  return {
+    side: side ?? markerAt(start, next, start.index - 1, next.state),
+    sizeBytes,
+    index: offsets.encode(sizeBytes),
+    time: times.encode(sizeBytes),
+    parts: concatBytes(pieces),
+  };
+}
