@@ -17,6 +17,8 @@ import {
   type DecodingTableOptions,
   isScheduled,
   openTable,
+  planRead,
+  type Position,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SignalOptions,
@@ -263,10 +265,11 @@ export class WholeTopic {
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
     if (isList) position.push(...(from as readonly number[]));
+    const start = isList ? "start" : (from as Position);
     for (const each of partitions.slice(position.length)) {
-      const { lowest, next, stable = next, atTimestamp } = offsetsFromJson(each);
-      if (isList || from === "start") position.push(lowest);
-      else position.push(from === "end" ? stable : (atTimestamp ?? next));
+      // The server ends this stream, so only the start of the plan applies.
+      const known = { partition: position.length, offsets: offsetsFromJson(each), needed: 0 };
+      position.push(planRead(known, start, {}).start);
     }
     return { epoch: epochParameter(topicEpoch), ends: partitions.map(endsFromJson) };
   }

@@ -1,14 +1,16 @@
 /**
  * # clients/core: what the clients for Node and for web pages share
  *
- * The calls for administration (`admin/`), the loops of a worker (`worker/`) and of a search, and the table
- * of last values (`table/`). Each is written once, over a small interface that gRPC and `fetch` implement.
+ * The calls for administration (`admin/`), the loops of a worker (`worker/`) and of a search, the plan of
+ * a read, and the table of last values (`table/`). Each is written once, over a small interface that
+ * gRPC and `fetch` implement.
  *
  * Invariant: web pages load this folder, so it uses neither Node's modules nor its globals.
  */
 export { Admin, type AdminPorts } from "./admin/admin.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
+export * from "./read-plan.ts";
 export * from "./reads.ts";
 export * from "./schedule.ts";
 export { searchPages } from "./search.ts";

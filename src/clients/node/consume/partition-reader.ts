@@ -12,10 +12,8 @@ import {
   DEFAULT_TOPIC,
   endByError,
   type HeldRange,
-  heldRange,
   type IncompleteOptions,
   located,
-  offsetOutOfRange,
   type PartitionEnds,
   readable,
   reading,
@@ -23,7 +21,7 @@ import {
   type TopicPartition,
   withFields,
 } from "#base";
-import type { OwnEnd, Position } from "#clients/core";
+import { checkStart, isBeyondEnd, neededEnd, type OwnEnd, planRead } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
@@ -131,13 +129,15 @@ export class PartitionReader implements TopicPartition {
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
-    const needed = Math.max(writtenEnd(this.#ownEnd, offsets), (options.minOffset ?? -1) + 1);
+    const needed = neededEnd(this.#ownEnd, offsets.topicEpoch, options.minOffset);
+    const ofOneServer = { partition: this.partition, offsets, needed };
     // Records acknowledged to other clients matter only in these two cases.
-    const isShort = typeof from === "number" && from > Math.max(offsets.next, needed);
+    const isShort = typeof from === "number" && isBeyondEnd(from, ofOneServer);
     const isLinearizable = options.consistency === "linearizable";
     const latest = isShort || isLinearizable ? await this.#linearizableEnd(options) : offsets;
-    const known = { partition: this.partition, offsets, latest, needed };
-    const { start, end, heldBack } = boundsOf(known, from, options);
+    const known = withFields(ofOneServer, { latest });
+    const { start, end, heldBack } = planRead(known, from, options);
+    checkStart(start, known);
     const range = this.#range(options, start, end, offsets.topicEpoch);
     return withFields(range, { heldBack, onIncomplete });
   }
@@ -188,48 +188,4 @@ export class PartitionReader implements TopicPartition {
 
 export function publicOffsets({ lowest, next, atTimestamp, stable }: TopicOffsets): Offsets {
   return { lowest, next, atTimestamp, ...(stable !== undefined && { stable }) };
-}
-
-/** The server may not have the records yet that another server acknowledged to this client. */
-export function writtenEnd(own: OwnEnd, { topicEpoch }: TopicOffsets): number {
-  return own.topicEpoch === topicEpoch ? own.next : 0;
-}
-
-interface KnownOffsets {
-  readonly partition: number;
-  readonly offsets: TopicOffsets;
-  /** From a later, linearizable call, if there was one. */
-  readonly latest: PartitionEnds;
-  /** The read must include the records below this offset. */
-  readonly needed: number;
-}
-
-/** Where a read begins and ends, and what it leaves out. */
-export function boundsOf(
-  { partition, offsets, latest, needed }: KnownOffsets,
-  from: Position,
-  { follow, consistency }: Pick<RecordsOptions, "follow" | "consistency">,
-): { start: number; end: number; heldBack: HeldRange[] } {
-  if (typeof from === "number" && follow === true)
-    return { start: from, end: Infinity, heldBack: [] };
-  const { lowest, next, stable = next, atTimestamp } = offsets;
-  const logEnd = Math.max(next, needed, latest.next);
-  // A read ends before an open transaction, unless it needs records behind it.
-  const readEnd =
-    consistency === "linearizable"
-      ? logEnd
-      : Math.max(stable, needed, latest.stable ?? latest.next);
-  let start: number;
-  if (typeof from === "number") start = from;
-  else if (from === "start") start = lowest;
-  else if (from === "end") start = readEnd;
-  // If the server has no record since then, the first record that it lacks may be the one.
-  else start = atTimestamp ?? next;
-  if (start > logEnd || start < lowest) {
-    throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
-  }
-  const end = follow === true ? Infinity : readEnd;
-  // A read from the end asks for no record that exists.
-  const position = from === "end" ? Infinity : Math.max(start, end);
-  return { start, end, heldBack: heldRange(partition, latest, position) };
 }

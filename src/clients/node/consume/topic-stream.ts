@@ -11,6 +11,7 @@ import {
   unknownPartition,
   withFields,
 } from "#base";
+import { checkStart, isBeyondEnd, type KnownOffsets, neededEnd, planRead } from "#clients/core";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import { decodeAnswer } from "../connection/connection.ts";
@@ -19,7 +20,7 @@ import type { TopicRecordsOptions } from "../options.ts";
 import { Backoff } from "../retry.ts";
 import { listTopic } from "../topics/partition-counts.ts";
 import { warn } from "../warnings.ts";
-import { boundsOf, PartitionReader, writtenEnd } from "./partition-reader.ts";
+import { PartitionReader } from "./partition-reader.ts";
 import { BatchCursor, MAY_BE_HELD, readBatches } from "./read-batches.ts";
 import { TOPIC_RECORDS } from "./read-record.ts";
 import {
@@ -125,8 +126,10 @@ class WholeTopicReader implements ResumableRead<Part[]> {
         { consistency, timestampMs, signal: this.signal },
         countMin,
       );
-    const neededIn = (offsets: TopicOffsets, partition: number): number =>
-      writtenEnd(this.#calls.ownEnd({ log, partition }), offsets);
+    const knownOf = (offsets: TopicOffsets, partition: number): KnownOffsets => {
+      const needed = neededEnd(this.#calls.ownEnd({ log, partition }), offsets.topicEpoch);
+      return { partition, offsets, needed };
+    };
     let all = await ask();
     this.#target = { log, topicEpoch: all[0]?.topicEpoch };
     if (isList(from)) {
@@ -134,18 +137,18 @@ class WholeTopicReader implements ResumableRead<Part[]> {
         throw unknownPartition({ topic: log, partition: from.length - 1 }, all.length);
       }
       const isShort = (offsets: TopicOffsets, at: number): boolean =>
-        (from[at] ?? 0) > Math.max(offsets.next, neededIn(offsets, at));
+        isBeyondEnd(from[at] ?? 0, knownOf(offsets, at));
       if (!this.follow && all.some(isShort)) all = await ask("linearizable");
     }
-    const known = this.#partitions.length;
-    const added = all.slice(known).map((offsets, at): Partition => {
-      const partition = known + at;
+    const first = this.#partitions.length;
+    const added = all.slice(first).map((offsets, at): Partition => {
+      const partition = first + at;
       try {
-        const { start, end, heldBack } = boundsOf(
-          { partition, offsets, latest: offsets, needed: neededIn(offsets, partition) },
-          isList(from) ? (from[partition] ?? "start") : from,
-          this.#options,
-        );
+        const known = knownOf(offsets, partition);
+        const position = isList(from) ? (from[partition] ?? "start") : from;
+        const { start, end, heldBack } = planRead(known, position, this.#options);
+        // A read that follows may name an offset that this server does not have yet.
+        if (!this.follow || typeof position !== "number") checkStart(start, known);
         this.#heldBack.push(...heldBack);
         return { topic: log, partition, position: start, end, cursor: new BatchCursor(start) };
       } catch (error) {
@@ -227,7 +230,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     return listed.partitions.map(({ next, stable = next }) => stable);
   }
 
-  /** Gives one turn to each partition that has records. */
+  /** Reads once from each partition that has records. */
   async *#readSeparately(): MessageSource {
     const ends = this.follow ? await this.#poll() : this.#partitions.map(({ end }) => end);
     this.#count = ends.length;
@@ -235,14 +238,14 @@ class WholeTopicReader implements ResumableRead<Part[]> {
       cursor.next < (ends[partition] ?? 0);
     const due = this.#partitions.filter(isDue);
     while (due.length > 0) {
-      const turns = due.splice(0, limits.topicStreamsMax).map(async (each, _, { length }) => {
+      const reads = due.splice(0, limits.topicStreamsMax).map(async (each, _, { length }) => {
         const bytesMax = Math.floor(limits.topicStreamsBytesMax / length);
         const all: Part[] = [];
-        const turn = this.#readOne(each, ends[each.partition] as number, bytesMax);
-        for await (const parts of turn) all.push(...parts);
+        const read = this.#readOne(each, ends[each.partition] as number, bytesMax);
+        for await (const parts of read) all.push(...parts);
         return all;
       });
-      yield (await Promise.all(turns)).flat();
+      yield (await Promise.all(reads)).flat();
     }
   }
 

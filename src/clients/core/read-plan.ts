@@ -1,0 +1,85 @@
+/** Where the read of a partition begins and ends, and what it leaves out. Each client asks for the offsets itself. */
+import { heldRange, offsetOutOfRange } from "#base";
+import type { HeldRange, Offsets, PartitionEnds } from "#base";
+import type { OwnEnd, Position } from "./reads.ts";
+
+export interface KnownOffsets {
+  readonly partition: number;
+  /** From one server, which may be behind the others. */
+  readonly offsets: Offsets & PartitionEnds;
+  /** From a later, linearizable call, if there was one. */
+  readonly latest?: PartitionEnds | undefined;
+  /** The read must include the records below this offset: see `neededEnd`. */
+  readonly needed: number;
+}
+
+export interface PlanOptions {
+  readonly follow?: boolean | undefined;
+  readonly consistency?: string | undefined;
+}
+
+export interface ReadPlan {
+  readonly start: number;
+  /** The read ends before this offset. Infinity if it follows. */
+  readonly end: number;
+  /** The committed records that it leaves out, because they are behind an open transaction. */
+  readonly heldBack: readonly HeldRange[];
+}
+
+/** The start is not checked: see `checkStart`. */
+export function planRead(
+  known: KnownOffsets,
+  from: Position,
+  { follow, consistency }: PlanOptions,
+): ReadPlan {
+  const { partition, offsets, latest = offsets, needed } = known;
+  const { lowest, next, stable = next, atTimestamp } = offsets;
+  // A read ends before an open transaction, unless it needs records behind it.
+  const readEnd =
+    consistency === "linearizable"
+      ? logEndOf(known)
+      : Math.max(stable, needed, latest.stable ?? latest.next);
+  let start: number;
+  if (from === "start") start = lowest;
+  else if (from === "end") start = readEnd;
+  // If the server has no record since then, the first record that it lacks may be the one.
+  else if (typeof from === "object") start = atTimestamp ?? next;
+  else start = from;
+  const end = follow === true ? Infinity : readEnd;
+  // A read from the end asks for no record that exists.
+  const position = from === "end" ? Infinity : Math.max(start, end);
+  return { start, end, heldBack: heldRange(partition, latest, position) };
+}
+
+/**
+ * Whether an offset is behind all records that are known. Another client may have got it from a server that
+ * is ahead, so only the `latest` ends can show that it is out of range.
+ */
+export function isBeyondEnd(offset: number, known: KnownOffsets): boolean {
+  return offset > logEndOf(known);
+}
+
+/** Throws `OFFSET_OUT_OF_RANGE` unless the partition has this offset, or it is the next one. */
+export function checkStart(start: number, known: KnownOffsets): void {
+  const bounds = { lowestOffset: known.offsets.lowest, highWatermark: logEndOf(known) };
+  if (start < bounds.lowestOffset || start > bounds.highWatermark) {
+    throw offsetOutOfRange(start, bounds);
+  }
+}
+
+/**
+ * One past the last record that a read must include: the caller's `minOffset`, and the client's own appends
+ * to the topic with this epoch. Another server may have acknowledged them, and this one may not have them yet.
+ */
+export function neededEnd(
+  own: OwnEnd | undefined,
+  topicEpoch: number | undefined,
+  minOffset = -1,
+): number {
+  const written = own !== undefined && own.topicEpoch === topicEpoch ? own.next : 0;
+  return Math.max(written, minOffset + 1);
+}
+
+function logEndOf({ offsets, latest = offsets, needed }: KnownOffsets): number {
+  return Math.max(offsets.next, needed, latest.next);
+}
