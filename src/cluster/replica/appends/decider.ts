@@ -25,7 +25,7 @@
  *                   │
  *                   ▼ a round decides
  *        ┌──────────┴────────────┐
- *     appended, or duplicate   refused because of the log's content
+ *     appended, or duplicate   refused, or nothing to change
  *     waits in `Answers`       waits in `Refusals`
  *        │          │            │
  *        │          ▼ deposed    │ `waitIndex` is committed, and
@@ -46,7 +46,7 @@
  *    can replace them, and the offset, the duplicate or the reason for a refusal would be gone with them.
  * 3. **A refusal because of the log's content also waits for a quorum.** It has no entry whose commit would prove
  *    that this replica still leads, and a deposed leader would report an offset or a missing topic that is
- *    out of date. A duplicate needs no quorum: a committed original stays committed under every leader.
+ *    out of date. So does a request for which the log needs no change. A duplicate needs no quorum: a committed original stays committed under every leader.
  * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat such an append
  *    even without a producer. From the hand-over on, followers may have the entry, whatever the leader's own
  *    disk does. So a later error says "unknown", unless the committed log disproves the entry, or there are no
@@ -617,7 +617,11 @@ export class Decider {
     try {
       if (content.kind === "topic") {
         const change = this.#topics.plan(content.request);
-        if (change !== undefined) this.#appendTopic(change);
+        if (change === undefined) {
+          this.#answerConfirmed(proposal, round);
+          return;
+        }
+        this.#appendTopic(change);
       } else {
         const { level, type, payload } = this.#topics.cleanupEntry(content, round);
         this.#raiseLevel(level);
@@ -679,8 +683,9 @@ export class Decider {
   }
 
   /**
-   * Answers a request about a transaction that needs no entry. It waits for a quorum like a refusal: a deposed
-   * leader does not know the newest transaction, and would take its commit for a repetition of the one before.
+   * Answers a request that needs no entry, because the log already is as requested. It waits for a quorum like
+   * a refusal. A deposed leader would acknowledge a setting that its successor has changed, or take the commit
+   * of a transaction that it does not know for a repetition of the one before.
    */
   #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);

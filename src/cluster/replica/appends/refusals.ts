@@ -12,7 +12,7 @@ interface ConfirmationRound {
 /**
  * Refusals that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the
  * entries that they depend on are committed, and a quorum has confirmed that this replica was still
- * the leader after the request arrived. The same holds for answers about transactions that need no entry.
+ * the leader after the request arrived. The same holds for answers about topics and transactions that need no entry.
  */
 export class Refusals {
   readonly #queue: ProposalQueue;
