@@ -51,8 +51,9 @@ export class Answers {
   }
 
   /**
-   * Answers held proposals whose outcome is known. Those that can never be committed fail with `refused`.
-   * `lost` is for those whose index this log no longer has, so that their term cannot be compared.
+   * Answers held proposals whose outcome is known. Those that can never be committed fail with
+   * `refused`. `lost` is for those whose index this log no longer has, so that their term cannot be
+   * compared.
    */
   resolveHeld(committed: Committed, refused: ProglogError, lost: ProglogError): void {
     while (this.#heldCount > 0) {

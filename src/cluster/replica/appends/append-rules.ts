@@ -42,9 +42,9 @@ export type Decision =
 const APPEND: Decision = { kind: "append" };
 
 /**
- * Decides one proposal. The stamp comes before the disk's space and the expected offset, because those are
- * conditions for appending, and a duplicate appends nothing. Its original has moved the next offset, so the
- * other order would refuse the repetition of an append that has succeeded.
+ * Decides one proposal. The stamp comes before the disk's space and the expected offset, because
+ * those are conditions for appending, and a duplicate appends nothing. Its original has moved the
+ * next offset, so the other order would refuse the repetition of an append that has succeeded.
  */
 export function decide(
   proposal: Proposal,

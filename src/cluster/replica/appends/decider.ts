@@ -1,12 +1,12 @@
 /**
- * The decider runs on the leader, and turns proposals into entries. For each proposal it decides whether it is
- * appended, is a duplicate or is refused; at which offsets; and in which entry. Followers decide nothing:
- * an entry states the result, and every replica only applies it.
+ * The decider runs on the leader, and turns proposals into entries. For each proposal it decides
+ * whether it is appended, is a duplicate or is refused; at which offsets; and in which entry.
+ * Followers decide nothing: an entry states the result, and every replica only applies it.
  *
- * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so the proposals
- * that arrive during one fsync share the next. A round is synchronous: no message, commit or timer comes
- * between two of its decisions. `Appends` feeds the queue, and tells `Answers` and `Refusals` about commits and
- * failures.
+ * It works in *rounds*. `Consensus` asks for one when the leader's disk has nothing to write, so
+ * the proposals that arrive during one fsync share the next. A round is synchronous: no message,
+ * commit or timer comes between two of its decisions. `Appends` feeds the queue, and tells
+ * `Answers` and `Refusals` about commits and failures.
  *
  * ## What it decides against
  *
@@ -14,15 +14,16 @@
  *     └─── in the log, and applied to its ────┘└─ in `RoundEntries` ─┘
  *          tables of topics and producers
  *
- * Against all three, because an entry that this leader appends is committed only with all entries before it.
- * The log applies an entry to those tables when it gets it, before the fsync, and undoes that if the entry is
- * truncated. To *hand over* is to give it the entries of the round so far. That happens at the end of the
- * round, and before any decision that needs more of them than next offsets and next sequences.
+ * Against all three, because an entry that this leader appends is committed only with all entries
+ * before it. The log applies an entry to those tables when it gets it, before the fsync, and undoes
+ * that if the entry is truncated. To *hand over* is to give it the entries of the round so far.
+ * That happens at the end of the round, and before any decision that needs more of them than next
+ * offsets and next sequences.
  *
  * ## The states of a proposal
  *
- *     arrival ──► queued ◄──► set aside    for a hold or a comparison, or behind a proposal that is set aside
- *                   │
+ *     arrival ──► queued ◄──► set aside    while its partition has a `Hold`, while its records
+ *                   │                      are compared, or behind another that is set aside
  *                   ▼ a round decides
  *        ┌──────────┴────────────┐
  *     appended, or duplicate   refused, or nothing to change
@@ -34,78 +35,90 @@
  *        ▼          ▼            ▼
  *                answered
  *
- * `waitIndex` is the last entry on which the result depends: its own, or the original of a duplicate. `Answers`
- * sends the result when that entry is committed. A refusal that depends on no entry, such as that for a nearly
- * full disk, is sent at once. A sole voter needs no quorum, so its refusals wait in `Answers`.
+ * `waitIndex` is the last entry on which the result depends: its own, or the original of a
+ * duplicate. `Answers` sends the result when that entry is committed. A refusal that depends on no
+ * entry, such as that for a nearly full disk, is sent at once. A sole voter needs no quorum, so its
+ * refusals wait in `Answers`.
  *
  * ## Invariants
  *
- * 1. **No round runs before an entry of the leader's term is committed** (`Consensus.isEstablished`). All entries
- *    of earlier leaders in this log are then committed, so every uncommitted entry has this term.
- * 2. **A result is sent only when the entries that it depends on are committed.** Until then another leader
- *    can replace them, and the offset, the duplicate or the reason for a refusal would be gone with them.
- * 3. **A refusal because of the log's content also waits for a quorum.** It has no entry whose commit would prove
- *    that this replica still leads, and a deposed leader would report an offset or a missing topic that is
- *    out of date. So does a request for which the log needs no change. A duplicate needs no quorum: a committed original stays committed under every leader.
- * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat such an append
- *    even without a producer. From the hand-over on, followers may have the entry, whatever the leader's own
- *    disk does. So a later error says "unknown", unless the committed log disproves the entry, or there are no
- *    followers.
- * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The table is a
- *    function of the entries, so each leader whose log has the batch knows its sequence. It keeps the last 5
- *    batches of a producer in a partition, and no sixth is accepted while the oldest is uncommitted. A repeated
- *    sequence is answered with the offsets of the original if the records are equal (`Comparisons`), and is
- *    refused otherwise.
- * 6. **What must be atomic is one entry:** an append to several topics, and the end of a transaction with its
- *    markers and offsets. The entries of a round are not atomic, and a failure can keep any prefix of them. So
- *    the entries that prepare an append come before it and are valid alone: a feature level, a new topic, an
- *    adopted producer, the abort of a transaction that is in the way.
- * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append of the stream.
+ * 1. **No round runs before an entry of the leader's term is committed**
+ *    (`Consensus.isEstablished`). All entries of earlier leaders in this log are then committed, so
+ *    every uncommitted entry has this term.
+ * 2. **A result is sent only when the entries that it depends on are committed.** Until then
+ *    another leader can replace them, and the offset, the duplicate or the reason for a refusal
+ *    would be gone with them.
+ * 3. **A result without an entry also waits for a quorum:** a refusal because of the log's content,
+ *    or the answer that nothing had to change. No commit proves that this replica still leads, and
+ *    a deposed leader would report an offset or a topic that is out of date. A duplicate needs no
+ *    quorum, because a committed original stays committed under every leader.
+ * 4. **An error has `notAppended` only if this attempt can never be committed.** Clients repeat
+ *    such an append even without a producer. From the hand-over on, followers may have the entry,
+ *    whatever the leader's own disk does. So a later error says "unknown", unless the committed log
+ *    disproves the entry, or there are no followers.
+ * 5. **A batch is appended at most once, as long as `ProducerTable` remembers its producer.** The
+ *    table is a function of the entries, so each leader whose log has the batch knows its sequence.
+ *    It keeps the last 5 batches of a producer in a partition, and no sixth is accepted while the
+ *    oldest is uncommitted. A repeated sequence is answered with the offsets of the original if the
+ *    records are equal (`Comparisons`), and is refused otherwise.
+ * 6. **What must be atomic is one entry:** an append to several topics, and the end of a
+ *    transaction with its markers and offsets. The entries of a round are not atomic, and a failure
+ *    can keep any prefix of them. So the entries that prepare an append come before it and are
+ *    valid alone: a feature level, a new topic, an adopted producer, the abort of a transaction
+ *    that is in the way.
+ * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append
+ *    of the stream.
  *
  * ## A failure: the leader is cut off
  *
  * A leads B and C in term 4. Its log ends at index 100, and the next offset of a partition is 50.
  *
- * 1. Producer 7 sends 3 records with sequence 20. A decides offsets 50 to 52 in entry 101, and hands it over. The
- *    proposal waits in `Answers`.
+ * 1. Producer 7 sends 3 records with sequence 20. A decides offsets 50 to 52 in entry 101, and
+ *    hands it over. The proposal waits in `Answers`.
  * 2. B stores entry 101. Then A is cut off, before it gets the acknowledgement.
  * 3. B is elected in term 5, and commits its first entry, 102, together with C. That commits 101 too.
- * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the proposal for
- *    `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry, and fail with `notAppended`.
- * 5. If A hears from B in that time, it commits 101, finds term 4 there, and answers with offset 50. Otherwise it
- *    answers `UNAVAILABLE` without `notAppended`: the outcome is unknown.
- * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are equal, so B answers
- *    with offset 50 as a duplicate. Without a producer, the repetition would be stored again, at 53 to 55.
+ * 4. A hears from no quorum and steps down. It cannot know what became of 101, so it *holds* the
+ *    proposal for `outcomeWaitMs`. Proposals that are still queued or in `Refusals` have no entry,
+ *    and fail with `notAppended`.
+ * 5. If A hears from B in that time, it commits 101, finds term 4 there, and answers with offset
+ *    50. Otherwise it answers `UNAVAILABLE` without `notAppended`: the outcome is unknown.
+ * 6. The producer repeats sequence 20 at B. B's table has it from entry 101 and the records are
+ *    equal, so B answers with offset 50 as a duplicate. Without a producer, the repetition would be
+ *    stored again, at 53 to 55.
  *
- * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would replace its own
- * entry, find term 5 there, and answer with `notAppended`. In step 6, B would append the records as new.
+ * Had no follower stored 101 in step 2, B's first entry would be 101, of term 5. In step 5, A would
+ * replace its own entry, find term 5 there, and answer with `notAppended`. In step 6, B would
+ * append the records as new.
  *
  * ## A full disk
  *
- * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with `notAppended`.
- *   Duplicates are still answered, and what frees space is still appended: deletions, removals, and the ends of
- *   open transactions.
- * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft restarts from the
- *   rest as after a crash (`Appends.diskFull`). A sole voter had the only copy, so its decided appends fail with
- *   `notAppended`, and it campaigns again for the queued ones. With other replicas, the decided appends are reported
- *   as unknown at once, and the queued ones are refused.
+ * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with
+ *   `notAppended`. Duplicates are still answered, and what frees space is still appended:
+ *   deletions, removals, and the ends of open transactions.
+ * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft
+ *   restarts from the rest as after a crash (`Appends.diskFull`). A sole voter had the only copy,
+ *   so its decided appends fail with `notAppended`, and it campaigns again for the queued ones.
+ *   With other replicas, the decided appends are reported as unknown at once, and the queued ones
+ *   are refused.
  * - **After any other failure of the log,** decided appends are unknown, and all others are refused
  *   (`Appends.logFailed`).
  *
  * ## After a crash of the leader
  *
- * The decider stores nothing of its own. Queued proposals and waiting results end with the process, so their clients
- * know no outcome. A restart rebuilds the tables from the entries that the log has kept.
+ * The decider stores nothing of its own. Queued proposals and waiting results end with the process,
+ * so their clients know no outcome. A restart rebuilds the tables from the entries that the log has
+ * kept.
  *
- * | the crash comes                          | the entry afterwards                                                    |
- * | ---------------------------------------- | ----------------------------------------------------------------------- |
- * | before the hand-over                     | exists nowhere, and the next append gets its offsets                    |
- * | after it, before a majority has it       | is committed if the leader that next commits has it; else is truncated  |
- * | when a majority has it durably           | is committed: no replica without it can win an election                 |
- * | after the commit, before the answer      | is committed, although its client never learned that                    |
+ * | the crash comes                     | the entry afterwards                                    |
+ * | ----------------------------------- | ------------------------------------------------------- |
+ * | before the hand-over                | exists nowhere, and the next append gets its offsets    |
+ * | after it, before a majority has it  | is committed if the next leader to commit has it        |
+ * | when a majority has it durably      | is committed: no replica without it can win an election |
+ * | after the commit, before the answer | is committed, although its client never learned that    |
  *
- * The second row includes a crash before the leader's own fsync, because followers write at the same time. A sole
- * voter commits every entry that its restart finds whole. In each row, a producer that repeats its batch gets it
+ * The second row includes a crash before the leader's own fsync, because followers write at the
+ * same time. If that next leader lacks the entry, it is truncated everywhere. A sole voter commits
+ * all that the recovery of its log keeps. In each row, a producer that repeats its batch gets it
  * stored exactly once, by invariant 5.
  */
 import {
@@ -215,8 +228,8 @@ export class Decider {
   }
 
   /**
-   * Decides the queued proposals, up to `roundProposalsMax` and about `writeBytesMax`. Throws `UNAVAILABLE` if
-   * leadership is ending, and errors of the log.
+   * Decides the queued proposals, up to `roundProposalsMax` and about `writeBytesMax`. Throws
+   * `UNAVAILABLE` if leadership is ending, and errors of the log.
    */
   decide(round: DecisionRound): void {
     const { lastIndex, nextPlace } = this.#consensus;
@@ -291,8 +304,9 @@ export class Decider {
   }
 
   /**
-   * The partition of a proposal, or the reason to refuse it. Appends to `default` arrive without a target. So do
-   * proposals that are for no single partition, and their answers have the next offset of `default`.
+   * The partition of a proposal, or the reason to refuse it. Appends to `default` arrive without a
+   * target. So do proposals that are for no single partition, and their answers have the next
+   * offset of `default`.
    */
   #partitionOf(
     { to, subject, stamp }: Proposal,
@@ -327,8 +341,8 @@ export class Decider {
     const { stamp, to } = proposal;
     if (stamp === undefined || decision.kind === "refuse") return decision;
     if (decision.kind === "append") {
-      // Only a new batch is refused for these reasons. A duplicate must get the offsets of its original,
-      // even if the topic has got more partitions since.
+      // Only a new batch is refused for these reasons. A duplicate must get the offsets of its
+      // original, even if the topic has got more partitions since.
       const error =
         partitionCountRefusal(to, partition.topic.partitionCount) ??
         this.#producers.reserve(stamp, partition, round.appendedAt);
@@ -417,8 +431,8 @@ export class Decider {
   }
 
   /**
-   * Packs the next proposals of the queue into one batch, as long as they are single records for this partition.
-   * Returns their size and number.
+   * Packs the next proposals of the queue into one batch, as long as they are single records for
+   * this partition. Returns their size and number.
    */
   #appendPacked(
     round: DecisionRound,
@@ -526,9 +540,10 @@ export class Decider {
   // --- transactions --------------------------------------------------------------------------------
 
   /**
-   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log has failed.
-   * It hands over twice. Before the step, because the markers of an end take the offsets behind all decided
-   * batches. After it, because a later batch must not be accepted for a transaction that has ended.
+   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log
+   * has failed. It hands over twice. Before the step, because the markers of an end take the
+   * offsets behind all decided batches. After it, because a later batch must not be accepted for a
+   * transaction that has ended.
    */
   #decideTransaction(
     proposal: Proposal,
@@ -584,9 +599,9 @@ export class Decider {
   // --- topics --------------------------------------------------------------------------------------
 
   /**
-   * Brings the log's table of topics up to date, and creates the missing topics of an append that asks for it.
-   * Returns the work in topics; undefined if the log has failed. If a topic cannot be created, `#partitionOf`
-   * finds the reason.
+   * Brings the log's table of topics up to date, and creates the missing topics of an append that
+   * asks for it. Returns the work in topics; undefined if the log has failed. If a topic cannot be
+   * created, `#partitionOf` finds the reason.
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
@@ -600,7 +615,8 @@ export class Decider {
       if (!this.#handOver()) return undefined;
     }
     if (count === 0) return 0;
-    // Each creation closes the open entry. If they all come first, the batches behind them can share one.
+    // Each creation closes the open entry. If they all come first, the batches behind them can
+    // share one.
     for (const change of this.#topics.missingAhead(this.#queue.following(TOPICS_AHEAD_MAX))) {
       count += TOPIC_AHEAD_COST;
       this.#appendTopic(change);
@@ -641,7 +657,10 @@ export class Decider {
     this.#hasTopicChange = true;
   }
 
-  /** Call this before the first entry that needs the level: an older version then refuses the log, and does not misread it. */
+  /**
+   * Call this before the first entry that needs the level: an older version then refuses the log,
+   * and does not misread it.
+   */
   #raiseLevel(level: number): void {
     if (this.#log.control.featureLevel >= level) return;
     const payload = new Uint8Array(4);
@@ -652,8 +671,8 @@ export class Decider {
   // --- results -------------------------------------------------------------------------------------
 
   /**
-   * Lets a proposal wait for the entry at `index`. It is in `Answers` before the hand-over, because a failure of
-   * the log is reported to the proposals there, and can occur within the hand-over.
+   * Lets a proposal wait for the entry at `index`. It is in `Answers` before the hand-over, because
+   * a failure of the log is reported to the proposals there, and can occur within the hand-over.
    */
   #awaitBatch(
     proposal: Proposal,
@@ -683,9 +702,10 @@ export class Decider {
   }
 
   /**
-   * Answers a request that needs no entry, because the log already is as requested. It waits for a quorum like
-   * a refusal. A deposed leader would acknowledge a setting that its successor has changed, or take the commit
-   * of a transaction that it does not know for a repetition of the one before.
+   * Answers a request that needs no entry, because the log already is as requested. It waits for a
+   * quorum like a refusal. A deposed leader would acknowledge a setting that its successor has
+   * changed, or take the commit of a transaction that it does not know for a repetition of the one
+   * before.
    */
   #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
     this.#setEmptyAnswer(proposal, round, this.#entries.lastIndex);

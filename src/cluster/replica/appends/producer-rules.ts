@@ -32,10 +32,11 @@ interface ProducerAhead {
 /**
  * Decides on the producer stamps of a round, for idempotent and for transactional producers.
  *
- * `ProducerTable` changes only when the log gets an entry, so during a round some producers are *ahead* of
- * it. The usual batch of such a producer is simply its next one, and `#ahead` suffices to accept that. For
- * any other batch, `needsHandOver` makes the decider pass its entries to the log first. So duplicates, gaps
- * and fenced epochs are always decided by a current table, and their rules exist only there.
+ * `ProducerTable` changes only when the log gets an entry, so during a round some producers are
+ * *ahead* of it. The usual batch of such a producer is simply its next one, and `#ahead` suffices
+ * to accept that. For any other batch, `needsHandOver` makes the decider pass its entries to the
+ * log first. So duplicates, gaps and fenced epochs are always decided by a current table, and their
+ * rules exist only there.
  */
 export class ProducerRules {
   readonly #producers: ProducerTable;
@@ -120,8 +121,8 @@ export class ProducerRules {
   }
 
   /**
-   * The content of the entry at `index` that makes the producer of a batch known by Kafka's rule; undefined
-   * if there is none to append. See `ProducerTable.adopted`.
+   * The content of the entry at `index` that makes the producer of a batch known by Kafka's rule;
+   * undefined if there is none to append. See `ProducerTable.adopted`.
    */
   adopt(
     { stamp, subject }: Proposal,

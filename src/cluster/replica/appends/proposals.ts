@@ -255,8 +255,8 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends. Subjects are served round robin, and the appends of each keep their order of arrival.
- * The queue also counts unanswered appends that were removed from it, in `PendingAppends`.
+ * Undecided appends. Subjects are served round robin, and the appends of each keep their order of
+ * arrival. The queue also counts unanswered appends that were removed from it, in `PendingAppends`.
  *
  * An append that cannot be decided yet is set aside, with the later appends that must not overtake
  * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
@@ -394,8 +394,8 @@ export class ProposalQueue {
 }
 
 /**
- * Rounds of compaction and the state of groups have limits of their own. A refusal would discard all the
- * work of such a round, or fail the groups of all subjects.
+ * Rounds of compaction and the state of groups have limits of their own. A refusal would discard
+ * all the work of such a round, or fail the groups of all subjects.
  */
 function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
   if (content.kind === "compaction") return true;

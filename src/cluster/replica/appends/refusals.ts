@@ -12,7 +12,8 @@ interface ConfirmationRound {
 /**
  * Refusals that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the
  * entries that they depend on are committed, and a quorum has confirmed that this replica was still
- * the leader after the request arrived. The same holds for answers about topics and transactions that need no entry.
+ * the leader after the request arrived. The same holds for answers about topics and transactions
+ * that need no entry.
  */
 export class Refusals {
   readonly #queue: ProposalQueue;
@@ -29,9 +30,9 @@ export class Refusals {
   }
 
   /**
-   * Call this after a round of decisions. `begin` starts a ReadIndex request and returns its id, or undefined
-   * if it cannot start yet. It starts after the decisions, so its quorum shows that no other leader had
-   * committed anything when they were made.
+   * Call this after a round of decisions. `begin` starts a ReadIndex request and returns its id, or
+   * undefined if it cannot start yet. It starts after the decisions, so its quorum shows that no
+   * other leader had committed anything when they were made.
    */
   seal(begin: () => number | undefined): void {
     if (this.#fresh.length > 0) {

@@ -12,9 +12,9 @@ import type { TargetPartition } from "../target-partition.ts";
  *
  * - A batch for `default` is an entry of the type `records`, as in release 0.1.0. The header of every
  *   entry, of whichever type, has the next offset of `default`.
- * - Batches for other topics are the parts of an entry of the type `topicRecords`. That entry stays *open*
- *   for further parts, because one entry for many small batches costs less than one for each. Any other
- *   entry closes it first, so the log has the order of the decisions.
+ * - Batches for other topics are the parts of an entry of the type `topicRecords`. That entry stays
+ *   *open* for further parts, because one entry for many small batches costs less than one for
+ *   each. Any other entry closes it first, so the log has the order of the decisions.
  */
 export class RoundEntries {
   #appendedAt = 0;
@@ -27,8 +27,8 @@ export class RoundEntries {
   #openParts: TopicPart[] = [];
   #openBytes = 0;
   /**
-   * All parts of an entry have the same producer, or none. `ProducerTable` orders producers by the index
-   * of their last entry, and two with the same index would have no order.
+   * All parts of an entry have the same producer, or none. `ProducerTable` orders producers by the
+   * index of their last entry, and two with the same index would have no order.
    */
   #openProducerId: number | undefined;
 
@@ -76,8 +76,8 @@ export class RoundEntries {
   }
 
   /**
-   * Returns the index of the entry that will have the next batch. Closes the open entry if the batch cannot
-   * be a part of it.
+   * Returns the index of the entry that will have the next batch. Closes the open entry if the
+   * batch cannot be a part of it.
    */
   prepareBatch(partition: TargetPartition, bytes: number, producerId: number | undefined): number {
     const joins =
@@ -106,8 +106,8 @@ export class RoundEntries {
   }
 
   /**
-   * Adds batches for several partitions as one entry, so that all are committed or none. `offsets` are the
-   * next offsets behind them.
+   * Adds batches for several partitions as one entry, so that all are committed or none. `offsets`
+   * are the next offsets behind them.
    */
   addAtomic(parts: readonly TopicPart[], offsets: ReadonlyMap<Partition, number>): void {
     for (const [partition, nextOffset] of offsets) this.#nextOffsets.set(partition, nextOffset);

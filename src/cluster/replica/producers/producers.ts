@@ -89,7 +89,8 @@ interface MutableProducer extends Producer {
  *   used producer of the owner with the most producers; if no owner exceeds its share, the least
  *   recently used of all.
  * - Stored names (`storedName`) are unique.
- * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
+ * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS`
+ *   added.
  */
 export class ProducerTable implements SideState {
   /** Called when the full table has forgotten a producer, or its batches in a partition. See `register`. */
@@ -105,7 +106,10 @@ export class ProducerTable implements SideState {
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
   readonly #partitions: ProducerPartitions;
-  /** The subject of a transactional producer. Only the shares depend on it, which are not replicated. See `register`. */
+  /**
+   * The subject of a transactional producer. Only the shares depend on it, which are not
+   * replicated. See `register`.
+   */
   transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
   constructor(
@@ -122,9 +126,10 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * A replica calls this when it starts. The constructor cannot take it: the log replays its entries into the
-   * table while it opens, and offline commands have no replica at all. Without one, nothing is reported, and
-   * transactional batches count to no subject. What `encode` returns depends on neither.
+   * A replica calls this when it starts. The constructor cannot take it: the log replays its
+   * entries into the table while it opens, and offline commands have no replica at all. Without
+   * one, nothing is reported, and transactional batches count to no subject. What `encode` returns
+   * depends on neither.
    */
   register({ log, observer, isLeading }: ProducerTableUser): void {
     this.transactionOwnerOf = (id) => log.topics.transactions.ofProducer(id)?.owner;
@@ -195,9 +200,9 @@ export class ProducerTable implements SideState {
    * - `TOO_MANY_IN_FLIGHT`: the producer has the maximum number of uncommitted batches.
    * - `SEQUENCE_GAP`: the sequence is higher than the next one.
    *
-   * Sequences are counted separately in each partition. Outside of `default`, `UNKNOWN_PRODUCER` also means
-   * that the producer's batches there were forgotten, and
-   * `RESOURCE_EXHAUSTED` that this cannot be found out in this round.
+   * Sequences are counted separately in each partition. Outside of `default`, `UNKNOWN_PRODUCER`
+   * also means that the producer's batches there were forgotten, and `RESOURCE_EXHAUSTED` that this
+   * cannot be found out in this round.
    */
   decide(
     stamp: ProducerStamp,
@@ -324,8 +329,9 @@ export class ProducerTable implements SideState {
   }
 
   /**
-   * The error for a repeated sequence with other records than those in the log: two clients use the same
-   * producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as success.
+   * The error for a repeated sequence with other records than those in the log: two clients use the
+   * same producer. The code is `SEQUENCE_GAP`, because clients may treat `DUPLICATE_SEQUENCE` as
+   * success.
    */
   otherRecords(stamp: ProducerStamp, partition: PartitionId = PARTITION_OF_DEFAULT): ProglogError {
     const expected = nextSequence(this.#batchesBefore(stamp, partition));
@@ -453,7 +459,8 @@ export class ProducerTable implements SideState {
       const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
       if (producer?.epoch !== header.producerEpoch) continue;
       if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
-      // An entry can have several batches of one producer. The producer moves to the end of the table once.
+      // An entry can have several batches of one producer. The producer moves to the end of the
+      // table once.
       if (producer.lastIndex < entry.index) this.#used(producer, entry.index);
     }
   }
@@ -506,7 +513,10 @@ function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): Produ
   return { baseSequence, recordCount, baseOffset, index, term, appendedAt };
 }
 
-/** For each subject. A search looks at all rows of `ProducerPartitions`, and a round blocks the event loop. */
+/**
+ * For each subject. A search looks at all rows of `ProducerPartitions`, and a round blocks the
+ * event loop.
+ */
 const SEARCHES_PER_ROUND_MAX = 4;
 const TOPICS_VERSION = 2;
 const TOPICS_HEAD_BYTES = 8;

@@ -4,7 +4,7 @@ import type { ProducerIdentity } from "#base";
 import { encodeTransaction, ENTRY_TYPE, TopicTable } from "#storage/log";
 import type { Entry } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
-import type { TransactionCapacity } from "./room.ts";
+import type { TransactionCapacity } from "./capacity.ts";
 import { TransactionRules } from "./rules.ts";
 import type { TransactionRequest } from "./rules.ts";
 

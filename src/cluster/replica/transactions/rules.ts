@@ -39,12 +39,12 @@ import * as limits from "../limits.ts";
 import { ownerOf } from "../producers/codec.ts";
 import { isDefault } from "../target-partition.ts";
 import type { TargetPartition } from "../target-partition.ts";
-import { ConnectedIds } from "./clients.ts";
+import { ConnectedIds } from "./connected-ids.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
 import { noRoom, refusal } from "./errors.ts";
-import { OpenTransactionQuota, evictionFor } from "./room.ts";
-import type { TransactionCapacity } from "./room.ts";
+import { OpenTransactionQuota, evictionFor } from "./capacity.ts";
+import type { TransactionCapacity } from "./capacity.ts";
 
 export type TransactionRequest =
   | { readonly kind: "init"; readonly request: InitTransactions }
