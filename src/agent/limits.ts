@@ -73,9 +73,10 @@ export const idlePollTicks = 4;
 /** The time that the call of a worker waits for a new leader. */
 export const workLeaderWaitMs = 2_000;
 
-/** The range of `archive-interval`. Each upload is two requests, which a store bills. */
+/** The range and the default of `archive-interval`. Each upload is two requests, which a store bills. */
 export const archiveIntervalMsMin = 10;
 export const archiveIntervalMsMax = 3_600_000;
+export const archiveIntervalMsDefault = 1_000;
 /** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
@@ -123,3 +124,8 @@ export const listedTransactionsMax = 500;
 export const listedTransactionPartitionsMax = 20;
 /** Settings for the timeouts of Kafka's clients: 24 days. Their requests and Node's timers have 31 bits. */
 export const kafkaTimeoutSettingMsMax: number = 24 * 24 * 60 * 60 * 1000;
+/** The lowest value of `kafka-transaction-timeout-max`. */
+export const kafkaTransactionTimeoutSettingMsMin = 1_000;
+
+/** The default of `compaction-extra-bytes-per-hour`. */
+export const compactionExtraBytesPerHourDefault: number = 32 * 1024 * 1024;

@@ -257,7 +257,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description:
       "longest transaction.timeout.ms that a Kafka producer may ask for; an open transaction can " +
       "hold back readers and retention for so long",
-    schema: values.durationBetween(1_000, limits.kafkaTimeoutSettingMsMax),
+    schema: values.durationBetween(
+      limits.kafkaTransactionTimeoutSettingMsMin,
+      limits.kafkaTimeoutSettingMsMax,
+    ),
     fallback: () => baseLimits.transactionTimeoutMsMax,
     fallbackText: "15m",
   },
@@ -442,7 +445,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   ),
   compactionExtraBytesPerHour: size(
     "what compaction may copy of each topic beyond four times its appends; 0: no limit",
-    32 * 1024 * 1024,
+    limits.compactionExtraBytesPerHourDefault,
   ),
   compactionKeyTableBytes: size(
     "memory for the keys of a partition; with less, compaction reads it more often",
@@ -464,7 +467,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description:
       "time between uploads of new records; if all disks are lost, so are the records of about this time",
     schema: values.durationBetween(limits.archiveIntervalMsMin, limits.archiveIntervalMsMax),
-    fallback: () => 1_000,
+    fallback: () => limits.archiveIntervalMsDefault,
     fallbackText: "1s",
   },
   archiveRetention: {

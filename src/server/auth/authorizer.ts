@@ -7,6 +7,7 @@ import type { Identity, IdentityRules } from "./identity.ts";
 import { ANY_LOG, namesOf } from "./policy/policy.ts";
 import type { Action, Policy } from "./policy/policy.ts";
 import type { Current } from "./reloaded.ts";
+import * as limits from "./limits.ts";
 
 const ANONYMOUS = "anonymous";
 
@@ -24,9 +25,6 @@ type LoginRefusal = () => ProglogError | undefined;
 
 /** Decisions about one list of actions, by topic. */
 type Decisions = Map<string, ProglogError | undefined>;
-
-/** Topics whose decisions are kept for one caller. */
-const TOPICS_KEPT_MAX = 1_000;
 
 /** The identity of the client at the other end of a connection, and its permissions. */
 export class AuthorizedCaller {
@@ -74,7 +72,7 @@ export class AuthorizedCaller {
       this.#decisions.clear();
     }
     let known = this.#decisions.get(actions);
-    if (known === undefined || known.size >= TOPICS_KEPT_MAX) {
+    if (known === undefined || known.size >= limits.cachedDecisionTopicsMax) {
       known = new Map();
       this.#decisions.set(actions, known);
     }

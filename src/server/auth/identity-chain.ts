@@ -1,4 +1,5 @@
 import type { X509Certificate } from "node:crypto";
+import * as limits from "./limits.ts";
 
 /** The authorities that a server trusts, by what they sign. */
 export interface SigningAuthorities {
@@ -10,9 +11,6 @@ export interface SigningAuthorities {
 
 /** `both`: the chain leads to an authority of either kind. `unknown`: it leads to none. */
 export type ChainOrigin = "clients" | "peers" | "both" | "unknown";
-
-/** More certificates beside the leaf than any real chain has. Each costs signature checks. */
-const PRESENTED_MAX = 8;
 
 /**
  * The kind of authority that a certificate descends from. TLS has verified one path from the
@@ -35,7 +33,7 @@ export function chainOrigin(
     const hasSignedNext = (authority: X509Certificate): boolean => hasSigned(authority, next);
     if (clientAuthorities.some(hasSignedNext)) origins.add("clients");
     else if (peerAuthorities.some(hasSignedNext)) origins.add("peers");
-    else if (presented.length > PRESENTED_MAX) return "unknown";
+    else if (presented.length > limits.chainCertificatesMax) return "unknown";
     else for (const issuer of presented.filter(hasSignedNext)) path.add(issuer);
   }
   const [origin = "unknown"] = origins;
@@ -46,7 +44,7 @@ export function chainOrigin(
 function presentedWith(certificate: X509Certificate): X509Certificate[] {
   const presented: X509Certificate[] = [];
   let next = certificate.issuerCertificate;
-  while (next !== undefined && presented.length <= PRESENTED_MAX) {
+  while (next !== undefined && presented.length <= limits.chainCertificatesMax) {
     presented.push(next);
     next = next.issuerCertificate;
   }

@@ -5,6 +5,7 @@ import type * as X509 from "@peculiar/x509";
 import { misconfigured } from "#base";
 import { ANY_PEER, peerUri } from "./identity.ts";
 import { readAnyPair } from "./pem.ts";
+import * as limits from "./limits.ts";
 
 /** A certificate and its key, both in PEM. */
 export interface KeyPairPem {
@@ -40,7 +41,6 @@ const RSA_ALGORITHM = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3_650;
 const DAYS = 365;
-const CLOCK_SKEW_MS = 300_000;
 
 /** Creates an authority: a key and a self-signed certificate. */
 export async function createAuthority(
@@ -115,11 +115,12 @@ function alternativeNames(
 
 /** The common fields of all certificates. A certificate never expires after its issuer. */
 function common(
-  { days, notBefore = new Date(Date.now() - CLOCK_SKEW_MS) }: ValidityOptions,
+  { days, notBefore = new Date(Date.now() - limits.certificateClockSkewMs) }: ValidityOptions,
   daysIfNotGiven: number,
   latest?: Date,
 ) {
-  const end = notBefore.getTime() + (days ?? daysIfNotGiven) * DAY_MS + CLOCK_SKEW_MS;
+  const end =
+    notBefore.getTime() + (days ?? daysIfNotGiven) * DAY_MS + limits.certificateClockSkewMs;
   const serial = randomBytes(16);
   // Positive, and of full length (RFC 5280, 4.1.2.2).
   serial[0] = ((serial[0] ?? 0) & 0x7f) | 0x40;

@@ -26,3 +26,12 @@ export const policyLinesTriedMax: number = 5 * policyLinesMax;
 export const policyDecisionsMax = 30_000;
 /** Policy lines read or evaluated per event loop turn, which takes a few milliseconds at most. */
 export const policyLinesPerTurn = 200;
+
+/** A new certificate is valid from this time before it is issued, because the clock of a peer may be behind. */
+export const certificateClockSkewMs = 300_000;
+
+/** More certificates beside the leaf than any real chain has. Each costs signature checks. */
+export const chainCertificatesMax = 8;
+
+/** Topics whose decisions are kept for one caller. */
+export const cachedDecisionTopicsMax = 1_000;

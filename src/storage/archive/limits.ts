@@ -72,3 +72,16 @@ export const replayRequestBytesMin: number = MiB;
 export const coldRetriesMsMax = 2_000;
 /** The time for which a server uses a `head` for evictions. */
 export const coldHeadAgeMsMax = 500;
+
+/** The downloads of entries in this process. Each is in memory until its entries are taken. */
+export const entryDownloadsMax = 8;
+
+/** The objects, topics and copies that a server remembers between searches in the archive. */
+export const searchRememberedMax = 500_000;
+
+/**
+ * Rewritten packs up to this size and number share one write of `head`. It has all pending erasures, and each
+ * write also replaces a page, so it can be far larger than a pack.
+ */
+export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
+export const unlistedRewritePacksMax = 256;

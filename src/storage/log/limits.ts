@@ -94,6 +94,12 @@ export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
 /** The time for which a rewrite waits if the next pass of retention may make it unnecessary. */
 export const reclaimWaitMs = 15_000;
+/** Searches that find nothing to rewrite use at most this part of the time, unless the pause would exceed the maximum. */
+export const reclaimSearchTimeRatioMax = 0.05;
+export const reclaimSearchPauseMsMax = 60_000;
+/** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
+export const erasureCommitChecksMax = 50;
+export const erasureCommitCheckMs = 100;
 /** Rewrites write at this rate, or faster if all that are due would take longer than this time. */
 export const rewriteBytesPerSecondMin: number = 8 * MiB;
 export const rewriteBacklogMs = 5_000;
@@ -198,6 +204,8 @@ export const keptDelayedShareMax = 0.5;
 /** Fetched entries in memory, and the time for which they stay without a read. */
 export const fetchedBytesMax: number = 48 * MiB;
 export const fetchedIdleMs = 30_000;
+/** The cold segments that a read-ahead looks at. */
+export const coldReadAheadSegmentsMax = 8;
 /** Of these, the entries that were fetched ahead and not read yet: of all subjects, of one, and of one reader. */
 export const aheadBytesMax: number = 36 * MiB;
 export const subjectAheadBytesMax: number = 20 * MiB;

@@ -12,8 +12,6 @@ import { storeGroup } from "./storing.ts";
 
 /** The first version whose clients join a second time with the id that they got (KIP-394). */
 const ID_REQUIRED_SINCE = 4;
-/** With a rebalance timeout of 0, a group would begin rebalances without a pause. */
-const REBALANCE_MS_MIN = 1_000;
 /** Of the client's name, which can have 32,767 characters. The rest of the id makes it unique. */
 const ID_PREFIX_CHARS_MAX = 200;
 
@@ -203,7 +201,11 @@ type Settings = Pick<Member, "sessionTimeoutMs" | "rebalanceTimeoutMs" | "protoc
 
 function settingsOf({ sessionTimeoutMs, rebalanceTimeoutMs, protocols }: JoinEvent): Settings {
   const askedMs = rebalanceTimeoutMs < 0 ? sessionTimeoutMs : rebalanceTimeoutMs;
-  return { sessionTimeoutMs, rebalanceTimeoutMs: Math.max(REBALANCE_MS_MIN, askedMs), protocols };
+  return {
+    sessionTimeoutMs,
+    rebalanceTimeoutMs: Math.max(limits.rebalanceTimeoutMsMin, askedMs),
+    protocols,
+  };
 }
 
 function equalProtocols(a: readonly GroupProtocol[], b: readonly GroupProtocol[]): boolean {

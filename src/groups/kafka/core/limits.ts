@@ -54,3 +54,6 @@ export const groupPiecesPerStep = 4_000;
 export const groupStepsPerTick = 8;
 /** The stored members that a new leader decodes in one step. */
 export const groupRestoreStepBytes: number = 256 * KiB;
+
+/** With a rebalance timeout of 0, a group would begin rebalances without a pause. */
+export const rebalanceTimeoutMsMin = 1_000;

@@ -24,10 +24,10 @@ import type { ReadAccess } from "./stored.ts";
 /** One request for the section `parts`, and the number of them that stay in memory. */
 const BLOCK_BYTES = 32 * 1024;
 const BLOCKS_MAX = 4;
-/** The downloads of entries in this process. Each is in memory until its entries are taken. */
-const DOWNLOADS_MAX = 8;
 
-const downloads = new Semaphore(DOWNLOADS_MAX, { perSubjectMax: DOWNLOADS_MAX });
+const downloads = new Semaphore(limits.entryDownloadsMax, {
+  perSubjectMax: limits.entryDownloadsMax,
+});
 
 /** What a download has had so far. */
 interface Seen {

@@ -24,8 +24,6 @@ import { isFrozen } from "../stores/object-store.ts";
 
 /** The writer replaces and deletes objects meanwhile. After so many failures in a row, an object is lost. */
 const VIEWS_MAX = 3;
-/** The objects, topics and copies that a server remembers between searches. */
-const REMEMBERED_MAX = 500_000;
 
 export interface BatchSearch {
   /** The offsets whose batches are wanted, in originals and in copies. */
@@ -171,7 +169,10 @@ export class ArchivedBatches {
 
   #remember(row: Row, contents: readonly Content[]): readonly Content[] {
     const key = keyOf(row);
-    if (!this.#contents.has(key) && this.#remembered + contents.length < REMEMBERED_MAX) {
+    if (
+      !this.#contents.has(key) &&
+      this.#remembered + contents.length < limits.searchRememberedMax
+    ) {
       this.#contents.set(key, contents);
       this.#remembered += 1 + contents.length;
     }

@@ -2,8 +2,8 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 
 /** The shortest and the longest wait before a request to a store is repeated. */
-export const backoffMsMin = 100;
-export const backoffMsMax = 30_000;
+export const storeBackoffMsMin = 100;
+export const storeBackoffMsMax = 30_000;
 
 /** One read of a file. */
 export const fileChunkBytes: number = MiB;
@@ -23,7 +23,7 @@ export const uploadChunkBytes: number = 256 * KiB;
 /** Below the 20 s or so after which S3 closes an idle connection. */
 export const connectionIdleMsMax = 15_000;
 /** Connections to one S3 endpoint. */
-export const connectionsMax = 32;
+export const s3ConnectionsMax = 32;
 /** An XML answer of S3. A page has 1,000 keys of at most 1 KiB. */
 export const xmlBytesMax: number = 4 * MiB;
 /** S3's limit for one `DeleteObjects`. */

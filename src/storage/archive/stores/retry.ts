@@ -8,7 +8,7 @@ import {
   sleep,
   throwIfAborted,
 } from "#base";
-import { backoffMsMax, backoffMsMin } from "./limits.ts";
+import { storeBackoffMsMax, storeBackoffMsMin } from "./limits.ts";
 import type { GetOptions, ObjectStore, Retry, StoredObject } from "./object-store.ts";
 
 export interface RetryOptions {
@@ -28,7 +28,7 @@ export interface RetryOptions {
  * servers from returning to an overloaded store together.
  */
 export function retryDelayMs(failures: number, random: Random): number {
-  const upperMs = backoffMs(failures + 1, backoffMsMin, backoffMsMax);
+  const upperMs = backoffMs(failures + 1, storeBackoffMsMin, storeBackoffMsMax);
   return Math.round(upperMs * (0.5 + random.u32() / 2 ** 33));
 }
 

@@ -27,13 +27,7 @@ import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../p
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
 import { isFrozen } from "../stores/object-store.ts";
-
-/**
- * Rewritten packs up to this size and number share one write of `head`. It has all pending erasures, and each
- * write also replaces a page, so it can be far larger than a pack.
- */
-const UNLISTED_BYTES_MAX = 32 * 1024 * 1024;
-const UNLISTED_PACKS_MAX = 256;
+import * as limits from "../limits.ts";
 
 export interface CleanerOptions {
   readonly catalog: Catalog;
@@ -236,7 +230,11 @@ export class Cleaner {
         if (row === undefined) continue;
         uploaded.set(former, row);
         bytes += former.sectionBytes.log;
-        if (bytes < UNLISTED_BYTES_MAX && uploaded.size < UNLISTED_PACKS_MAX) continue;
+        if (
+          bytes < limits.unlistedRewriteBytesMax &&
+          uploaded.size < limits.unlistedRewritePacksMax
+        )
+          continue;
         bytes = 0;
         await this.#list(uploaded);
       }

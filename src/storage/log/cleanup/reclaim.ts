@@ -13,13 +13,6 @@ import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import type { RewriterDeps } from "./rewriter.ts";
 
-/** Searches that find nothing use at most this share of the time, unless the pause would exceed the maximum. */
-const SEARCH_SHARE_MAX = 0.05;
-const SEARCH_PAUSE_MS_MAX = 60_000;
-/** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
-const COMMIT_LOOKS_MAX = 50;
-const COMMIT_LOOK_MS = 100;
-
 export interface ReclaimDeps extends RewriterDeps, LaneDeps {
   readonly erased: ErasedSegments;
   /** The active segment must not end before its repair. */
@@ -130,7 +123,10 @@ export class Reclaim {
     const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));
     for (const each of ended) if (each.status === "rejected") throw each.reason;
     const isBusy = clock.monotonic() < this.#busyUntilMs;
-    const restMs = due.length > 0 ? 0 : Math.min(searchMs / SEARCH_SHARE_MAX, SEARCH_PAUSE_MS_MAX);
+    const restMs =
+      due.length > 0
+        ? 0
+        : Math.min(searchMs / limits.reclaimSearchTimeRatioMax, limits.reclaimSearchPauseMsMax);
     return Math.max(restMs, isBusy ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs);
   }
 
@@ -228,8 +224,8 @@ export class Reclaim {
   /** A segment that has just ended can have entries that are still being replicated. */
   async #untilCommitted(segment: Segment): Promise<boolean> {
     const isCommitted = (): boolean => segment.end.index <= this.#deps.committed.index + 1;
-    for (let looks = 0; looks < COMMIT_LOOKS_MAX && !isCommitted(); looks++)
-      await this.#erasing.pause(COMMIT_LOOK_MS);
+    for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++)
+      await this.#erasing.pause(limits.erasureCommitCheckMs);
     return isCommitted();
   }
 }

@@ -14,8 +14,6 @@ import { isInternal, type KeptFile } from "./kept-file.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
 const AHEAD_FACTOR = 4;
-/** The segments that a read-ahead looks at. */
-const AHEAD_SEGMENTS_MAX = 8;
 
 /** One read. `next` and `limit` are offsets of the partition `id`, or without it, indexes of entries. */
 export interface ColdWalk {
@@ -188,7 +186,11 @@ export class ColdReads {
     let leftBytes = aheadBytes;
     let segment: Segment | undefined = first;
     try {
-      for (let count = 0; count < AHEAD_SEGMENTS_MAX && segment?.isCold === true; count++) {
+      for (
+        let count = 0;
+        count < limits.coldReadAheadSegmentsMax && segment?.isCold === true;
+        count++
+      ) {
         let open: Span | undefined;
         // Near blocks leave no holes, so that the readers of other partitions need no requests of their own.
         let last = { likelyTo: segment.firstIndex, position: count > 0 ? 0 : -Infinity, bytes: 0 };

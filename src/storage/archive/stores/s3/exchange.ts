@@ -46,7 +46,7 @@ export class HttpClient {
     // Idle connections do not keep the process alive.
     this.#agent ??= new protocol.Agent({
       keepAlive: true,
-      maxSockets: limits.connectionsMax,
+      maxSockets: limits.s3ConnectionsMax,
       timeout: limits.connectionIdleMsMax,
     });
     // A server that rejects a long upload closes the connection, and its reason would be lost.
